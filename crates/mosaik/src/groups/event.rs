@@ -1,7 +1,7 @@
 //! [`Event`]: what happens to a group on this node.
 
 use {
-    super::{error::Halted, index::Index, index::Term},
+    super::{error::Halted, index::Index, index::Term, stall::Stall},
     crate::PeerId,
     iroh::endpoint::ApplicationClose,
     mosaik_primitives::Digest,
@@ -100,6 +100,10 @@ pub enum Event {
     /// resolve this, let the nodes of one side join with
     /// [`MergePolicy::Discard`](super::MergePolicy::Discard).
     Apart(Digest),
+    /// The group cannot continue. Reported again if the cause changes.
+    Stalled(Stall),
+    /// The group is no longer stalled.
+    Resumed,
     /// The other members have removed this one. It asks to be admitted again.
     Removed,
     /// A member without a ticket to write tried to write, vote or lead. It was not heeded. Told once for

@@ -38,6 +38,7 @@ mod query;
 mod registry;
 mod replica;
 mod setup;
+mod stall;
 mod status;
 mod store;
 mod stored;
@@ -72,6 +73,7 @@ pub use {
     },
     query::{Consistency, QueryResultAt},
     registry::Groups,
+    stall::Stall,
     status::{GroupMember, GroupStatus, Role, Standing},
     sync::{
         LogReplayProvider, LogReplaySession, LogReplaySync, LogReplaySyncMessage, Machine, Message,

@@ -4,6 +4,7 @@ use {
     super::{
         error::Halted,
         index::{Index, Term},
+        stall::Stall,
     },
     crate::PeerId,
     mosaik_primitives::Digest,
@@ -108,6 +109,8 @@ pub struct GroupStatus {
     pub can_lose: Option<u32>,
     /// Whether the group is idle and has stopped sending heartbeats.
     pub quiet: bool,
+    /// Why the group cannot continue, if it has been without a majority for a few seconds.
+    pub stall: Option<Stall>,
     /// Index of the log entry that set this membership.
     pub(crate) membership_index: u64,
     /// Voters that have come back as new members, without what they had.

@@ -106,6 +106,8 @@ pub struct Core {
     pub(super) later: BTreeMap<PeerKey, Later>,
     /// Whether it was said that the majority is lost, since a leader was heard.
     pub(super) told_lost: bool,
+    /// See [`Input::Refused`].
+    pub(super) refused: bool,
 }
 
 /// The hard state of one more start.
@@ -185,6 +187,7 @@ impl Core {
             ask_at: now,
             later: BTreeMap::new(),
             told_lost: false,
+            refused: false,
             storing: Storing::new(hard, log.last_index()),
             log,
             config,
@@ -249,6 +252,8 @@ impl Core {
             Input::Vote(preference) => self.take_part(preference),
             Input::Leave => self.on_leave(out),
             Input::Recover => self.recover(out),
+            Input::Remove(member) => self.on_leave_request(member, member, out),
+            Input::Refused(refused) => self.refused = refused,
         }
     }
 

@@ -213,7 +213,7 @@ impl Core {
             }
             return;
         }
-        if self.config.preference != Preference::Observer {
+        if !self.is_observer() && !self.refused {
             self.found_if_due(me, out);
         }
     }

@@ -70,6 +70,22 @@ counter! {
     Token
 }
 
+impl Term {
+    /// Terms in one epoch: more elections than a group ever holds.
+    const EPOCH: u64 = 1_000_000;
+
+    /// How often the group has continued from a copy that may have lacked acknowledged commands.
+    pub const fn epoch(self) -> u64 {
+        self.0 / Self::EPOCH
+    }
+
+    /// The first term of the next epoch.
+    #[must_use]
+    pub const fn next_epoch(self) -> Self {
+        Self((self.epoch() + 1).saturating_mul(Self::EPOCH))
+    }
+}
+
 fn short(f: &mut fmt::Formatter<'_>, bytes: &[u8; 32]) -> fmt::Result {
     bytes[..5]
         .iter()

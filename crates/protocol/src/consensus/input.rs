@@ -101,6 +101,10 @@ pub enum Input {
     /// The majority is lost for good and this member shall go on alone, under a new lineage.
     /// Dangerous: commits that only the lost majority knew are lost.
     Recover,
+    /// Ask the leader, once, to remove this member. A member that still runs joins again.
+    Remove(Member),
+    /// Whether a proven member of the group refuses this node. A refused node does not found.
+    Refused(bool),
 }
 
 /// One step for the store.

@@ -99,6 +99,8 @@ pub(crate) enum Wish {
     Transfer(Option<PeerId>),
     /// To go on alone.
     Recover,
+    /// Ask the leader to remove a member.
+    Remove(PeerId),
     /// To leave; for good, where the group would otherwise be resumed at the next start.
     Leave { for_good: bool },
     /// To vote from now on, if it has been an observer.

@@ -249,6 +249,11 @@ impl Member {
                 }
             }
             Wish::Recover => self.handle(Input::Recover, io),
+            Wish::Remove(peer) => {
+                if let Some(member) = self.member_of(&peer) {
+                    self.handle(Input::Remove(member), io);
+                }
+            }
             Wish::Vote(preference) => {
                 self.handle(Input::Vote(preference.into()), io);
                 self.meet_as_voter(io);
@@ -550,6 +555,7 @@ impl Member {
                 .filter_map(status::peer_id)
                 .collect(),
             quiet: status.quiet,
+            stall: shown.stall.take(),
             halted: shown.halted.take(),
         };
     }

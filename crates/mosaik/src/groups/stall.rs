@@ -1,0 +1,44 @@
+//! [`Stall`]: why a group cannot continue.
+
+use {super::key::GroupId, crate::PeerId, core::fmt};
+
+/// Why a group cannot commit commands. Its `Display` names the missing voters and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stall {
+    /// The group.
+    pub group: GroupId,
+    /// The voters that this member cannot reach, or that came back without their data. Empty if
+    /// this member has not been able to learn who votes.
+    pub missing: Vec<PeerId>,
+    /// The number of voters, including the missing ones.
+    pub voters: usize,
+    /// How many more voting writers must start for the group to continue by itself. Zero if new
+    /// writers do not help.
+    pub writers_needed: usize,
+}
+
+impl fmt::Display for Stall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the group cannot continue: ")?;
+        if self.missing.is_empty() {
+            f.write_str("too few voters are reachable")?;
+        } else {
+            let names = self.missing.iter().map(|peer| peer.fmt_short().to_string());
+            let names = names.collect::<Vec<_>>().join(", ");
+            let (missing, voters) = (self.missing.len(), self.voters);
+            write!(f, "{missing} of {voters} voters missing ({names})")?;
+        }
+        match self.writers_needed {
+            0 => f.write_str(". Start or reconnect them. If they are gone for good,")?,
+            1 => {
+                f.write_str(". Start one more writer that votes (such as `mosaik map keep`), or")?
+            }
+            n => write!(
+                f,
+                ". Start {n} more writers that vote (such as `mosaik map keep`), or"
+            )?,
+        }
+        f.write_str(" run `mosaik group recover` for a remaining writer")
+    }
+}
