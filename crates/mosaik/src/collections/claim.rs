@@ -100,17 +100,21 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 
     /// The same as [`PriorityQueue::claim`], and waits until there is an entry that nobody has claimed.
     ///
-    /// It goes on waiting while no majority can be reached. Fails if the network closes, the queue has
-    /// stopped on this node, or this program cannot read the entry.
+    /// It goes on waiting while no majority can be reached, and logs why; to give up instead, select on
+    /// [`When::stalled`](super::When::stalled). Fails if the network closes, the queue has stopped on this
+    /// node, this node has no ticket, or this program cannot read the entry.
     pub async fn claim_next(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
+        self.shared
+            .wait_for("a job", self.keep_claiming(lease))
+            .await
+    }
+
+    async fn keep_claiming(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
         loop {
             let updated = self.when().updated();
             match self.claim(lease).await {
                 Ok(Some(claim)) => return Ok(claim),
-                Ok(None) => tokio::select! {
-                    () = updated => {}
-                    () = self.shared.ended() => return Err(Error::NetworkDown),
-                },
+                Ok(None) => updated.await,
                 Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
                     tokio::time::sleep(TRY_AGAIN).await;
                 }

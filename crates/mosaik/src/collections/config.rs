@@ -53,6 +53,9 @@ impl CollectionConfig {
     /// Admits only nodes with a ticket that `validator` accepts, as readers and as writers. If there
     /// are several validators, each of them must accept a ticket of the node.
     ///
+    /// While the members refuse a node, its writes and strong reads fail with
+    /// [`Error::NotAllowed`](super::Error::NotAllowed).
+    ///
     /// Without any, every node of the network that knows the collection's id can read and write it.
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {

@@ -3,7 +3,7 @@
 use {
     super::state::Schema,
     crate::{
-        groups::{CommandError, Halted, QueryError, StateMachine},
+        groups::{CommandError, Halted, Hint, QueryError, StateMachine},
         primitives::encoding::EncodeError,
     },
     core::fmt,
@@ -18,7 +18,11 @@ use {
 #[non_exhaustive]
 pub enum Error<T> {
     /// Nobody accepted the write in time. It was not and will not be done.
-    #[error("Offline")]
+    ///
+    /// If the collection is stalled, the text names the missing voters and the remedy, provided that
+    /// you format the error where you receive it (on the same thread, within 5 s).
+    /// [`GroupStatus::stall`](crate::groups::GroupStatus::stall) has them as data.
+    #[error("Offline{}", Hint)]
     Offline(T),
     /// A key or a value cannot be encoded, or not be decoded again.
     #[error("Encoding: {1}")]
@@ -46,7 +50,8 @@ pub enum Error<T> {
     /// The collection holds values of a type that this program's type cannot be read from.
     #[error("{1}")]
     OtherType(T, #[source] Mismatch),
-    /// This node has no ticket to write the collection, see
+    /// This node has no ticket to write the collection, or its members do not admit this node. See
+    /// [`CollectionConfig::require_ticket`](super::CollectionConfig::require_ticket) and
     /// [`CollectionConfig::require_writer_ticket`](super::CollectionConfig::require_writer_ticket).
     #[error("This node has no ticket to write the collection")]
     NotAllowed(T),
@@ -125,6 +130,7 @@ impl<T> Error<T> {
                 max,
             },
             CommandError::Overloaded(_) => Self::Overloaded(item),
+            CommandError::NotAllowed(_) => Self::NotAllowed(item),
             CommandError::Halted(_, why) => Self::Halted(item, why),
             CommandError::Unknown { .. } => Self::Unknown(item),
         }
@@ -136,6 +142,7 @@ impl Error<()> {
         match error {
             QueryError::GroupTerminated => Self::NetworkDown,
             QueryError::Overloaded(_) => Self::Overloaded(()),
+            QueryError::NotAllowed(_) => Self::NotAllowed(()),
             QueryError::Halted(_, why) => Self::Halted((), why),
             _ => Self::Offline(()),
         }

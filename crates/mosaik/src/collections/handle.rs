@@ -27,6 +27,8 @@ macro_rules! handle {
                 self.shared.status()
             }
 
+            $crate::collections::lifecycle::lifecycle!(member);
+
             /// Why this program does not see what another program writes, if the two have opened the
             /// collection with types that do not match. Values that cannot be read here are left
             /// out. A reader whose collection is of another sort is never online.
@@ -91,6 +93,8 @@ macro_rules! handle {
             ) -> Self {
                 Self::writer_with_config(network, store_id, config)
             }
+
+            $crate::collections::lifecycle::lifecycle!(writer);
 
             /// A handle to the same collection whose writes carry a token. Once a write with a later
             /// token of the same lock was seen, they have no effect, see

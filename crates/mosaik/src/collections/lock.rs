@@ -6,6 +6,7 @@ use {
         config::warn_if_it_can_form_twice,
         error::Refusal,
         give_back::{give_back, give_back_aside},
+        lifecycle::lifecycle,
         replicated::{Opening, Replicated, Role},
         state::{Lease, LeaseOperation, Raw, Schema, timers},
     },
@@ -162,6 +163,9 @@ impl Lock {
     pub fn status(&self) -> GroupStatus {
         self.shared.status()
     }
+
+    lifecycle!(member);
+    lifecycle!(writer);
 }
 
 /// One attempt to get a lock. When it is dropped, it does not have it any more, whatever has become of

@@ -57,6 +57,12 @@
 //! - What the holder of a lock or a job writes can carry its [`Token`]: it then has no effect once
 //!   somebody else has taken over. Every writer has `fenced(token)` for that.
 //!
+//! # When voters are missing
+//! A collection that has lost its majority *stalls*: local reads still work, and writes fail with
+//! [`Error::Offline`]. [`When::stalled`], [`Changes::with_stalls`], `status()`, `events()` and the log
+//! say which voters are missing and what helps. See also [`Map::recover`], [`Map::leave`] and
+//! [`Map::delete`], which every collection has.
+//!
 //! # Types
 //! Any type that serde can serialise can be stored. A later version of a program can add fields with a
 //! default to a value's struct, and rename the type: values that are there are read by the names of
@@ -71,6 +77,7 @@ mod definition;
 mod error;
 mod give_back;
 mod handle;
+mod lifecycle;
 mod lock;
 mod machine;
 mod map;

@@ -22,10 +22,13 @@ use {
         network::tasks::Tasks,
         tickets::TicketValidator,
     },
-    core::{fmt, future::Future},
+    core::{fmt, future::Future, time::Duration},
     mosaik_primitives::{Digest, UniqueId},
     std::sync::Arc,
 };
+
+/// How often a call that waits on a stalled collection says so.
+const REMIND_EVERY: Duration = Duration::from_secs(30);
 
 /// What a handle does with a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +61,8 @@ pub(super) struct Replicated<S: State> {
     pub(super) when: When,
     pub(super) group: Group<Machine<S>>,
     pub(super) reader: Arc<Reader>,
+    /// Whether this handle asked for a vote.
+    pub(super) votes: bool,
     /// What writes of this handle carry.
     token: Option<Token>,
     ticker: Option<Arc<Ticker>>,
@@ -72,6 +77,7 @@ impl<S: State> Clone for Replicated<S> {
             when: self.when.clone(),
             group: self.group.clone(),
             reader: Arc::clone(&self.reader),
+            votes: self.votes,
             token: self.token,
             ticker: self.ticker.clone(),
             permit: Arc::clone(&self.permit),
@@ -143,10 +149,11 @@ impl<S: State> Replicated<S> {
         store.measure(network.network_id(), group.id());
         // Others have this name for it where they say what differs from theirs.
         network.discovery().name_stream(&description);
+        let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let ticker = Ticker::of(network, &store, &group);
         Self {
             store,
-            when: When::new(group.when().clone(), {
+            when: When::new(group.when().clone(), refusal_grace, {
                 let group = group.clone();
                 move || {
                     let answer = group.query((), Consistency::Strong);
@@ -155,6 +162,7 @@ impl<S: State> Replicated<S> {
             }),
             reader: Arc::new(Reader::new(description, schema)),
             group,
+            votes: votes && permit.is_granted(),
             token: None,
             ticker,
             permit: Arc::new(permit),
@@ -177,6 +185,29 @@ impl<S: State> Replicated<S> {
     /// Resolves when nothing happens to the collection on this node any more.
     pub(super) fn ended(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<S> {
         self.group.ended()
+    }
+
+    /// Runs a call that may wait indefinitely for `what`. Logs why while the collection is stalled,
+    /// and fails if the collection ends or this node is shut out.
+    pub(super) async fn wait_for<T>(
+        &self,
+        what: &str,
+        call: impl Future<Output = Result<T, Error<()>>>,
+    ) -> Result<T, Error<()>> {
+        let remind = async {
+            loop {
+                let stall = self.when.stalled().await;
+                tracing::warn!(collection = %self.group, "waiting for {what}, but {stall}");
+                tokio::time::sleep(REMIND_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = call => result,
+            () = self.ended() => Err(Error::NetworkDown),
+            _ = self.when.refused() => Err(Error::NotAllowed(())),
+            never = remind => never,
+        }
     }
 
     pub(super) fn status(&self) -> GroupStatus {

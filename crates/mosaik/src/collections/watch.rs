@@ -6,12 +6,13 @@ use {
         replicated::Replicated,
         state::{Item, Noted, State, Step},
     },
+    crate::groups::{self, Stall},
     core::{
         fmt,
         pin::Pin,
         task::{Context, Poll, ready},
     },
-    futures::Stream,
+    futures::{Stream, StreamExt, stream},
     tokio::sync::watch,
 };
 
@@ -37,13 +38,29 @@ pub enum Update<T> {
         /// The changes, in order. There is at least one.
         changes: Vec<Change<T>>,
     },
+    /// The collection cannot continue, so the content may be out of date. Reported again if the cause
+    /// changes. Only with [`Changes::with_stalls`].
+    Stalled {
+        /// The version of the previous update.
+        version: Version,
+        /// The missing voters and the remedy.
+        stall: Stall,
+    },
+    /// The stall is over. Only with [`Changes::with_stalls`].
+    Resumed {
+        /// The version of the previous update.
+        version: Version,
+    },
 }
 
 impl<T> Update<T> {
     /// The version that the watcher knows with this. It can go on from there later.
     pub const fn version(&self) -> Version {
         match self {
-            Self::Content { version, .. } | Self::Changed { version, .. } => *version,
+            Self::Content { version, .. }
+            | Self::Changed { version, .. }
+            | Self::Stalled { version, .. }
+            | Self::Resumed { version } => *version,
         }
     }
 }
@@ -80,17 +97,38 @@ const PASSED_OVER: usize = 256;
 /// closes.
 pub struct Changes<T> {
     next: Next<T>,
+    when: groups::When,
+    /// Yields the stall whenever it changes, if the program has asked for that.
+    stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
+    /// The version of the latest update.
+    version: Version,
 }
 
 type Next<T> = Box<dyn FnMut(&mut Context<'_>) -> Poll<Option<Update<T>>> + Send>;
 
 impl<T> Changes<T> {
+    /// Also yields [`Update::Stalled`] and [`Update::Resumed`], so that you can tell a quiet collection
+    /// from one whose writers are gone.
+    #[must_use]
+    pub fn with_stalls(mut self) -> Self {
+        let when = self.when.clone();
+        let stalls = stream::unfold(None, move |known: Option<Stall>| {
+            when.blocked(move |now| {
+                (now.stall != known).then(|| Some((now.stall.clone(), now.stall.clone())))
+            })
+        });
+        self.stalls = Some(stalls.boxed());
+        self
+    }
+
     /// Watches a collection from a version on, or from now on. `read` makes entries of items.
     pub(super) fn new<S: State>(
         shared: Replicated<S>,
         since: Option<Version>,
         read: impl Fn(&Replicated<S>, u64, &Item) -> Option<T> + Send + 'static,
     ) -> Self {
+        let when = shared.group.when().clone();
+        let version = since.unwrap_or_else(|| shared.version());
         let mut watcher = Watcher::new(shared, since);
         let next = move |cx: &mut Context<'_>| {
             for _ in 0..PASSED_OVER {
@@ -111,6 +149,9 @@ impl<T> Changes<T> {
         };
         Self {
             next: Box::new(next),
+            when,
+            stalls: None,
+            version,
         }
     }
 }
@@ -119,7 +160,18 @@ impl<T> Stream for Changes<T> {
     type Item = Update<T>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Update<T>>> {
-        (self.next)(cx)
+        if let Poll::Ready(update) = (self.next)(cx) {
+            self.version = update.as_ref().map_or(self.version, Update::version);
+            return Poll::Ready(update);
+        }
+        let version = self.version;
+        let Some(stalls) = &mut self.stalls else {
+            return Poll::Pending;
+        };
+        Poll::Ready(ready!(stalls.poll_next_unpin(cx)).map(|stall| match stall {
+            Some(stall) => Update::Stalled { version, stall },
+            None => Update::Resumed { version },
+        }))
     }
 }
 

@@ -2,7 +2,10 @@
 
 use {
     super::Version,
-    crate::groups::{self, Index},
+    crate::{
+        PeerId,
+        groups::{self, Index, Stall},
+    },
     core::{fmt, future::Future, pin::Pin, time::Duration},
     std::sync::Arc,
 };
@@ -20,6 +23,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 #[derive(Clone)]
 pub struct When {
     group: groups::When,
+    /// For voting writers: how long `online` waits for a ticket once this node is refused.
+    refusal_grace: Option<Duration>,
     current: Arc<dyn Fn() -> Current + Send + Sync>,
 }
 
@@ -32,17 +37,60 @@ impl fmt::Debug for When {
 impl When {
     pub(super) fn new(
         group: groups::When,
+        refusal_grace: Option<Duration>,
         current: impl Fn() -> Current + Send + Sync + 'static,
     ) -> Self {
         Self {
             group,
+            refusal_grace,
             current: Arc::new(current),
         }
     }
 
     /// Resolves when writes can be expected to be taken, and this replica reflects every write that
     /// had returned on any node before.
+    ///
+    /// For a voting writer, this also resolves once the members have [refused](When::refused) it for
+    /// `bootstrap_delay`, so that its first write fails with
+    /// [`Error::NotAllowed`](super::Error::NotAllowed) instead of the program hanging here. Such a
+    /// replica does not have the members' content.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+        let this = self.clone();
+        async move {
+            tokio::select! {
+                () = this.caught_up() => {}
+                () = this.refused_for_long() => {}
+            }
+        }
+    }
+
+    /// Resolves when the collection cannot continue because too many voters are missing. The
+    /// [`Stall`] names them and the remedy. [`When::online`] resolves when it is over.
+    pub fn stalled(&self) -> impl Future<Output = Stall> + Send + Sync + 'static + use<> {
+        self.group.stalled()
+    }
+
+    /// Resolves when this node is shut out for lack of a valid ticket, with a member that refuses it.
+    pub fn refused(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
+        self.group.refused()
+    }
+
+    async fn refused_for_long(&self) {
+        let Some(grace) = self.refusal_grace else {
+            return core::future::pending().await;
+        };
+        loop {
+            self.refused().await;
+            let admitted = self
+                .group
+                .blocked(|now| now.refused_by.is_none().then_some(()));
+            if tokio::time::timeout(grace, admitted).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn caught_up(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let this = self.clone();
         async move {
             loop {

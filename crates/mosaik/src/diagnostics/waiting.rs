@@ -5,7 +5,7 @@
 //! producer   Waiting::for_consumers(&discovery, stream, online)   .begins() when a program waits
 //! consumer   waiting::for_producers(&discovery, stream, online)   when it is made
 //! caller     waiting::for_handlers(&discovery, function, online)  when it is made
-//! group      waiting::for_members(&discovery, &config, leadership, |shown| shown.online)
+//! group      waiting::for_members(&discovery, &config, leadership, |shown| shown.online, status)
 //! ```
 //!
 //! Each starts a task that ends quietly when what was waited for is there within three seconds, or
@@ -15,7 +15,7 @@ use {
     crate::{
         FunctionId, StreamId,
         discovery::{Attempt, Catalog, Difference, Discovery, Membership, PeerEntry},
-        groups::GroupConfig,
+        groups::{GroupConfig, GroupStatus, Role},
         primitives::Datum,
     },
     core::fmt::Write,
@@ -127,19 +127,41 @@ pub(crate) fn for_members<T: Send + Sync + 'static>(
     config: &GroupConfig,
     state: watch::Receiver<T>,
     is_formed: fn(&T) -> bool,
+    status: impl FnOnce() -> Option<GroupStatus> + Send + 'static,
 ) {
     let membership = Membership::of(config);
     discovery.describe_group(membership);
     // A group takes its time to form though everybody is there.
     let consensus = config.consensus();
     let usual = consensus.bootstrap_delay + consensus.election_timeout;
-    let need = Need::Members(membership);
-    explain(discovery, need, PATIENCE + usual, state, is_formed);
+    let need = move || {
+        status()
+            .filter(is_forming)
+            .map(|_| Need::Members(membership))
+    };
+    explain_if(discovery, need, PATIENCE + usual, state, is_formed);
+}
+
+/// Whether advice on forming a group applies. A group that exists reports its own stall or refusal,
+/// and starting `min_voters` nodes would not help it.
+fn is_forming(status: &GroupStatus) -> bool {
+    status.role == Role::Joining && status.stall.is_none() && status.refused_by.is_none()
 }
 
 fn explain<T: Send + Sync + 'static>(
     discovery: &Discovery,
     need: Need,
+    patience: Duration,
+    state: watch::Receiver<T>,
+    is_met: fn(&T) -> bool,
+) {
+    explain_if(discovery, move || Some(need), patience, state, is_met);
+}
+
+/// `need` is asked when the patience is over, and returns `None` if there is nothing to explain.
+fn explain_if<T: Send + Sync + 'static>(
+    discovery: &Discovery,
+    need: impl FnOnce() -> Option<Need> + Send + 'static,
     patience: Duration,
     mut state: watch::Receiver<T>,
     is_met: fn(&T) -> bool,
@@ -153,7 +175,9 @@ fn explain<T: Send + Sync + 'static>(
     tasks.spawn(async move {
         // An error says that who waited has gone.
         let met = state.wait_for(is_met);
-        if tokio::time::timeout(patience, met).await.is_err() {
+        if tokio::time::timeout(patience, met).await.is_err()
+            && let Some(need) = need()
+        {
             let mut seen = explanation(&catalog.borrow(), need);
             seen += &obstacles(&discovery.attempts());
             tracing::warn!("{seen}");
@@ -366,6 +390,16 @@ mod tests {
         assert!(nobody.contains("none of which answers it"), "{nobody}");
         let there = explanation(&sees([entry(1)]), Need::Consumers(stream));
         assert!(there.contains("none of which consumes it"), "{there}");
+    }
+
+    #[test]
+    fn a_group_that_exists_gets_no_advice_on_forming() {
+        let mut status = GroupStatus::default();
+        assert!(is_forming(&status));
+        status.refused_by = Some(*entry(1).id());
+        assert!(!is_forming(&status));
+        (status.refused_by, status.role) = (None, Role::Candidate);
+        assert!(!is_forming(&status));
     }
 
     #[test]

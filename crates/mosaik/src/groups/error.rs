@@ -1,7 +1,7 @@
 //! Errors of groups, their commands and their queries.
 
 use {
-    super::{cursor::Cursor, index::Index, link::Link, machine::StateMachine},
+    super::{blocked::Hint, cursor::Cursor, index::Index, link::Link, machine::StateMachine},
     crate::{discovery, network::LinkError, primitives::encoding::EncodeError},
     core::fmt,
     std::sync::Arc,
@@ -90,7 +90,7 @@ pub enum Halted {
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {
     /// No leader accepted the commands in time. They were not and will not be executed.
-    #[error("Group is temporarily offline and cannot process commands")]
+    #[error("Group is temporarily offline and cannot process commands{}", Hint)]
     Offline(Vec<M::Command>),
     /// The list of commands was empty.
     #[error("No commands provided")]
@@ -142,6 +142,10 @@ pub enum CommandError<M: StateMachine> {
     /// The group has stopped on this node. The commands were not and will not be executed.
     #[error("Group has stopped on this node: {1}")]
     Halted(Vec<M::Command>, #[source] Halted),
+    /// The group's members accept none of this node's tickets. The commands were not and will not
+    /// be executed.
+    #[error("This node has no ticket that admits it to the group")]
+    NotAllowed(Vec<M::Command>),
 }
 
 impl<M: StateMachine> CommandError<M> {
@@ -155,6 +159,7 @@ impl<M: StateMachine> CommandError<M> {
             | Self::TooLarge { commands, .. }
             | Self::TooMany { commands, .. }
             | Self::Overloaded(commands)
+            | Self::NotAllowed(commands)
             | Self::Halted(commands, _) => commands,
             Self::NoCommands | Self::GroupTerminated => Vec::new(),
         }
@@ -177,6 +182,7 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
             Self::Unknown { .. } => "Unknown",
             Self::TooLarge { .. } => "TooLarge",
             Self::TooMany { .. } => "TooMany",
+            Self::NotAllowed(_) => "NotAllowed",
             Self::Overloaded(_) => "Overloaded",
             Self::Halted(..) => "Halted",
         };
@@ -190,7 +196,7 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
 pub enum QueryError<M: StateMachine> {
     /// No leader confirmed in time which commands the answer has to reflect, or this member is
     /// replacing its state with that of another member.
-    #[error("Group is temporarily offline and cannot answer queries")]
+    #[error("Group is temporarily offline and cannot answer queries{}", Hint)]
     Offline(M::Query),
     /// This node has left the group, or the network is closed.
     #[error("Group is terminated")]
@@ -207,6 +213,9 @@ pub enum QueryError<M: StateMachine> {
     /// The group has stopped on this node.
     #[error("Group has stopped on this node: {1}")]
     Halted(M::Query, #[source] Halted),
+    /// The group's members accept none of this node's tickets.
+    #[error("This node has no ticket that admits it to the group")]
+    NotAllowed(M::Query),
 }
 
 impl<M: StateMachine> fmt::Debug for QueryError<M> {
@@ -217,6 +226,7 @@ impl<M: StateMachine> fmt::Debug for QueryError<M> {
             Self::Encoding(..) => "Encoding",
             Self::Overloaded(_) => "Overloaded",
             Self::Panicked(_) => "Panicked",
+            Self::NotAllowed(_) => "NotAllowed",
             Self::Halted(..) => "Halted",
         };
         write!(f, "{name}({self})")

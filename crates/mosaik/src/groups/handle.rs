@@ -3,6 +3,7 @@
 use {
     super::{
         applier::{Answer, Applier, Asked},
+        blocked::Hint,
         bond::Bonds,
         builder::View,
         config::GroupConfig,
@@ -199,7 +200,19 @@ impl<M: StateMachine> Group<M> {
     ) -> impl Future<Output = Result<QueryResultAt<M>, QueryError<M>>> + Send + Sync + 'static + use<M>
     {
         let answer = self.ask(query, consistency);
-        async move { answer.await.unwrap_or(Err(QueryError::GroupTerminated)) }
+        let shared = Arc::clone(&self.0.shared);
+        async move {
+            match answer.await.unwrap_or(Err(QueryError::GroupTerminated)) {
+                Err(QueryError::Offline(query)) if shared.is_refused() => {
+                    Err(QueryError::NotAllowed(query))
+                }
+                Err(QueryError::Offline(query)) => {
+                    Hint::set(shared.status.lock().stall.clone());
+                    Err(QueryError::Offline(query))
+                }
+                answer => answer,
+            }
+        }
     }
 
     /// Hands leadership over to `peer`, or to the most suitable member. Does nothing if this node
@@ -235,9 +248,13 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    fn wish(&self, wish: Wish) {
+    pub(super) fn wish(&self, wish: Wish) {
         let slot = self.0.slot;
         self.0.inbox.tell(Command::Wish { slot, wish });
+    }
+
+    fn is_refused(&self) -> bool {
+        !self.0.config.auth().is_empty() && self.0.shared.is_refused()
     }
 
     fn ask(&self, query: M::Query, consistency: Consistency) -> oneshot::Receiver<Answer<M>> {
@@ -245,6 +262,7 @@ impl<M: StateMachine> Group<M> {
         let asked = Asked { query, reply };
         match consistency {
             Consistency::Weak => self.0.applier.query(asked),
+            Consistency::Strong if self.is_refused() => asked.fail(QueryError::NotAllowed),
             Consistency::Strong => {
                 let question: Question = Box::new(asked);
                 let slot = self.0.slot;
@@ -279,6 +297,7 @@ impl<M: StateMachine> Group<M> {
     {
         let count = commands.len() as u64;
         let sent = match encode::<M>(&commands) {
+            Ok(_) if self.is_refused() => Err(NotSent::NotAllowed),
             Ok((encoded, bytes)) => {
                 let (to, settled) = oneshot::channel();
                 let reply = match wanted {
@@ -335,6 +354,7 @@ enum NotSent {
     Encoding(crate::primitives::encoding::EncodeError),
     Unreadable(String),
     Overloaded,
+    NotAllowed,
     Closed,
 }
 
@@ -354,6 +374,7 @@ impl NotSent {
             Self::Encoding(error) => CommandError::Encoding(commands, error),
             Self::Unreadable(why) => CommandError::Unreadable(commands, why.into()),
             Self::Overloaded => CommandError::Overloaded(commands),
+            Self::NotAllowed => CommandError::NotAllowed(commands),
             Self::Closed => CommandError::GroupTerminated,
         }
     }
@@ -412,7 +433,13 @@ fn not_done<M: StateMachine>(
     shared: &Shared,
 ) -> CommandError<M> {
     match settled.outcome {
-        Outcome::NotDone(NotDone::Offline) => CommandError::Offline(commands),
+        Outcome::NotDone(NotDone::Offline) if shared.is_refused() => {
+            CommandError::NotAllowed(commands)
+        }
+        Outcome::NotDone(NotDone::Offline) => {
+            Hint::set(shared.status.lock().stall.clone());
+            CommandError::Offline(commands)
+        }
         Outcome::NotDone(NotDone::Overloaded) => CommandError::Overloaded(commands),
         Outcome::NotDone(NotDone::Size) => CommandError::TooLarge {
             commands,

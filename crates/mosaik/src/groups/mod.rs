@@ -14,6 +14,7 @@
 
 mod admission;
 mod applier;
+mod blocked;
 mod bond;
 mod builder;
 mod config;
@@ -33,6 +34,7 @@ mod lanes;
 mod link;
 mod log_store;
 mod machine;
+mod manage;
 mod metrics;
 mod query;
 mod registry;
@@ -47,6 +49,7 @@ mod watcher;
 mod when;
 
 pub(crate) use {
+    blocked::Hint,
     registry::Overview,
     stored::{Stored, stored},
 };
@@ -71,6 +74,7 @@ pub use {
     machine::{
         Command, LeadershipPreference, NoOp, Query, QueryResult, StateMachine, StateMachineMessage,
     },
+    manage::ManageError,
     query::{Consistency, QueryResultAt},
     registry::Groups,
     stall::Stall,

@@ -321,7 +321,15 @@ impl Groups {
             // Without a driver the group ends here and now.
             inbox.tell(Command::Join(Box::new(join)));
             let leadership = shared.leadership.subscribe();
-            waiting::for_members(&self.0.discovery, &config, leadership, |now| now.online);
+            let shown = Arc::downgrade(&shared);
+            let status = move || Some(shown.upgrade()?.status.lock().clone());
+            waiting::for_members(
+                &self.0.discovery,
+                &config,
+                leadership,
+                |now| now.online,
+                status,
+            );
         }
         GroupInner {
             slot,
@@ -331,6 +339,7 @@ impl Groups {
                 local,
                 shared.leadership.subscribe(),
                 shared.progress.subscribe(),
+                shared.blocked.subscribe(),
             ),
             shared,
             applier,

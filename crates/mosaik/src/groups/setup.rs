@@ -3,6 +3,7 @@
 use {
     super::{
         admission::Admission,
+        blocked::Blocked,
         bond::BondsSender,
         config::GroupConfig,
         driver::{Command, Inbox, Question, Reply, Slot},
@@ -155,6 +156,7 @@ pub(crate) struct StoredState {
 pub(crate) struct Shared {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) progress: watch::Sender<Progress>,
+    pub(crate) blocked: watch::Sender<Blocked>,
     pub(crate) bonds: BondsSender,
     /// Made when somebody listens: a group that nobody listens to keeps no events.
     events: OnceLock<broadcast::Sender<Event>>,
@@ -171,6 +173,7 @@ impl Shared {
         Self {
             leadership: watch::Sender::default(),
             progress: watch::Sender::default(),
+            blocked: watch::Sender::default(),
             bonds: BondsSender::new(),
             events: OnceLock::new(),
             status: Mutex::default(),
@@ -195,8 +198,26 @@ impl Shared {
         self.ended.send_replace(true);
     }
 
+    /// Shows which member shuts this node out, if any does.
+    pub(crate) fn set_refused(&self, by: Option<PeerId>) {
+        self.status.lock().refused_by = by;
+        self.blocked
+            .send_if_modified(|blocked| core::mem::replace(&mut blocked.refused_by, by) != by);
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        self.blocked.borrow().refused_by.is_some()
+    }
+
     /// Tells whoever listens.
     pub(crate) fn tell(&self, event: Event) {
+        match &event {
+            Event::Stalled(stall) => self
+                .blocked
+                .send_modify(|now| now.stall = Some(stall.clone())),
+            Event::Resumed => self.blocked.send_modify(|now| now.stall = None),
+            _ => {}
+        }
         if let Some(events) = self.events.get() {
             // Whoever listened may have stopped.
             let _ = events.send(event);

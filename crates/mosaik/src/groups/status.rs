@@ -111,6 +111,11 @@ pub struct GroupStatus {
     pub quiet: bool,
     /// Why the group cannot continue, if it has been without a majority for a few seconds.
     pub stall: Option<Stall>,
+    /// A member that accepts none of this node's tickets, if no other member admits it. Commands
+    /// and strong queries fail with `NotAllowed` meanwhile.
+    pub refused_by: Option<PeerId>,
+    /// Whether the entry that set this membership is committed.
+    pub(crate) is_membership_committed: bool,
     /// Index of the log entry that set this membership.
     pub(crate) membership_index: u64,
     /// Voters that have come back as new members, without what they had.

@@ -1,12 +1,14 @@
 //! [`When`]: futures that wait for a condition of a group.
 //!
-//! They watch two values that the group's driver updates: leadership, which changes rarely, and the
-//! progress of the log, which changes all the time.
+//! They watch values that the group's driver updates: leadership and obstacles, which change rarely,
+//! and the progress of the log, which changes all the time.
 
 use {
     super::{
+        blocked::Blocked,
         cursor::Cursor,
         index::{Index, Term},
+        stall::Stall,
         watcher::{CursorWatcher, Place},
     },
     crate::PeerId,
@@ -58,6 +60,7 @@ pub struct When {
     local: PeerId,
     leadership: watch::Receiver<Leadership>,
     progress: watch::Receiver<Progress>,
+    blocked: watch::Receiver<Blocked>,
 }
 
 impl When {
@@ -65,11 +68,13 @@ impl When {
         local: PeerId,
         leadership: watch::Receiver<Leadership>,
         progress: watch::Receiver<Progress>,
+        blocked: watch::Receiver<Blocked>,
     ) -> Self {
         Self {
             local,
             leadership,
             progress,
+            blocked,
         }
     }
 
@@ -136,6 +141,40 @@ impl When {
         }
     }
 
+    /// Resolves when the group cannot continue because too many voters are missing. The [`Stall`]
+    /// names them and the remedy. An ordinary election is not a stall.
+    pub fn stalled(&self) -> impl Future<Output = Stall> + Send + Sync + 'static + use<> {
+        self.blocked(|blocked| blocked.stall.clone())
+    }
+
+    /// Resolves when this node is shut out for lack of a valid ticket, with a member that refuses
+    /// it. See [`GroupStatus::refused_by`](super::GroupStatus::refused_by).
+    pub fn refused(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
+        self.blocked(|blocked| blocked.refused_by)
+    }
+
+    /// Resolves with the first value that `find` returns.
+    pub(crate) fn blocked<T, F>(
+        &self,
+        find: F,
+    ) -> impl Future<Output = T> + Send + Sync + 'static + use<T, F>
+    where
+        T: Send + Sync + 'static,
+        F: Fn(&Blocked) -> Option<T> + Send + Sync + 'static,
+    {
+        let mut blocked = self.blocked.clone();
+        async move {
+            loop {
+                if let Some(found) = find(&blocked.borrow_and_update()) {
+                    return found;
+                }
+                if blocked.changed().await.is_err() {
+                    return core::future::pending().await;
+                }
+            }
+        }
+    }
+
     /// Watches the end of this member's log. Entries there may be replaced until they are
     /// committed.
     pub fn log(&self) -> CursorWatcher<Cursor> {
@@ -197,7 +236,12 @@ mod tests {
         let local = SecretKey::generate().public();
         let leadership = watch::Sender::new(Leadership::default());
         let progress = watch::Sender::new(Progress::default());
-        let when = When::new(local, leadership.subscribe(), progress.subscribe());
+        let when = When::new(
+            local,
+            leadership.subscribe(),
+            progress.subscribe(),
+            watch::channel(Blocked::default()).1,
+        );
         Fed {
             local,
             leadership,

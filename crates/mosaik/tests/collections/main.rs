@@ -8,6 +8,7 @@ mod durable;
 mod expiry;
 mod handles;
 mod kinds;
+mod lifecycle;
 mod linearizable;
 mod locks;
 #[path = "../support/namespace.rs"]
@@ -15,6 +16,7 @@ mod namespace;
 mod outcomes;
 mod permits;
 mod processes;
+mod refusals;
 #[allow(dead_code, reason = "other tests cut more")]
 #[path = "../processes/router.rs"]
 mod router;

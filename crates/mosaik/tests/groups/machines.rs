@@ -275,9 +275,14 @@ async fn only_members_with_a_ticket_meet() {
         .await
         .expect("executed");
     within("there too", groups[1].when().committed().reaches(1)).await;
-    // The third founds a group of its own, for nobody lets it in.
-    within("alone", groups[2].when().online()).await;
-    assert_eq!(groups[2].leader(), Some(ids[2]));
+    // Nobody lets the third in, and it is told so.
+    let by = within("refused", groups[2].when().refused()).await;
+    assert!(ids[..2].contains(&by));
+    let refused = within("an answer", groups[2].execute(vec![2])).await;
+    assert!(matches!(
+        refused,
+        Err(mosaik::groups::CommandError::NotAllowed(_))
+    ));
     assert!(groups[2].bonds().is_empty() && groups[2].committed().is_zero());
     assert!(!groups[0].bonds().contains_peer(&ids[2]));
 }

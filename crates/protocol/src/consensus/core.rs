@@ -253,7 +253,7 @@ impl Core {
             Input::Leave => self.on_leave(out),
             Input::Recover => self.recover(out),
             Input::Remove(member) => self.on_leave_request(member, member, out),
-            Input::Refused(refused) => self.refused = refused,
+            Input::Refused(refused) => self.on_refused(refused),
         }
     }
 

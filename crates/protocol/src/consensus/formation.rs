@@ -218,6 +218,16 @@ impl Core {
         }
     }
 
+    /// A node that has just been admitted needs time to hear of the group before it may found one.
+    pub(super) fn on_refused(&mut self, refused: bool) {
+        if let Role::Fresh(fresh) = &mut self.role
+            && self.refused
+        {
+            fresh.since = self.now;
+        }
+        self.refused = refused;
+    }
+
     /// A join speaks of the lineage it is about, though its sender does not belong to it yet.
     fn ask_to_join(&mut self, lineage: Lineage, contact: Member, out: &mut Outputs) {
         let member = self.me();

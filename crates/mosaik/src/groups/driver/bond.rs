@@ -6,6 +6,7 @@ use {
         inbox::{Command, Inbox, Slot, Wish},
         io::{Io, backoff, peer_key, random},
         member::Member,
+        refusals::Evidence,
         timers::Timer,
     },
     crate::{
@@ -52,6 +53,7 @@ pub(super) struct Bond {
     failures: u32,
     /// What the peer may do, as its tickets said last.
     rights: Option<Rights>,
+    pub(super) evidence: Evidence,
 }
 
 impl Bond {
@@ -64,6 +66,7 @@ impl Bond {
             waits: false,
             failures: 0,
             rights: None,
+            evidence: Evidence::default(),
         }
     }
 }
@@ -143,6 +146,7 @@ impl Member {
             io.timers
                 .set(Timer::Bond(self.slot, key), &mut bond.timer, None);
             io.peers.part(&bond.peer, self.slot, &mut io.timers);
+            self.review_refusals(io);
         }
     }
 
@@ -183,6 +187,9 @@ impl Member {
             Answer::Accepted(rights) => rights,
             Answer::Later(info) => return self.ask(info, Some(*hello), io),
             Answer::Refused(reason) => {
+                if code_of(&reason) == reasons::NotAllowed::REASON.code {
+                    self.back_refusal(peer_key(&peer), hello, io);
+                }
                 io.peers.answer(
                     peer,
                     Frame::Refused {
@@ -201,6 +208,7 @@ impl Member {
             Bond::new(peer)
         });
         bond.rights = Some(rights);
+        bond.evidence.is_proven = true;
         io.peers.set_proven(&peer);
         let heard = bond.handshake.hear(hello);
         if heard.renewed {
@@ -210,6 +218,35 @@ impl Member {
             self.introduce(key, io);
         }
         self.try_up(key, io);
+        self.review_refusals(io);
+    }
+
+    /// Says hello ahead of refusing a peer's tickets: our proof makes the refusal credible. Once per
+    /// attempt, so that two nodes that refuse each other fall silent.
+    fn back_refusal(&mut self, key: PeerKey, hello: &Hello, io: &mut Io) {
+        let Some(bond) = self.bonds.get_mut(&key) else {
+            return;
+        };
+        bond.evidence.is_proven = false;
+        let is_new = std::mem::replace(&mut bond.evidence.answered, hello.nonce) != hello.nonce;
+        if is_new && hello.heard == 0 && bond.up.is_none() {
+            self.introduce(key, io);
+        }
+        self.review_refusals(io);
+    }
+
+    /// Records the reason that a peer gave for refusing or ending a bond.
+    fn note_reason(&mut self, key: PeerKey, code: u32, io: &mut Io) {
+        if let Some(bond) = self.bonds.get_mut(&key) {
+            bond.evidence.refuses_us = code == reasons::NotAllowed::REASON.code;
+        }
+        self.review_refusals(io);
+    }
+
+    /// Whether a peer's tickets let it write when they were last checked.
+    pub(super) fn could_write(&self, peer: &PeerId) -> bool {
+        let rights = self.bonds.get(&peer_key(peer)).and_then(|bond| bond.rights);
+        rights.is_some_and(|rights| rights.may_write())
     }
 
     /// Whether a peer that says hello is of the group.
@@ -334,12 +371,14 @@ impl Member {
             has_tried: false,
         });
         bond.failures = 0;
+        bond.evidence.refuses_us = false;
         bond.waits = false;
         let look = self.admission.look_again(&rights);
         let at = look.map(|left| io.now + left);
         io.timers
             .set(Timer::Bond(self.slot, key), &mut bond.timer, at);
         self.shared.metrics.bonds.increment(1.0);
+        self.review_refusals(io);
         self.shared.tell(Event::Bonded(peer));
         self.handle(Input::LinkUp(key), io);
     }
@@ -361,6 +400,7 @@ impl Member {
         self.shared.metrics.bonds.decrement(1.0);
         self.shared.tell(Event::Unbonded { peer, reason });
         self.handle(Input::LinkDown(key), io);
+        self.review_refusals(io);
     }
 
     /// A lane to the peer can be written.
@@ -373,11 +413,13 @@ impl Member {
     /// What was said on the lanes is void. A bond that was up is made anew at once, where there
     /// is a lane; an attempt that was under way has failed.
     pub(super) fn on_lanes_lost(&mut self, key: PeerKey, io: &mut Io) {
-        let Some(bond) = self.bonds.get(&key) else {
+        let Some(bond) = self.bonds.get_mut(&key) else {
             return;
         };
+        bond.evidence = Evidence::default();
         let (was_up, had_spoken) = (bond.up.is_some(), bond.handshake.has_spoken());
         self.take_down(key, UnexpectedClose.into(), io);
+        self.review_refusals(io);
         if !self.is_wanted(key) {
             self.forget(key, io);
         } else if was_up {
@@ -398,6 +440,7 @@ impl Member {
             .get(&key)
             .is_some_and(|bond| bond.up.is_none() && bond.handshake.nonce() == nonce);
         if current {
+            self.note_reason(key, code, io);
             self.refused(peer, application_close(code), Side::Peer);
             self.try_later(key, io);
         }
@@ -418,6 +461,7 @@ impl Member {
     /// A peer ends the bond.
     pub(super) fn on_bye(&mut self, peer: PeerId, code: u32, io: &mut Io) {
         let key = peer_key(&peer);
+        self.note_reason(key, code, io);
         self.take_down(key, application_close(code), io);
         self.try_later(key, io);
     }
@@ -483,7 +527,13 @@ impl Member {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
         };
-        let Some(up) = &bond.up else { return };
+        let Some(up) = &bond.up else {
+            // A peer that we refused may have a ticket now, and need not wait out the backoff.
+            if bond.evidence.answered != 0 {
+                self.introduce(key, io);
+            }
+            return;
+        };
         // Where it has left the catalog, what it said last counts all the same.
         let known = io.discovery.entry(&bond.peer);
         let info = known.unwrap_or_else(|| PeerInfo::signed(up.state.entry(), None));

@@ -75,6 +75,8 @@ pub(super) struct Member {
     pub(super) shared: Driven,
     pub(super) bonds: BTreeMap<PeerKey, Bond>,
     pub(super) admission: Admission,
+    /// Whether the core was told that a member refuses this node.
+    pub(super) is_refused: bool,
     /// Peers about which the program's code is being asked, and what they have said meanwhile.
     pub(super) asked: BTreeMap<PeerKey, Option<Hello>>,
     /// Peers that discovery shows in the group.
@@ -158,6 +160,7 @@ impl Member {
             shared: join.shared,
             bonds: BTreeMap::new(),
             admission: join.admission,
+            is_refused: false,
             asked: BTreeMap::new(),
             listed: Listed::default(),
             wanted: BTreeSet::new(),
@@ -549,6 +552,8 @@ impl Member {
             members,
             can_lose: status.strength.map(|strength| strength.spare),
             membership_index: status.membership_index.0,
+            is_membership_committed: status.membership_index <= status.commit,
+            refused_by: shown.refused_by,
             lost_voters: self
                 .core
                 .lost_voters()

@@ -21,6 +21,7 @@ mod outputs;
 mod pacing;
 mod peers;
 mod probe;
+mod refusals;
 mod run;
 mod timers;
 

@@ -1,0 +1,160 @@
+//! Leaving, deleting and recovering a collection.
+
+use {
+    super::{
+        Error, OrderedKey,
+        replicated::Replicated,
+        state::{
+            CellKind, Keyed, KeyedOperation, Lease, List, ListOperation, MapKind, OnceKind, Queue,
+            QueueOperation, SetKind, Single, SingleOperation, State,
+        },
+    },
+    crate::groups::ManageError,
+};
+
+/// What deleting does to a collection's content.
+pub(super) enum Deletion<O> {
+    /// This operation removes it on every node.
+    Clear(O),
+    /// It cannot be removed from other nodes, so there must be none.
+    IfAlone,
+    /// Its holders rely on it, so there must be none.
+    IfEmpty,
+}
+
+/// A state that can be deleted.
+pub(super) trait Delete: State {
+    fn deletion() -> Deletion<Self::Operation<'static>>;
+}
+
+macro_rules! deletion {
+    ($([$($generics:tt)*] $state:ty => $deletion:expr,)*) => {$(
+        impl<$($generics)*> Delete for $state {
+            fn deletion() -> Deletion<Self::Operation<'static>> {
+                $deletion
+            }
+        }
+    )*};
+}
+
+deletion! {
+    [] Keyed<MapKind> => Deletion::Clear(KeyedOperation::Clear),
+    [] Keyed<SetKind> => Deletion::Clear(KeyedOperation::Clear),
+    [] List => Deletion::Clear(ListOperation::Clear),
+    [P: OrderedKey] Queue<P> => Deletion::Clear(QueueOperation::Clear),
+    [] Single<CellKind> => Deletion::Clear(SingleOperation::Clear),
+    [] Single<OnceKind> => Deletion::IfAlone,
+    [] Lease => Deletion::IfEmpty,
+}
+
+impl<S: Delete> Replicated<S> {
+    pub(super) async fn leave(&self) -> Result<(), ManageError> {
+        if self.group.is_voter().await? {
+            // Without a majority, the others would go on counting a voter that has no data.
+            self.confirm_majority().await?;
+            if self.status().voters().count() == 1 && self.len() > 0 {
+                return Err(ManageError::LastVoter);
+            }
+        }
+        self.group.leave().await;
+        Ok(())
+    }
+
+    pub(super) async fn delete(&self) -> Result<(), ManageError> {
+        self.confirm_majority().await?;
+        let cleared = match S::deletion() {
+            Deletion::Clear(operation) => Some(self.submit((), Ok(operation))),
+            Deletion::IfAlone if self.status().members.len() == 1 => None,
+            Deletion::IfAlone | Deletion::IfEmpty if self.len() == 0 => None,
+            Deletion::IfAlone | Deletion::IfEmpty => return Err(ManageError::InUse),
+        };
+        if let Some(cleared) = cleared {
+            let version = cleared.await.map_err(|error| manage_error(&error))?;
+            if !version.applied() && self.len() > 0 {
+                return Err(ManageError::NotAllowed);
+            }
+        }
+        self.group.leave().await;
+        Ok(())
+    }
+
+    pub(super) async fn recover(&self) -> Result<(), ManageError> {
+        if !self.votes {
+            return Err(ManageError::CannotVote);
+        }
+        self.group.recover_stalled().await?;
+        // The content is complete once the new leader has applied its log.
+        let confirmed = self.confirm_majority().await;
+        confirmed.map_err(|_| ManageError::Unknown)
+    }
+
+    async fn confirm_majority(&self) -> Result<(), ManageError> {
+        self.group.await_online().await?;
+        let refreshed = self.refreshed().await;
+        refreshed.map(drop).map_err(|error| manage_error(&error))
+    }
+}
+
+const fn manage_error(error: &Error<()>) -> ManageError {
+    match error {
+        Error::NotAllowed(()) => ManageError::NotAllowed,
+        Error::OtherType(..) => ManageError::OtherType,
+        Error::NetworkDown | Error::Halted(..) => ManageError::Ended,
+        Error::Unknown(()) => ManageError::Unknown,
+        _ => ManageError::Offline,
+    }
+}
+
+/// The methods of every handle (`member`) and of writers (`writer`). The handle has the field
+/// `shared`.
+macro_rules! lifecycle {
+    (member) => {
+        /// Receives what happens to the collection's group on this node from now on, such as
+        /// stalls, refusals and merges.
+        pub fn events(&self) -> tokio::sync::broadcast::Receiver<$crate::groups::Event> {
+            self.shared.group.events()
+        }
+
+        /// Leaves the collection for good: this node gives up its vote and erases its stored copy.
+        /// The other nodes keep the content. All handles on this node stop working; opening the
+        /// collection again joins it as a new member.
+        ///
+        /// A voter can leave only while the group has a majority, and the last voter only if the
+        /// collection is empty. Voters must leave one at a time for that check to protect them.
+        pub async fn leave(&self) -> Result<(), $crate::groups::ManageError> {
+            self.shared.leave().await
+        }
+    };
+    (writer) => {
+        /// Removes the content on every node, then leaves the collection and erases this node's
+        /// stored copy. Other members keep an empty collection until they leave, and may write to
+        /// it again. Needs a majority.
+        ///
+        /// Fails with [`InUse`]($crate::groups::ManageError::InUse) for a lock that is held, and
+        /// for a `Once` that has a value and other members.
+        pub async fn delete(&self) -> Result<(), $crate::groups::ManageError> {
+            self.shared.delete().await
+        }
+
+        /// Continues a [stalled]($crate::collections::When::stalled) collection with this node as
+        /// its only voter, and resolves once it accepts writes. Fails if it has a leader.
+        ///
+        /// **Writes that only the missing voters had are lost.** If those voters are still running
+        /// elsewhere, the collection exists twice until the sides merge. Call this on one node
+        /// only, and only when you know that they are gone for good.
+        pub async fn recover(&self) -> Result<(), $crate::groups::ManageError> {
+            self.shared.recover().await
+        }
+
+        /// Removes a member that is gone for good, see
+        /// [`Group::remove_member`]($crate::groups::Group::remove_member).
+        pub async fn remove_member(
+            &self,
+            peer: $crate::PeerId,
+        ) -> Result<(), $crate::groups::ManageError> {
+            self.shared.group.remove_member(peer).await
+        }
+    };
+}
+
+pub(super) use lifecycle;

@@ -1,0 +1,65 @@
+//! Members that refuse this node's tickets.
+//!
+//! A refused node must not found a private group beside the real one, or acknowledge writes in one
+//! that it founded earlier. Anybody can send a refusal, so one counts only if the peer's own hello
+//! has proven the key and its tickets pass our validators.
+
+use {
+    super::{io::Io, member::Member},
+    crate::PeerId,
+    mosaik_protocol::consensus::Input,
+};
+
+/// What a peer has shown on the current lanes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Evidence {
+    /// We accepted its latest hello.
+    pub(super) is_proven: bool,
+    /// Its latest answer was `NotAllowed`.
+    pub(super) refuses_us: bool,
+    /// The nonce of its latest attempt that we refused and sent our own proof for.
+    pub(super) answered: u64,
+}
+
+impl Member {
+    /// Tells the core and the program whether this node is refused.
+    pub(super) fn review_refusals(&mut self, io: &mut Io) {
+        if !self.admission.needs_tickets() {
+            return;
+        }
+        let refuser = self
+            .bonds
+            .values()
+            .filter(|bond| bond.evidence.is_proven && bond.evidence.refuses_us)
+            .map(|bond| bond.peer)
+            .find(|peer| self.heeds_refusal_of(peer, io));
+        if self.is_refused != refuser.is_some() {
+            self.is_refused = refuser.is_some();
+            self.handle(Input::Refused(self.is_refused), io);
+            if let Some(peer) = refuser {
+                tracing::warn!(
+                    group = ?self.config.group_id(), peer = %peer.fmt_short(),
+                    "NotAllowed: a member of the group accepts none of this node's tickets; add a \
+                     valid one with `Discovery::add_ticket`",
+                );
+            }
+        }
+        // One member with outdated keys must not stop a node that the others admit.
+        let is_shut_out = self.bonds.values().all(|bond| bond.up.is_none());
+        self.shared.set_refused(refuser.filter(|_| is_shut_out));
+    }
+
+    /// Any member keeps a newcomer from founding, but a reader cannot stop a running group.
+    fn heeds_refusal_of(&self, peer: &PeerId, io: &Io) -> bool {
+        let Some(info) = io.discovery.entry(peer) else {
+            return false;
+        };
+        let may_write = match self.admission.of(&info) {
+            Some(Ok(rights)) => rights.may_write(),
+            Some(Err(_)) => return false,
+            // The validators' answer is out of date; the latest one stands.
+            None => self.could_write(peer),
+        };
+        may_write && !info.observes(self.config.group_id()) || self.core.status().lineage.is_none()
+    }
+}

@@ -1,0 +1,160 @@
+//! Changes to a group's membership that a program asks for and waits on.
+
+use {
+    super::{
+        driver::Wish, handle::Group, machine::StateMachine, stall::Stall, status::GroupStatus,
+    },
+    crate::PeerId,
+    core::time::Duration,
+    tokio::time::{Instant, sleep},
+};
+
+/// How often a pending change is checked, and requested again.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// The time within which a stall is reported.
+const STALL_REPORTED: Duration = Duration::from_secs(10);
+
+/// Why removing a member, or leaving, deleting or recovering a collection failed.
+///
+/// Except for [`ManageError::Unknown`] and [`ManageError::Ended`], nothing has changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ManageError {
+    /// The group has lost its majority.
+    #[error("{0}")]
+    Stalled(Stall),
+    /// No leader answered in time.
+    #[error("no leader of the group answered in time")]
+    Offline,
+    /// The change was requested but not confirmed in time. It may still happen.
+    #[error("the change was not confirmed in time, and may still happen")]
+    Unknown,
+    /// The group has ended on this node, or the network is closed.
+    #[error("the group has ended on this node")]
+    Ended,
+    /// This node has no valid ticket, or the handle's fencing token is outdated.
+    #[error("this node is not allowed to change the group")]
+    NotAllowed,
+    /// The peer is not in the group.
+    #[error("the peer is not a member of the group")]
+    NotAMember,
+    /// The member to be removed is this node or is connected to it, so it would join again.
+    #[error("the member is still running: stop it first, or have it leave")]
+    StillRunning,
+    /// Leaving would destroy the content.
+    #[error("this node is the collection's last voter: start another writer first, or delete it")]
+    LastVoter,
+    /// A lock is held, or other nodes are members of a collection that cannot be emptied.
+    #[error("the collection is in use")]
+    InUse,
+    /// The collection holds values of another type than the handle's.
+    #[error("the collection holds values of another type")]
+    OtherType,
+    /// The group has a leader, so recovering would split it.
+    #[error("the group has a leader and needs no recovery")]
+    NotStalled,
+    /// Readers and writers without a vote cannot lead a recovered group.
+    #[error("only a writer that votes can recover the group: open one, and recover there")]
+    CannotVote,
+}
+
+impl<M: StateMachine> Group<M> {
+    /// Removes a member that is gone for good, so that it no longer counts towards majorities.
+    /// Resolves once the removal is committed. Any member that may write can call this.
+    ///
+    /// The group needs a majority to do so; without one, see [`Group::recover`]. Removal is not a
+    /// ban: a member that starts again rejoins. Gives up after about 20 s with the default timing.
+    pub async fn remove_member(&self, peer: PeerId) -> Result<(), ManageError> {
+        if peer == self.0.local {
+            return Err(ManageError::StillRunning);
+        }
+        let mut was_member = false;
+        let mut timed_out = ManageError::Offline;
+        let removed = self.poll_status(|status| {
+            let is_member = status.members.iter().any(|member| member.peer == peer);
+            let has_asked = timed_out == ManageError::Unknown;
+            was_member |= is_member;
+            if status.leader.is_none() {
+                return obstacle(status).filter(|_| !has_asked).map(Err);
+            }
+            if !is_member {
+                let is_certain = status.is_membership_committed && !status.members.is_empty();
+                return is_certain.then(|| was_member.then_some(()).ok_or(ManageError::NotAMember));
+            }
+            // The bond with a killed member lingers for a few seconds.
+            if !self.bonds().contains_peer(&peer) {
+                self.wish(Wish::Remove(peer));
+                timed_out = ManageError::Unknown;
+            } else if !has_asked {
+                timed_out = ManageError::StillRunning;
+            }
+            None
+        });
+        let removed = removed.await;
+        removed.unwrap_or(Err(timed_out))
+    }
+
+    /// Like [`Group::recover`], but only if the group is stalled, and waits for the result.
+    pub(crate) async fn recover_stalled(&self) -> Result<(), ManageError> {
+        let stalled = self.poll_status(|status| match obstacle(status) {
+            Some(ManageError::Stalled(_)) => Some(Ok(())),
+            Some(other) => Some(Err(other)),
+            None => status.leader.map(|_| Err(ManageError::NotStalled)),
+        });
+        stalled.await.unwrap_or(Err(ManageError::Offline))?;
+        self.recover();
+        let led = self.poll_status(|status| {
+            (status.leader.is_some() && status.stall.is_none()).then_some(Ok(()))
+        });
+        led.await.unwrap_or(Err(ManageError::Unknown))
+    }
+
+    /// Waits until this member is online, or is known to be unable to get there.
+    pub(crate) async fn await_online(&self) -> Result<(), ManageError> {
+        let online = self.poll_status(|status| {
+            let is_online = self.0.shared.leadership.borrow().online;
+            obstacle(status).map(Err).or(is_online.then_some(Ok(())))
+        });
+        online.await.unwrap_or(Err(ManageError::Offline))
+    }
+
+    /// Whether this node is a voter, once its stored state has been read.
+    pub(crate) async fn is_voter(&self) -> Result<bool, ManageError> {
+        let votes = self.poll_status(|status| {
+            let votes = status.voters().any(|voter| voter.peer == self.0.local);
+            (status.incarnation != 0).then_some(Ok(votes))
+        });
+        votes.await.unwrap_or(Err(ManageError::Offline))
+    }
+
+    /// Checks the status until `decide` returns a result. `None` if that takes longer than finding
+    /// the group, giving up a dead voter and electing a leader should.
+    async fn poll_status<T>(
+        &self,
+        mut decide: impl FnMut(&GroupStatus) -> Option<Result<T, ManageError>>,
+    ) -> Option<Result<T, ManageError>> {
+        let timing = self.config().consensus();
+        let death = timing
+            .heartbeat_interval
+            .saturating_mul(timing.max_missed_heartbeats);
+        let patience = [death, timing.election_timeout, timing.bootstrap_delay]
+            .into_iter()
+            .fold(STALL_REPORTED, Duration::saturating_add);
+        let started = Instant::now();
+        while started.elapsed() < patience {
+            if *self.0.shared.ended.borrow() {
+                return Some(Err(ManageError::Ended));
+            }
+            if let Some(result) = decide(&self.status()) {
+                return Some(result);
+            }
+            sleep(INTERVAL).await;
+        }
+        None
+    }
+}
+
+fn obstacle(status: &GroupStatus) -> Option<ManageError> {
+    let refused = status.refused_by.map(|_| ManageError::NotAllowed);
+    refused.or_else(|| status.stall.clone().map(ManageError::Stalled))
+}
