@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Whoever comes late reads what was said before: it is there for as long as anybody is. `/who` tells
-//! who is there, and the end of the input (Ctrl-D) says goodbye.
+//! who is there, and the end of the input (Ctrl-D) says goodbye. Ctrl-C or closing the terminal
+//! leaves without a word, and the others carry on.
 
 use {
     mosaik::{
@@ -73,14 +74,24 @@ fn show(update: Update<(u64, Message)>) {
 async fn main() -> Result<(), Box<dyn Error>> {
     let name = std::env::args().nth(1);
     let name = name.unwrap_or_else(|| format!("guest {}", std::process::id()));
+    let shutdown = mosaik::shutdown_signal();
+    let network = Network::builder("example-chat").with_preset(Preset::Local);
+    let network = network.build().await?;
+    let outcome = tokio::select! {
+        outcome = chat(&network, name) => outcome,
+        () = shutdown => Ok(()),
+    };
+    network.close().await;
+    outcome
+}
+
+async fn chat(network: &Network, name: String) -> Result<(), Box<dyn Error>> {
     let says = |text: &str| Message {
         from: name.clone(),
         text: text.to_owned(),
     };
-    let network = Network::builder("example-chat").with_preset(Preset::Local);
-    let network = network.build().await?;
-    let messages = Vec::<Message>::writer(&network, "chat.messages");
-    let people = Map::<String, ()>::writer(&network, "chat.people");
+    let messages = Vec::<Message>::writer(network, "chat.messages");
+    let people = Map::<String, ()>::writer(network, "chat.people");
     messages.when().online().await;
     people.when().online().await;
 
@@ -109,6 +120,5 @@ async fn main() -> Result<(), Box<dyn Error>> {
             break;
         }
     }
-    network.close().await;
     Ok(())
 }

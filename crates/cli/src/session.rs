@@ -22,10 +22,8 @@ use {
     std::{
         io::{self, IsTerminal, Write},
         sync::LazyLock,
-        time::Instant,
     },
     tokio::{
-        signal::unix::{SignalKind, signal},
         sync::{broadcast::error::RecvError, watch},
         time::timeout,
     },
@@ -223,28 +221,14 @@ impl Peer {
 /// Listens to whoever asks the process to end: what runs then ends in good order, and at once when
 /// it is asked again. `before_exit` runs before it ends at once.
 pub(crate) fn watch_signals(before_exit: fn()) {
-    let signals = (
-        signal(SignalKind::terminate()),
-        signal(SignalKind::interrupt()),
-    );
-    let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
-        // Without a handler a signal ends the process, which is what it asks for.
-        return;
-    };
+    let first = mosaik::shutdown_signal();
     tokio::spawn(async move {
-        let mut first = None;
-        loop {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-            if first.is_some_and(|first: Instant| first.elapsed() > SAME_REQUEST) {
-                before_exit();
-                std::process::exit(130);
-            }
-            first.get_or_insert_with(Instant::now);
-            ASKED.send_replace(true);
-        }
+        first.await;
+        ASKED.send_replace(true);
+        tokio::time::sleep(SAME_REQUEST).await;
+        mosaik::shutdown_signal().await;
+        before_exit();
+        std::process::exit(130);
     });
 }
 

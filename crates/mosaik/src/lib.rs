@@ -74,7 +74,7 @@ pub use {
     iroh,
     iroh::{SecretKey, Signature},
     mosaik_macros::{__collection_impl, __function_impl, __stream_impl, __unique_id_impl},
-    network::{Network, NetworkId, PeerId},
+    network::{Network, NetworkId, PeerId, shutdown_signal},
     primitives::{Datum, Digest, Tag, UniqueId},
     streams::{ConsumerOf, Criteria, ProducerOf, StreamConsumer, StreamId, StreamProducer},
 };

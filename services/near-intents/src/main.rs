@@ -32,6 +32,7 @@ mod user;
 
 use {
     clap::{Parser, Subcommand},
+    mosaik::futures::future::OptionFuture,
     node::Node,
     std::{process::ExitCode, time::Duration},
 };
@@ -137,10 +138,13 @@ async fn main() -> ExitCode {
             Role::Traders { node, plan } => load::trade(&node, &plan).await,
         }
     };
+    // Not called for the others: its handlers would keep signals from ending them.
+    let shutdown = OptionFuture::from(is_node.then(mosaik::shutdown_signal));
+    // Dropping `node` closes its network, and waits for that.
     let done = tokio::select! {
         done = node => done,
         end = abandoned(), if attended => end.map_err(Into::into),
-        end = tokio::signal::ctrl_c(), if is_node && !attended => end.map_err(Into::into),
+        Some(()) = shutdown => Ok(()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -261,7 +261,8 @@ impl Network {
         self.set_aside.as_deref()
     }
 
-    /// Leaves the network.
+    /// Leaves the network. To do so on SIGTERM, SIGINT and SIGHUP, wait for
+    /// [`shutdown_signal`](crate::shutdown_signal) first.
     ///
     /// Consumers end at once, and so do calls that handlers are answering
     /// ([`Handler::drain`](crate::functions::Handler::drain) lets them end first). Producers, including those that were dropped before, deliver the

@@ -16,6 +16,7 @@ pub(crate) mod links;
 mod local;
 mod preset;
 mod relay;
+mod shutdown;
 mod status;
 mod store;
 pub(crate) mod tasks;
@@ -32,6 +33,7 @@ pub use {
     local::LocalNode,
     preset::{Preset, UnknownPreset},
     relay::RelayTokenError,
+    shutdown::shutdown_signal,
     status::{NetworkStatus, NotDirect, PeerPath, PeerStatus, RelayHealth},
     store::DamagedData,
 };
