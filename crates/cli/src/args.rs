@@ -73,8 +73,8 @@ pub(crate) enum Command {
     /// Read, write and watch a map that all nodes of a network share.
     #[command(subcommand, after_help = MAP_HELP)]
     Map(MapCommand),
-    /// Look after the groups that a node keeps on disk: status, backup, restore, recover.
-    #[command(subcommand)]
+    /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
+    #[command(subcommand, after_help = GROUP_HELP)]
     Group(GroupCommand),
     /// Look into evidence of trusted hardware, verify it, and compute what it should say.
     #[cfg(feature = "attest")]
@@ -128,13 +128,31 @@ Anywhere else:
   mosaik map get --network shop prices apple
 Programs open the same map as `Map::<String, serde_json::Value>`.
 
-The map can be used while more than half of its keepers run: keep it on one machine, or on three. Before you
-replace one of them, wait until the others and the new one say that the map can be used. With --data-dir, a
-keeper has its content again after a restart.
+A new keeper copies the content from the keepers and watchers that it can reach, and never starts an
+empty map beside them. With --data-dir, a keeper also has the content after a restart. Stop keepers
+with Ctrl-C, SIGTERM or SIGHUP, so that they hand the map over.
 
-If too many keepers are lost, a new one may found the map anew. When somebody comes back who has the old
-content, both are merged, and old values can replace newer ones. With three keepers, `--min-keepers 2` in all
-commands prevents that.";
+  1 keeper   The map waits while it is down. Without --data-dir, only watchers still have the content.
+  2 keepers  Either can stop. If the follower crashes, the leader continues. If the leader crashes, the
+             other continues only if the leader had no --data-dir and ran on the same machine.
+  3 keepers  Any one can fail. Use this for failover between machines. Keepers with --data-dir keep
+             their vote while stopped: retire one with `mosaik map leave`.
+
+If the map cannot continue, every command says within 10 s which keepers are missing and what to do.
+
+Keepers that start without seeing each other each found a map, and merge when they meet. With three
+keepers, `--min-keepers 2` in all commands prevents that. Choose it at the start: another value opens
+another map.";
+
+const GROUP_HELP: &str = "\
+Every map, lock and other collection is a group. A group needs a majority of its voters.
+
+  a voter is gone for good, a majority is left    mosaik group remove-member GROUP MEMBER
+  a majority is gone for good                     mosaik group recover GROUP
+  all data is lost, or you want an earlier state  mosaik group restore FROM DIR
+
+`status`, `recover` and `remove-member` find the nodes that you run on this machine, with or without a
+data directory. Name a data directory to address that node only.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MapCommand {
@@ -180,9 +198,31 @@ pub(crate) enum MapCommand {
         map: MapArgs,
     },
     /// Write all entries, and then every change: `set`, `rm` or `clear`, with tabs in between.
+    ///
+    /// With --timeout, fails once the map has been unavailable for that long. A map that merely does
+    /// not change is no failure.
     Watch {
         #[command(flatten)]
         map: MapArgs,
+    },
+    /// Retire a stopped keeper: give up its vote and erase its copy. The other keepers must be running.
+    Leave {
+        #[command(flatten)]
+        map: MapArgs,
+        /// The keeper's data directory.
+        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+        data_dir: PathBuf,
+    },
+    /// Remove all entries on every node. Running keepers go on with an empty map.
+    Delete {
+        #[command(flatten)]
+        map: MapArgs,
+        /// Act as the stopped keeper with this data directory, and erase the map from it too.
+        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+        data_dir: Option<PathBuf>,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -197,7 +237,8 @@ pub(crate) struct MapArgs {
     #[arg(value_parser = names::parse)]
     pub(crate) store: String,
     /// Found the map only with this many nodes that keep it. With more than half of all that will ever keep it,
-    /// it cannot be founded twice with different content. Must be the same in all commands.
+    /// it cannot be founded twice with different content. Must be the same in all commands: another
+    /// value opens another map.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=5))]
     pub(crate) min_keepers: u32,
 }
@@ -214,11 +255,17 @@ pub(crate) enum GroupCommand {
     #[command(after_help = RESTORE_HELP)]
     Restore(RestoreArgs),
     /// Continue a group from one member after a majority of its voters was lost for good.
-    #[command(after_help = RECOVER_HELP)]
+    #[command(after_help = RECOVER_HELP, override_usage = "mosaik group recover [OPTIONS] [DIR] <GROUP>")]
     Recover(RecoverArgs),
+    /// Remove a member that is gone for good, so that it no longer counts towards majorities.
+    #[command(after_help = REMOVE_HELP, override_usage = "mosaik group remove-member [OPTIONS] [DIR] <GROUP> <MEMBER>")]
+    RemoveMember(RemoveArgs),
 }
 
 const STATUS_HELP: &str = "\
+Without DIR, shows every node that you run on this machine and that has joined a group. A stalled
+group is shown with its missing voters and the command that helps.
+
 DIR is the directory that the program gives to `with_data_dir`. If no program uses it, the command
 shows what is stored there. Only the user that the node runs as can ask a running node, and root.";
 
@@ -234,28 +281,51 @@ started from the backup is the same node to all others, so keep the backup as se
 directory, and never run the node twice.";
 
 const RESTORE_HELP: &str = "\
-Then start the program with the new directory. Its members count as new ones, because they may hold
-less than they once acknowledged: they vote again once the others have brought them up to date. If
-all members of a group are restored, the group continues from the most recent backup.
+Then start the program with the new directory. The node must not run anywhere else. To return a group
+to its backups, stop all of its voters, restore each, and start them: the group continues from the
+most recent backup.
 
-If some members still have their data, restore one node at a time and wait until `mosaik group
-status` shows it as a voter. The node must not run anywhere else.";
+A restored state is never merged with later writes. Readers and watchers reset to it. Members without
+a leader follow it too, and first save their data under `set-aside/` in their data directory. If both
+the restored and the original group have a leader, they stay apart and say so.";
 
 const RECOVER_HELP: &str = "\
 GROUP is the group's id as `mosaik group status` or a log shows it; the first digits are enough.
 
-Commands that only the lost voters had stored are lost. First try to get enough of the voters back. If
-several members are left, run this on the one with the most commands, and only there. Members that
-come back later join the group that this one continues.
+Commands that only the lost voters had stored are lost. First try to get enough of the voters back.
+Otherwise run this once, on one machine. Members that come back later join the continued group.
+
+Without DIR or --node, the command chooses a voting writer on this machine, preferably one with a data
+directory. That may be a new one which is still waiting to join: it continues from the best copy that
+it can reach, including a reader's. Keep the remaining members running.
 
 The command fails, and changes nothing, while a majority of the voters answers.";
+
+const REMOVE_HELP: &str = "\
+GROUP and MEMBER are ids as `mosaik group status` shows them; the first digits are enough.
+
+Stop the member first. The group needs a majority to remove it; without one, see `mosaik group
+recover`. Removal is not a ban: a member that starts again rejoins.";
+
+/// Which of the nodes on this machine.
+#[derive(Debug, Args)]
+pub(crate) struct NodeArgs {
+    /// Only nodes in this network: its name, or the beginning of its id.
+    #[arg(short, long, value_name = "NAME", value_parser = names::parse)]
+    pub(crate) network: Option<String>,
+    /// Only the node whose id begins like this.
+    #[arg(long, value_name = "ID", value_parser = parse_id)]
+    pub(crate) node: Option<String>,
+}
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     /// The node's data directory.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
-    pub(crate) directory: PathBuf,
-    /// Write one JSON object.
+    pub(crate) directory: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) nodes: NodeArgs,
+    /// Write one line of JSON for each node.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -282,23 +352,31 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The data directory of the member to continue from. Its program must be running.
-    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
-    pub(crate) directory: PathBuf,
-    /// The group's id, or the beginning of it.
-    #[arg(value_parser = parse_group)]
-    pub(crate) group: String,
+    /// The group's id, optionally after the data directory of the running member to continue from.
+    #[arg(value_name = "GROUP", required = true, value_hint = ValueHint::DirPath)]
+    pub(crate) operands: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) nodes: NodeArgs,
     /// Do not ask.
     #[arg(long)]
     pub(crate) yes: bool,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    /// The ids of the group and of the member, optionally after the data directory of a running member.
+    #[arg(value_name = "ID", required = true, value_hint = ValueHint::DirPath)]
+    pub(crate) operands: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) nodes: NodeArgs,
+}
+
 /// The beginning of an id, in lower case.
-fn parse_group(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
     let text = text.trim().to_ascii_lowercase();
     let is_hex = text.chars().all(|letter| letter.is_ascii_hexdigit());
     if text.len() < 4 || text.len() > 64 || !is_hex {
-        return Err("a group's id has 64 hex digits, of which at least 4 are needed");
+        return Err("an id has 64 hex digits, of which at least 4 are needed");
     }
     Ok(text)
 }

@@ -1,9 +1,10 @@
-//! `mosaik group`: what operators do with the groups that a node keeps on disk.
+//! `mosaik group`: what operators do with the groups of a node.
 
 use {
     super::{
-        args::{BackupArgs, GroupCommand, RecoverArgs, RestoreArgs, StatusArgs},
+        args::{BackupArgs, GroupCommand, RecoverArgs, RemoveArgs, RestoreArgs, StatusArgs},
         failure::Failure,
+        members::{self, Member},
         session::{interrupted, is_interrupted, meanwhile, say},
         units,
     },
@@ -17,8 +18,12 @@ use {
     std::{
         io::{self, IsTerminal, Write},
         path::Path,
+        time::Instant,
     },
 };
+
+/// How long `recover` waits for missing voters to count as lost. They do after 10 s by default.
+const SETTLING: Duration = Duration::from_secs(15);
 
 impl From<Refused> for Failure {
     fn from(Refused(why): Refused) -> Self {
@@ -31,13 +36,14 @@ pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::Status(args) => unless_interrupted(status(&args)).await,
         GroupCommand::Recover(args) => unless_interrupted(recover(&args)).await,
+        GroupCommand::RemoveMember(args) => unless_interrupted(remove_member(&args)).await,
         // These end by themselves, to remove what they have written.
         GroupCommand::Backup(args) => or_interrupted(back_up(&args).await),
         GroupCommand::Restore(args) => or_interrupted(restore(&args).await),
     }
 }
 
-async fn unless_interrupted(
+pub(crate) async fn unless_interrupted(
     work: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
     tokio::select! {
@@ -57,14 +63,15 @@ fn or_interrupted(outcome: Result<(), Failure>) -> Result<(), Failure> {
 }
 
 async fn status(args: &StatusArgs) -> Result<(), Failure> {
-    let node = control::status(&args.directory).await?;
-    let shown = if args.json {
-        format!("{}\n", as_json(&node))
-    } else {
-        as_text(&node)
-    };
+    let nodes = args.nodes.nodes(args.directory.as_deref()).await?;
     let mut out = io::stdout().lock();
-    out.write_all(shown.as_bytes())?;
+    for (_, node) in &nodes {
+        if args.json {
+            writeln!(out, "{}", as_json(node))?;
+        } else {
+            write!(out, "{}", as_text(node))?;
+        }
+    }
     Ok(out.flush()?)
 }
 
@@ -102,9 +109,45 @@ fn tell_copied(copied: &BackUp, what: &str, to: &Path) {
     }
 }
 
+const fn works(group: &GroupOverview) -> bool {
+    group.leader.is_some() && group.stall.is_none()
+}
+
+const fn can_lead(group: &GroupOverview) -> bool {
+    group.joined && !group.is_observer && group.halted.is_none()
+}
+
+/// The member to continue from, or the one that knows best why not to.
+async fn survivor(args: &RecoverArgs) -> Result<Member, Failure> {
+    let (directory, [group]) = members::operands(&args.operands)?;
+    let started = Instant::now();
+    loop {
+        let members = args.nodes.members(directory, &group).await?;
+        let is_stalled = members.iter().any(|member| member.group.stall.is_some());
+        // The longest log matters least, because the member copies what others have beyond it.
+        let best = members
+            .into_iter()
+            .max_by_key(|Member { node, group, .. }| {
+                (works(group), can_lead(group), !node.in_memory, group.last)
+            });
+        let best = best.expect("a group is found through a member");
+        // A stall names this command a few seconds before its missing voters count as lost.
+        let group = &best.group;
+        let is_early = is_stalled && !works(group) && can_lead(group) && group.not_alone.is_some();
+        if !is_early || started.elapsed() > SETTLING {
+            return Ok(best);
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+}
+
 async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
-    let node = control::status(&args.directory).await?;
-    let group = find(&node, &args.group)?;
+    let waiting = "waiting to see whether the missing voters are only late";
+    let Member {
+        target,
+        node,
+        group,
+    } = &meanwhile(survivor(args), waiting).await?;
     let id = group.id.short();
     if node.running
         && let Some(why) = &group.not_alone
@@ -114,20 +157,21 @@ async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
         )));
     }
     if node.running {
+        say!("this node: {}", node_text(node));
         say!("group {id} has lost the majority of its voters:");
         for voter in group.voters() {
             say!("  {}", member_text(voter, group));
         }
         say!(
             "This node has {} commands. Those that only the lost voters had stored will be lost. If \
-             another member is left that has more, continue from that one instead.",
+             a member that it cannot reach has more, continue from that one instead.",
             units::count(group.last.unwrap_or(0))
         );
-        if !args.yes && !confirmed().await? {
-            return Err(Failure::new("not confirmed. Nothing was changed"));
+        if !args.yes {
+            confirm("continue the group from this node").await?;
         }
     }
-    let after = control::recover(&args.directory, group.id).await?;
+    let after = target.recover(group.id).await?;
     say!(
         "group {id} continues from this node, with {} commands. Other members join it when they are \
          started",
@@ -136,31 +180,45 @@ async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The group whose id begins like this.
-fn find<'n>(node: &'n NodeOverview, beginning: &str) -> Result<&'n GroupOverview, Failure> {
-    let mut groups = node.groups.iter();
-    let mut found = groups
-        .by_ref()
-        .filter(|group| group.id.to_string().starts_with(beginning));
-    match (found.next(), found.next()) {
-        (Some(group), None) => Ok(group),
-        (None, _) => Err(Failure::new(format!(
-            "the node has no group whose id begins with {beginning}; `mosaik group status` lists them"
-        ))),
-        (Some(_), Some(_)) => Err(Failure::new(format!(
-            "the node has several groups whose id begins with {beginning}; give more of it"
-        ))),
-    }
+async fn remove_member(args: &RemoveArgs) -> Result<(), Failure> {
+    let (directory, [group, member]) = members::operands(&args.operands)?;
+    let members = args.nodes.members(directory, &group).await?;
+    let best = members
+        .into_iter()
+        .max_by_key(|Member { node, group, .. }| {
+            (works(group), group.leader == node.node, can_lead(group))
+        });
+    let Member { target, group, .. } = best.expect("a group is found through a member");
+    let id = group.id.short();
+    let known = group.members.iter().map(|member| member.node);
+    let member = members::complete(known, &member, "member")?.ok_or_else(|| {
+        Failure::new(format!(
+            "group {id} has no member whose id begins with {member}. It may have been removed \
+             already; `mosaik group status` lists the members"
+        ))
+    })?;
+    let removal = target.remove_member(group.id, member);
+    let after = meanwhile(
+        removal,
+        "waiting for the member to be gone and its removal to commit",
+    )
+    .await?;
+    say!(
+        "removed {} from group {id}; voters left: {}",
+        member.short(),
+        after.voters().count()
+    );
+    Ok(())
 }
 
-/// Asks on the terminal.
-async fn confirmed() -> Result<bool, Failure> {
+/// Asks on the terminal whether to do `what`, and fails unless the user agrees.
+pub(crate) async fn confirm(what: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::usage(
             "there is no terminal to ask on; --yes does it without asking",
         ));
     }
-    say!("Type `yes` to continue the group from this node:");
+    say!("Type `yes` to {what}:");
     let (answer, read) = tokio::sync::oneshot::channel();
     // A thread that reads cannot be interrupted, and nothing waits for it.
     std::thread::spawn(move || {
@@ -172,10 +230,11 @@ async fn confirmed() -> Result<bool, Failure> {
     let line = read
         .await
         .map_err(|error| Failure::new(error.to_string()))??;
-    Ok(line.trim().eq_ignore_ascii_case("yes"))
+    let agrees = line.trim().eq_ignore_ascii_case("yes").then_some(());
+    agrees.ok_or_else(|| Failure::new("not confirmed. Nothing was changed"))
 }
 
-fn as_text(node: &NodeOverview) -> String {
+fn node_text(node: &NodeOverview) -> String {
     let mut text = String::new();
     // Writing to memory does not fail.
     let _ = write!(
@@ -193,11 +252,30 @@ fn as_text(node: &NodeOverview) -> String {
     if let Some(network) = &node.network {
         let _ = write!(text, "  network {}", network.short());
     }
-    let _ = writeln!(text, "  {} on disk", units::bytes(node.disk_bytes as f64));
+    if node.in_memory {
+        text.push_str("  in memory");
+    } else {
+        let _ = write!(text, "  {} on disk", units::bytes(node.disk_bytes as f64));
+    }
+    if let Some(process) = node.process {
+        let _ = write!(text, "  process {process}");
+    }
+    text
+}
+
+fn as_text(node: &NodeOverview) -> String {
+    let mut text = node_text(node) + "\n";
+    // Writing to memory does not fail.
     for group in &node.groups {
         let _ = writeln!(text, "group {}  {}", group.id.short(), group_text(group));
         for member in &group.members {
             let _ = writeln!(text, "  {}", member_text(member, group));
+        }
+        if let Some(stall) = &group.stall {
+            let _ = writeln!(text, "  {}", stall.message);
+        }
+        for other in &group.other_settings {
+            let _ = writeln!(text, "  also {other}");
         }
         if let Some(why) = &group.halted {
             let _ = writeln!(text, "  stopped on this node: {why}");
@@ -275,6 +353,12 @@ fn as_json(node: &NodeOverview) -> Value {
             "snapshot": group.snapshot,
             "members": group.members.iter().map(member).collect::<Vec<_>>(),
             "halted": group.halted,
+            "stall": group.stall.as_ref().map(|stall| json!({
+                "missing": stall.missing.iter().map(ToString::to_string).collect::<Vec<_>>(),
+                "voters": stall.voters,
+                "writers_needed": stall.writers_needed,
+                "message": stall.message,
+            })),
         })
     };
     json!({
@@ -282,6 +366,8 @@ fn as_json(node: &NodeOverview) -> Value {
         "node": id(&node.node),
         "network": id(&node.network),
         "disk_bytes": node.disk_bytes,
+        "in_memory": node.in_memory,
+        "process": node.process,
         "groups": node.groups.iter().map(group).collect::<Vec<_>>(),
     })
 }

@@ -1,7 +1,8 @@
 //! The command-line tool; see `mosaik --help`.
 //!
 //! A program on top of the library like any other: it uses nothing but the public API, except for
-//! `mosaik group`, which uses the library's own way into running nodes. Results go to standard
+//! `mosaik group` and the data directories of `mosaik map`, for which it
+//! uses the library's own way into running nodes. Results go to standard
 //! output, everything else to standard error.
 
 mod args;
@@ -17,6 +18,7 @@ mod group;
 mod input;
 mod item;
 mod map;
+mod members;
 mod names;
 mod opaque;
 mod output;

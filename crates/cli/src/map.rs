@@ -4,6 +4,7 @@ use {
     super::{
         args::{MapArgs, MapCommand, NetworkArgs, PatienceArgs},
         failure::Failure,
+        group::{confirm, unless_interrupted},
         output,
         session::{interrupted, meanwhile, say, start},
     },
@@ -12,10 +13,16 @@ use {
         Network,
         collections::{Change, CollectionConfig, Error, Map, Update},
         futures,
-        groups::ConsensusConfig,
+        groups::{ConsensusConfig, Event, ManageError},
+        network::control::{self, NodeOverview},
     },
     serde_json::Value,
-    std::io::{self, Write},
+    std::{
+        convert::Infallible,
+        io::{self, Write},
+        path::Path,
+    },
+    tokio::sync::broadcast::error::RecvError,
 };
 
 type JsonMap = Map<String, Value>;
@@ -23,7 +30,10 @@ type JsonMap = Map<String, Value>;
 /// Runs one of the commands in a network of its own.
 pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     let (map, directory) = match &command {
-        MapCommand::Keep { map, data_dir } => (map, data_dir.clone()),
+        MapCommand::Keep { map, data_dir } | MapCommand::Delete { map, data_dir, .. } => {
+            (map, data_dir.as_deref())
+        }
+        MapCommand::Leave { map, data_dir } => (map, Some(data_dir.as_path())),
         MapCommand::Get { map, .. }
         | MapCommand::Set { map, .. }
         | MapCommand::Rm { map, .. }
@@ -38,6 +48,13 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     } = map;
     let is_kept = matches!(command, MapCommand::Keep { .. });
     let runs_on = is_kept || matches!(command, MapCommand::Watch { .. });
+    let retired = match directory {
+        Some(directory) if !is_kept => Some(stopped_keeper(directory).await?),
+        _ => None,
+    };
+    if matches!(command, MapCommand::Delete { yes: false, .. }) {
+        unless_interrupted(confirm(&format!("delete all entries of {store:?}"))).await?;
+    }
     let mut builder = NetworkArgs::builder(network, Vec::new()).await?;
     if let Some(directory) = directory {
         builder = builder.with_data_dir(directory);
@@ -49,14 +66,28 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     };
     let config = CollectionConfig::default().with_consensus(consensus);
     // Whoever is gone in a moment is nobody to count on.
-    let config = if is_kept {
+    let config = if is_kept || retired.is_some() {
         config
     } else {
         config.without_vote()
     };
     let map = JsonMap::writer_with_config(&network, store.as_str(), config);
+    let work = async {
+        if let Some(directory) = directory {
+            tell_other_settings(directory, store, *min_keepers).await;
+        }
+        if retired.is_some_and(|node| node.groups.iter().all(|group| group.id != *map.group_id())) {
+            // Opening it has added it to the directory.
+            map.leave().await?;
+            return Err(Failure::new(format!(
+                "the directory holds no map {store:?} with --min-keepers {min_keepers}"
+            )));
+        }
+        obey(&command, &map, patience).await
+    };
     let outcome = tokio::select! {
-        outcome = obey(&command, &map, patience) => outcome,
+        outcome = work => outcome,
+        never = tell_events(&map) => match never {},
         () = output::reader_left() => Ok(()),
         () = interrupted() => if runs_on { Ok(()) } else { Err(Failure::interrupted()) },
     };
@@ -69,16 +100,112 @@ async fn close(network: Network, map: JsonMap) {
     network.close().await;
 }
 
+/// What a keeper has stored. Starting a node instead would create a mistyped directory.
+async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
+    let node = control::status(directory).await?;
+    if node.running {
+        let directory = directory.display();
+        return Err(Failure::new(format!(
+            "a keeper is using {directory}: stop it first"
+        )));
+    }
+    Ok(node)
+}
+
+/// Adds the map's name and the flag to the library's warning, which knows neither.
+async fn tell_other_settings(directory: &Path, name: &str, min_keepers: u32) {
+    // Without a control socket, which is logged, the library's warning has to do.
+    let node = control::status(directory).await.unwrap_or_default();
+    let others = node.groups.iter().flat_map(|group| &group.other_settings);
+    for stored in others
+        .map(|other| other.min_voters)
+        .filter(|stored| *stored != min_keepers)
+    {
+        say!(
+            "warning: {} holds the map {name:?} with --min-keepers {stored}. With --min-keepers \
+             {min_keepers} it is a separate map, without those entries. To get them back, restart with \
+             --min-keepers {stored}; to move them, use `mosaik map ls` there and `mosaik map set` here",
+            directory.display()
+        );
+    }
+}
+
+/// Reports on standard error what happens to the map as a whole.
+async fn tell_events(map: &JsonMap) -> Infallible {
+    let mut events = map.events();
+    let current = || map.status().stall.map(Event::Stalled);
+    let mut event = current();
+    loop {
+        if let Some(text) = event.as_ref().and_then(describe) {
+            say!("{text}");
+        }
+        event = match events.recv().await {
+            Ok(event) => Some(event),
+            Err(RecvError::Lagged(_)) => current(),
+            Err(RecvError::Closed) => std::future::pending().await,
+        };
+    }
+}
+
+fn describe(event: &Event) -> Option<String> {
+    Some(match event {
+        Event::Stalled(stall) => format!("the map is stalled; {stall}"),
+        Event::Resumed => "the map has resumed".to_owned(),
+        Event::Continued { .. } => "the map continues from a surviving copy".to_owned(),
+        Event::Merged {
+            resubmitted: 0,
+            dropped,
+            ..
+        } => format!(
+            "the map was reset to the content of other keepers; commands dropped here: {dropped}"
+        ),
+        Event::Merged {
+            resubmitted,
+            dropped,
+            ..
+        } => format!(
+            "the map existed twice and was merged; commands handed over: {resubmitted}, dropped: {dropped}"
+        ),
+        Event::Apart(_) => {
+            "the map exists twice, and the two sides stay apart. Stop the keepers of the \
+                            side that you do not want, and start them with empty data directories"
+                .to_owned()
+        }
+        _ => return None,
+    })
+}
+
+/// Waits until the map can be used, for at most `--timeout`.
+async fn online(map: &JsonMap, patience: &PatienceArgs) -> Result<(), Failure> {
+    let what = "waiting for somebody who keeps the map (mosaik map keep)";
+    let online = meanwhile(map.when().online(), what);
+    let nobody = || "nobody keeps the map, or no majority of its keepers was there".to_owned();
+    let found = patience.bound(online, || 0, nobody).await;
+    found.map_err(|failure| match map.status().stall {
+        Some(stall) => Failure::timeout(format!("{failure}; {stall}")),
+        None => failure,
+    })
+}
+
+/// Resolves when the map has been unavailable for `--timeout`.
+async fn unavailable(map: &JsonMap, patience: &PatienceArgs) -> Failure {
+    loop {
+        map.when().offline().await;
+        if let Err(failure) = online(map, patience).await {
+            return failure;
+        }
+    }
+}
+
 async fn obey(command: &MapCommand, map: &JsonMap, patience: &PatienceArgs) -> Result<(), Failure> {
+    // `leave` waits too, so that it erases a copy only while a working map has the content.
     if !matches!(command, MapCommand::Keep { .. }) {
-        let what = "waiting for somebody who keeps the map (mosaik map keep)";
-        let online = meanwhile(map.when().online(), what);
-        let nobody = || "nobody keeps the map, or no majority of its keepers was there".to_owned();
-        let found = patience.bound(online, || 0, nobody);
-        found.await?;
+        online(map, patience).await?;
     }
     match command {
         MapCommand::Keep { .. } => keep(map).await,
+        MapCommand::Leave { .. } => Ok(map.leave().await?),
+        MapCommand::Delete { .. } => Ok(map.delete().await?),
         MapCommand::Get { key, .. } => {
             let value = map.get_strong(key.as_str()).await?;
             let value = value.ok_or_else(|| Failure::new(format!("there is no {key:?}")))?;
@@ -109,7 +236,10 @@ async fn obey(command: &MapCommand, map: &JsonMap, patience: &PatienceArgs) -> R
             }
             Ok(out.flush()?)
         }
-        MapCommand::Watch { .. } => watch(map).await,
+        MapCommand::Watch { .. } => tokio::select! {
+            outcome = watch(map) => outcome,
+            failure = unavailable(map, patience) => Err(failure),
+        },
     }
 }
 
@@ -137,6 +267,12 @@ fn parse(text: &str) -> Result<Value, Failure> {
         return Err(Failure::usage(format!("{text}: {why}")));
     }
     Ok(value)
+}
+
+impl From<ManageError> for Failure {
+    fn from(error: ManageError) -> Self {
+        Self::new(error.to_string())
+    }
 }
 
 impl<T> From<Error<T>> for Failure {

@@ -1,6 +1,105 @@
 //! Maps that shell scripts share.
 
-use crate::tool::{Place, patience};
+use {
+    crate::tool::{Place, Tool, patience, piped},
+    serde_json::Value,
+    std::{
+        fs, io,
+        os::unix::fs::PermissionsExt,
+        process::Command,
+        thread,
+        time::{Duration, Instant},
+    },
+};
+
+/// Runs command lines in a directory of its own. `MAP` stands for the network and the map.
+struct Shell(Place);
+
+impl Shell {
+    fn start(&self, line: &str) -> Tool {
+        let line = line.replace("MAP", "-n shop prices");
+        let args: Vec<_> = line.split(' ').collect();
+        Tool::start(self.0.command(&args).current_dir(self.0.file("")))
+    }
+
+    fn output(&self, line: &str) -> Vec<String> {
+        let mut tool = self.start(line);
+        tool.succeed(patience(60.0));
+        tool.lines()
+    }
+
+    fn fails(&self, line: &str, code: i32, text: &str) {
+        let mut tool = self.start(line);
+        assert_eq!(
+            tool.wait(patience(60.0)).code(),
+            Some(code),
+            "{line}: {:#?}",
+            tool.said()
+        );
+        says(&tool, text);
+    }
+
+    fn keeper(&self, args: &str) -> Tool {
+        let keeper = self.start(&format!("map keep {args}"));
+        says(&keeper, "the map can be used");
+        keeper
+    }
+
+    fn status(&self, args: &str) -> Vec<Value> {
+        let lines = self.output(&format!("group status --json {args}"));
+        lines
+            .iter()
+            .map(|line| serde_json::from_str(line).expect("JSON"))
+            .collect()
+    }
+
+    /// Waits until every running node counts this many voters.
+    fn wait_voters(&self, count: usize) {
+        let deadline = Instant::now() + patience(60.0);
+        let agrees = |node: &Value| {
+            let members = node["groups"][0]["members"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            members
+                .filter(|member| member["standing"] == "voter")
+                .count()
+                == count
+        };
+        while !self.status("-n shop").iter().all(agrees) {
+            assert!(Instant::now() < deadline, "{:#?}", self.status("-n shop"));
+            thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    /// `env`, which starts a program with SIGHUP not ignored, however the tests were started.
+    fn env(&self) -> Command {
+        let mut command = Command::new("env");
+        piped(&mut command)
+            .arg("--default-signal=HUP")
+            .env("MOSAIK_RUNTIME_DIR", self.0.file("run"))
+            .env_remove("MOSAIK_PRESET");
+        command
+    }
+}
+
+fn says(tool: &Tool, text: &str) -> String {
+    tool.wait_said(text, |line| line.contains(text).then(|| line.to_owned()))
+}
+
+fn stop(mut tool: Tool) {
+    tool.terminate();
+    tool.succeed(patience(30.0));
+}
+
+/// The arguments of the command that a stall message names.
+fn remedy(tool: &Tool) -> String {
+    let stall = says(tool, "the map is stalled");
+    let command = stall
+        .split('`')
+        .find(|part| part.starts_with("mosaik group recover"));
+    command.expect("a command").replace("mosaik ", "")
+}
 
 #[test]
 fn scripts_share_a_map_that_somebody_keeps() {
@@ -66,4 +165,161 @@ fn a_map_is_founded_by_as_many_keepers_as_it_takes() {
     let mut got = on("get", &["apple"]);
     got.succeed(patience(60.0));
     assert_eq!(got.lines(), ["45"]);
+}
+
+#[test]
+fn a_hangup_stops_a_keeper_cleanly_unless_it_runs_under_nohup() {
+    let shell = Shell(Place::new());
+    let keep = [
+        env!("CARGO_BIN_EXE_mosaik"),
+        "map",
+        "keep",
+        "-n",
+        "shop",
+        "prices",
+    ];
+    let stays = Tool::start(shell.env().arg("nohup").args(keep));
+    says(&stays, "can be used");
+    let mut goes = Tool::start(shell.env().args(keep));
+    shell.wait_voters(2);
+    stays.signal("HUP");
+    goes.signal("HUP");
+    goes.succeed(patience(30.0));
+    shell.output("map set MAP apple 45");
+    stop(stays);
+    let sockets = shell.0.file("run/mosaik/control");
+    let mode = fs::metadata(&sockets)
+        .expect("a directory")
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o077, 0);
+    assert_eq!(fs::read_dir(sockets).expect("a directory").count(), 0);
+}
+
+#[tokio::test]
+async fn printing_to_a_closed_output_does_not_abort_a_shutdown() {
+    const CHILD: &str = "MOSAIK_TOOL_TEST_SHUTDOWN";
+    if std::env::var_os(CHILD).is_some() {
+        let shutdown = mosaik::shutdown_signal();
+        eprintln!("listening");
+        shutdown.await;
+        println!("nobody reads this");
+        return;
+    }
+    let name = "map::printing_to_a_closed_output_does_not_abort_a_shutdown";
+    let (reader, writer) = io::pipe().expect("a pipe");
+    let shell = Shell(Place::new());
+    let mut command = shell.env();
+    command
+        .arg(std::env::current_exe().expect("a path"))
+        .args(["--exact", name, "--nocapture"]);
+    let mut child = Tool::start(command.env(CHILD, "").stdout(writer));
+    says(&child, "listening");
+    drop(reader);
+    child.signal("HUP");
+    child.succeed(patience(30.0));
+}
+
+#[test]
+fn a_stall_is_reported_with_a_command_that_recovers_a_waiting_newcomer() {
+    let shell = Shell(Place::new());
+    let elsewhere = shell.start("map keep -n elsewhere prices");
+    let mut lost = shell.keeper("MAP --data-dir lost");
+    says(&elsewhere, "can be used");
+    let lost_id = shell.status("lost")[0]["node"].clone();
+    shell.output("map set MAP apple 45");
+    let watcher = shell.start("map watch MAP");
+    let timeout = patience(5.0).as_secs_f64();
+    let mut impatient = shell.start(&format!("map watch MAP --timeout {timeout}"));
+    watcher.wait_lines(1);
+    impatient.wait_lines(1);
+    lost.kill();
+
+    let recover = remedy(&watcher);
+    shell.fails(&recover, 1, "Start a writer that votes");
+    let newcomer = shell.start("map keep MAP");
+    let mut get = shell.start("map get MAP apple");
+    assert_eq!(remedy(&newcomer), recover);
+    assert_eq!(remedy(&get), recover);
+    assert_eq!(impatient.wait(patience(30.0)).code(), Some(124));
+    let nodes = shell.status("-n shop");
+    assert_eq!(nodes.len(), 3);
+    assert!(nodes.iter().all(|node| node["in_memory"] == true));
+    assert!(
+        nodes
+            .iter()
+            .any(|node| node["groups"][0]["stall"]["missing"][0] == lost_id)
+    );
+    assert!(shell.output("group status").concat().contains(&recover));
+
+    let (any_network, _) = recover.split_once(" -n ").expect("a network");
+    shell.fails(any_network, 1, "choose one with --network");
+    shell.output(&format!("{recover} --yes"));
+    get.succeed(patience(30.0));
+    assert_eq!(get.lines(), ["45"]);
+    says(&watcher, "the map has resumed");
+    says(&newcomer, "the map continues");
+    shell.fails(&format!("{recover} --yes"), 1, "has a leader");
+}
+
+#[test]
+fn durable_keepers_are_scaled_down_with_remove_member_leave_and_delete() {
+    let shell = Shell(Place::new());
+    let keeper = |name| shell.keeper(&format!("MAP --data-dir {name}"));
+    let [a, b, c] = ["a", "b", "c"].map(keeper);
+    shell.wait_voters(3);
+    shell.output("map set MAP apple 45");
+    let node = shell.status("c").remove(0);
+    let [group, member] =
+        [&node["groups"][0]["id"], &node["node"]].map(|id| &id.as_str().expect("an id")[..10]);
+    shell.fails(
+        &format!("group remove-member c {group} {member}"),
+        1,
+        "still running",
+    );
+    shell.fails(
+        &format!("group remove-member {group} 0000000000"),
+        1,
+        "no member",
+    );
+    shell.fails(&format!("group remove-member {group}"), 2, "arguments");
+    shell.fails("map leave MAP --data-dir c", 1, "stop it first");
+    stop(c);
+    shell.output(&format!("group remove-member {group} {member}"));
+    shell.wait_voters(2);
+
+    stop(b);
+    shell.fails("map leave -n shop typo --data-dir b", 1, "holds no map");
+    shell.output("map leave MAP --data-dir b");
+    assert_eq!(shell.status("b")[0]["groups"][0], Value::Null);
+    assert_eq!(shell.output("map get MAP apple"), ["45"]);
+
+    stop(a);
+    shell.fails("map leave MAP --data-dir a", 1, "last voter");
+    shell.fails("map delete MAP --data-dir a", 2, "--yes");
+    shell.output("map delete MAP --data-dir a --yes");
+    assert_eq!(shell.status("a")[0]["groups"][0], Value::Null);
+}
+
+#[test]
+fn adding_min_keepers_later_names_the_stored_map_and_its_settings() {
+    let shell = Shell(Place::new());
+    let keeper = shell.keeper("MAP --data-dir a");
+    shell.output("map set MAP apple 45");
+    stop(keeper);
+    // The second time, the directory holds both maps.
+    for _ in 0..2 {
+        let keeper = shell.start("map keep MAP --data-dir a --min-keepers 2");
+        says(&keeper, "min_voters = 1 (now 2)");
+        says(&keeper, "holds the map \"prices\" with --min-keepers 1");
+        stop(keeper);
+    }
+    let keeper = shell.keeper("MAP --data-dir a");
+    assert_eq!(shell.output("map get MAP apple"), ["45"]);
+    assert!(
+        !keeper.said().concat().contains("holds"),
+        "an empty map needs no warning"
+    );
+    shell.output("map delete MAP --yes");
+    assert!(shell.output("map ls MAP").is_empty());
 }

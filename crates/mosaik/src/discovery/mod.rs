@@ -50,6 +50,9 @@ mod twin;
 mod version;
 mod wire;
 
+#[cfg(unix)]
+pub(crate) use rendezvous::control_directories;
+
 pub use {
     attempts::{Attempt, FoundBy, Obstacle},
     catalog::Catalog,

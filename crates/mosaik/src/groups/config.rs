@@ -111,6 +111,8 @@ pub struct GroupConfig {
     writers: Vec<Arc<dyn TicketValidator>>,
     /// Of the validators. Asked for here and never again: it is the program's code.
     auth_signature: UniqueId,
+    /// What the validators contribute to the id, in order.
+    signatures: Vec<UniqueId>,
     durability: Durability,
 }
 
@@ -124,15 +126,10 @@ impl GroupConfig {
     ) -> Self {
         let machine = state_machine.signature();
         let sync = state_machine.state_sync().signature();
-        let id = key
-            .fingerprint()
-            .derive(consensus.digest())
-            .derive(machine)
-            .derive(sync);
         let signatures: Vec<_> = auth.iter().map(TicketValidator::signature).collect();
         let all = |id: UniqueId| signatures.iter().fold(id, |id, one| id.derive(one));
-        Self {
-            id: all(id),
+        let mut config = Self {
+            id: Digest::zero(),
             key,
             consensus,
             machine,
@@ -140,8 +137,22 @@ impl GroupConfig {
             auth,
             writers: Vec::new(),
             auth_signature: all(Digest::zero()),
+            signatures,
             durability: Durability::Memory,
-        }
+        };
+        config.id = config.id_with(&config.consensus);
+        config
+    }
+
+    /// The id that the group has with these settings.
+    pub(crate) fn id_with(&self, consensus: &ConsensusConfig) -> GroupId {
+        let id = self
+            .key
+            .fingerprint()
+            .derive(consensus.digest())
+            .derive(self.machine)
+            .derive(self.sync);
+        self.signatures.iter().fold(id, |id, one| id.derive(one))
     }
 
     /// Only peers with a ticket that each of these accepts may write.
@@ -149,6 +160,7 @@ impl GroupConfig {
         for validator in &writers {
             let signature = Digest::hash(b"mosaik.groups.writers").derive(validator.signature());
             self.id = self.id.derive(signature);
+            self.signatures.push(signature);
             self.auth_signature = self.auth_signature.derive(signature);
         }
         self.writers = writers;

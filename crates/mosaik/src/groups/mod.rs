@@ -35,6 +35,7 @@ mod link;
 mod log_store;
 mod machine;
 mod manage;
+mod managed;
 mod metrics;
 mod query;
 mod registry;

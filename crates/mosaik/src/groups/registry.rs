@@ -12,6 +12,8 @@ use {
         key::{GroupId, GroupKey},
         log_store::Storage,
         machine::{LeadershipPreference, StateMachine},
+        manage::ManageError,
+        managed::Managed,
         metrics::Metrics,
         replica::{Outlet, Remake, Replica},
         setup::{Driven, Join, Shared},
@@ -108,11 +110,15 @@ struct Inner {
     durable: bool,
     /// The handles there are, so that joining twice gives the same group.
     joined: Mutex<HashMap<GroupId, Joined>>,
+    /// See [`Groups::joins`].
+    joins: watch::Sender<bool>,
 }
 
 /// A group that was joined, as long as there are handles of it.
 struct Joined {
     group: Weak<dyn Any + Send + Sync>,
+    managed: Weak<dyn Managed>,
+    is_observer: bool,
     shared: Weak<Shared>,
     slot: Slot,
     config: Arc<GroupConfig>,
@@ -122,11 +128,20 @@ struct Joined {
 pub(crate) struct Overview {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) shared: Arc<Shared>,
+    /// Whether the program has joined it only as an observer.
+    pub(crate) is_observer: bool,
+    managed: Weak<dyn Managed>,
     slot: Slot,
     inbox: Arc<Inbox>,
 }
 
 impl Overview {
+    /// As [`Group::remove_member`].
+    pub(crate) async fn remove_member(&self, peer: PeerId) -> Result<(), ManageError> {
+        let group = self.managed.upgrade().ok_or(ManageError::Ended)?;
+        group.remove_member(peer).await
+    }
+
     /// As [`Group::recover`].
     pub(crate) fn recover(&self) {
         tracing::warn!(group = %self.config.group_id().short(), "recovering without the majority");
@@ -184,12 +199,18 @@ impl Groups {
             departure_window,
             durable,
             joined: Mutex::default(),
+            joins: watch::Sender::new(false),
         }))
     }
 
     /// Configures the group of all nodes that hold this key, to be joined afterwards.
     pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
         GroupBuilder::new(self, key.into())
+    }
+
+    /// Whether the program has ever joined a group. Marked as changed by every join.
+    pub(crate) fn joins(&self) -> watch::Receiver<bool> {
+        self.0.joins.subscribe()
     }
 
     /// The groups that the program has joined and holds, those that have stopped too.
@@ -199,6 +220,8 @@ impl Groups {
             Some(Overview {
                 config: Arc::clone(&joined.config),
                 shared: joined.shared.upgrade()?,
+                is_observer: joined.is_observer,
+                managed: Weak::clone(&joined.managed),
                 slot: joined.slot,
                 inbox: Arc::clone(&self.0.inbox),
             })
@@ -239,6 +262,9 @@ impl Groups {
                 Ok(there) => {
                     let preference = machine.leadership_preference();
                     if preference != LeadershipPreference::Observer {
+                        joined
+                            .entry(id)
+                            .and_modify(|known| known.is_observer = false);
                         there.inbox.tell(Command::Wish {
                             slot: there.slot,
                             wish: Wish::Vote(preference),
@@ -250,6 +276,7 @@ impl Groups {
                 Err(_) => Some(Halted::Other(OTHER_MACHINE.into())),
             },
         };
+        let is_observer = machine.leadership_preference() == LeadershipPreference::Observer;
         let refused = refusal.is_some();
         let group = Arc::new(self.start_group(config, machine, remake, storage, (view, refusal)));
         if !refused {
@@ -257,11 +284,14 @@ impl Groups {
             joined.retain(|_, joined| joined.group.strong_count() > 0);
             let there = Joined {
                 group: Arc::downgrade(&known),
+                managed: Arc::<GroupInner<M>>::downgrade(&group),
+                is_observer,
                 shared: Arc::downgrade(&group.shared),
                 slot: group.slot,
                 config: Arc::clone(&group.config),
             };
             joined.insert(id, there);
+            self.0.joins.send_replace(true);
         }
         Group(group)
     }

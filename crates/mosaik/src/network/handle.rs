@@ -156,20 +156,8 @@ impl Network {
         let functions = Functions::start(&links, &discovery, functions_config);
         let store = opened.as_ref().map(|opened| opened.store.clone());
         let groups = Groups::start(&links, &discovery, groups_config, departure_window, store);
-        let set_aside = opened.and_then(|opened| {
-            #[cfg(unix)]
-            super::control::serve(
-                super::control::Control {
-                    directory: opened.directory,
-                    network: config.network_id,
-                    local: endpoint.id(),
-                    groups: groups.clone(),
-                    store: opened.store,
-                },
-                &tasks,
-            );
-            opened.set_aside
-        });
+        let set_aside = opened.as_ref().and_then(|opened| opened.set_aside.clone());
+        super::control::start(&links, &groups, opened);
         let running = Running {
             runtime: Handle::current(),
             links,

@@ -122,6 +122,19 @@ fn bases(
     bases
 }
 
+/// The owner-only directories for control sockets, created where they are missing.
+pub(crate) fn control_directories() -> Vec<std::io::Result<PathBuf>> {
+    let open = |mut location: Location| {
+        "control".clone_into(&mut location.network);
+        location.open().map_err(std::io::Error::other)?;
+        std::path::absolute(location.base.join(location.network))
+    };
+    Location::all(&NetworkId::zero())
+        .into_iter()
+        .map(open)
+        .collect()
+}
+
 /// The networks in which programs of this user run on this machine, with their nodes. Reads only, and leaves out what
 /// it cannot read.
 pub(in crate::discovery) fn networks() -> BTreeMap<NetworkId, BTreeSet<PeerId>> {

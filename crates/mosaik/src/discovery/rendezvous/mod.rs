@@ -26,6 +26,8 @@ mod note;
 mod watch;
 
 #[cfg(unix)]
+pub(crate) use directory::control_directories;
+#[cfg(unix)]
 pub(super) use directory::networks;
 #[cfg(all(test, unix))]
 pub(super) use directory::tests::Scratch;

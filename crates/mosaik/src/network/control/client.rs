@@ -9,19 +9,86 @@ use {
         overview::{GroupOverview, NodeOverview},
         stopped,
     },
-    crate::{groups::GroupId, primitives::Datum},
+    crate::{Digest, groups::GroupId, primitives::Datum},
     core::time::Duration,
-    std::{io, path::Path},
+    futures::{StreamExt, stream},
+    std::{
+        io,
+        path::{Path, PathBuf},
+    },
     tokio::time::timeout,
 };
 
 /// A program that works gives a sign of life every second.
 const SILENCE: Duration = Duration::from_secs(30);
+/// The same when all nodes are asked, so that a suspended one does not hold the command up.
+const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
+/// Nodes that are asked at the same time.
+const CONCURRENT: usize = 64;
+
+/// Where a running node is reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// Its data directory.
+    Directory(PathBuf),
+    /// Its socket in the runtime directory, as [`running`] returns it.
+    Socket(PathBuf),
+}
+
+impl Target {
+    /// Continues a group from this node after a majority of its voters was lost for good.
+    pub async fn recover(&self, group: GroupId) -> Result<GroupOverview, Refused> {
+        self.change(request(message::RECOVER, Some(group), None))
+            .await
+    }
+
+    /// Removes a stopped member from a group, and waits until that is committed.
+    pub async fn remove_member(
+        &self,
+        group: GroupId,
+        member: Digest,
+    ) -> Result<GroupOverview, Refused> {
+        let mut asked = request(message::REMOVE_MEMBER, Some(group), None);
+        asked.member = Some(member);
+        self.change(asked).await
+    }
+
+    async fn change(&self, asked: Request) -> Result<GroupOverview, Refused> {
+        let done = ask(self, asked, SILENCE, &|| true).await?;
+        done.ok_or_else(|| match self {
+            Self::Directory(directory) => Refused::new(format_args!(
+                "no program uses {}: start the node first, so that it can look for the other voters",
+                directory.display()
+            )),
+            Self::Socket(_) => Refused::new("the node has stopped"),
+        })
+    }
+}
+
+/// This user's nodes on this machine that have joined a group, with an error for each that does not
+/// answer.
+pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
+    #[cfg(unix)]
+    let sockets = super::local::sockets();
+    #[cfg(not(unix))]
+    let sockets = Vec::new();
+    let answers = stream::iter(sockets).map(async |socket| {
+        let (target, asked) = (Target::Socket(socket), request(message::STATUS, None, None));
+        let answer = ask(&target, asked, SILENCE_OF_ANY, &|| true).await;
+        Some(answer.transpose()?.map(|node| (target, node)))
+    });
+    answers
+        .buffer_unordered(CONCURRENT)
+        .filter_map(core::future::ready)
+        .collect()
+        .await
+}
 
 /// What a node's groups are doing, or what is stored of them if no program uses the directory.
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
     let asked = request(message::STATUS, None, None);
-    match ask(directory, asked, &|| true).await? {
+    let target = Target::Directory(directory.to_owned());
+    match ask(&target, asked, SILENCE, &|| true).await? {
         Some(overview) => Ok(overview),
         None => blocking(directory, stopped::overview).await,
     }
@@ -36,7 +103,8 @@ pub async fn back_up(
 ) -> Result<BackUp, Refused> {
     let to = std::path::absolute(to).map_err(|error| named(to, &error))?;
     let asked = request(message::BACK_UP, None, Some(&to));
-    let Some(written) = ask(directory, asked, &wanted).await? else {
+    let target = Target::Directory(directory.to_owned());
+    let Some(written) = ask(&target, asked, SILENCE, &wanted).await? else {
         let write = move |directory: &Path| backup::write_stopped(directory, &to, &wanted);
         return blocking(directory, write).await;
     };
@@ -52,14 +120,7 @@ pub async fn back_up(
 
 /// Has a member go on alone that has lost the majority of its group for good.
 pub async fn recover(directory: &Path, group: GroupId) -> Result<GroupOverview, Refused> {
-    let asked = request(message::RECOVER, Some(group), None);
-    let done = ask(directory, asked, &|| true).await?;
-    done.ok_or_else(|| {
-        Refused::new(format_args!(
-            "no program uses {}: start the node first, so that it can look for the other voters",
-            directory.display()
-        ))
-    })
+    Target::Directory(directory.to_owned()).recover(group).await
 }
 
 /// Makes a new data directory from a backup, for as long as that is `wanted`.
@@ -77,6 +138,7 @@ fn request(ask: &str, group: Option<GroupId>, path: Option<&Path>) -> Request {
     Request {
         ask: ask.to_owned(),
         group,
+        member: None,
         path: path.map_or_else(Vec::new, |path| {
             path.as_os_str().as_encoded_bytes().to_vec()
         }),
@@ -96,19 +158,20 @@ async fn blocking<T: Send + 'static>(
     done.map_err(Refused::new)?
 }
 
-/// The answer of the program that uses a directory; `None` where none does, as far as the socket tells.
+/// The answer of a node; `None` if it does not run, as far as the socket tells.
 #[cfg(unix)]
 async fn ask<D: Datum>(
-    directory: &Path,
+    target: &Target,
     request: Request,
+    silence: Duration,
     wanted: &(dyn Fn() -> bool + Send),
 ) -> Result<Option<D>, Refused> {
-    use {super::socket::Socket, tokio::net::UnixStream};
-    let connected = Socket::connect(directory).and_then(|stream| {
-        stream.set_nonblocking(true)?;
-        UnixStream::from_std(stream)
-    });
-    let mut stream = match connected {
+    use super::socket::{NAME, Socket};
+    let (place, socket) = match target {
+        Target::Directory(directory) => (directory, directory.join(NAME)),
+        Target::Socket(socket) => (socket, socket.clone()),
+    };
+    let mut stream = match Socket::connect(&socket).await {
         Ok(stream) => stream,
         // Nobody was there, or nobody is any more. The store's lock tells for sure.
         Err(error)
@@ -125,16 +188,16 @@ async fn ask<D: Datum>(
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             return Err(Refused::new(format_args!(
                 "{}: only the user that the node runs as may do this, and root",
-                directory.display()
+                place.display()
             )));
         }
-        Err(error) => return Err(named(directory, &error)),
+        Err(error) => return Err(named(place, &error)),
     };
     let talk = async {
         message::write(&mut stream, Kind::Done, &request).await?;
         loop {
             let next = Arrived::read(&mut stream, message::ANSWER_BYTES);
-            let arrived = timeout(SILENCE, next).await??;
+            let arrived = timeout(silence, next).await??;
             match arrived.kind {
                 // The program notices that nobody listens any more.
                 Kind::Working if !wanted() => return Ok(Err(Refused::new("it was given up"))),
@@ -152,9 +215,9 @@ async fn ask<D: Datum>(
             | io::ErrorKind::ConnectionReset => "it ended before it had answered".to_owned(),
             _ => error.to_string(),
         };
-        let directory = directory.display();
+        let place = place.display();
         Err(Refused::new(format_args!(
-            "the program that uses {directory}: {why}"
+            "the program that uses {place}: {why}"
         )))
     })
 }
@@ -162,8 +225,9 @@ async fn ask<D: Datum>(
 /// Without such sockets, a node can be looked after only while it is stopped.
 #[cfg(not(unix))]
 async fn ask<D: Datum>(
-    _: &Path,
+    _: &Target,
     _: Request,
+    _: Duration,
     _: &(dyn Fn() -> bool + Send),
 ) -> Result<Option<D>, Refused> {
     Ok(None)

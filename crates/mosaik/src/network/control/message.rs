@@ -4,7 +4,7 @@
 //! type, and is read by the names of its fields; new fields have defaults.
 
 use {
-    crate::{groups::GroupId, primitives::Datum},
+    crate::{Digest, groups::GroupId, primitives::Datum},
     mosaik_primitives::shape::{Reading, Shape},
     serde::{Deserialize, Serialize},
     std::{io, sync::Arc},
@@ -24,11 +24,15 @@ pub(super) struct Request {
     pub(super) group: Option<GroupId>,
     /// An absolute path, as the system's bytes.
     pub(super) path: Vec<u8>,
+    /// The node to remove from the group.
+    #[serde(default)]
+    pub(super) member: Option<Digest>,
 }
 
 pub(super) const STATUS: &str = "status";
 pub(super) const BACK_UP: &str = "backup";
 pub(super) const RECOVER: &str = "recover";
+pub(super) const REMOVE_MEMBER: &str = "remove-member";
 
 /// What an answer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +132,7 @@ mod tests {
             ask: BACK_UP.to_owned(),
             group: Some(GroupId::hash(b"group")),
             path: b"/a path".to_vec(),
+            member: None,
         };
         write(&mut wire, Kind::Done, &request)
             .await

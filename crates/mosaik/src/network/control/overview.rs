@@ -1,6 +1,7 @@
 //! What an operator sees of a node and its groups, from the running program or from the store alone.
 
 use {
+    super::OtherSettings,
     crate::{
         PeerId,
         groups::{GroupId, GroupMember, GroupStatus, Overview, Role, Standing, Stored},
@@ -29,6 +30,12 @@ pub struct NodeOverview {
     pub disk_bytes: u64,
     /// Its groups, by id.
     pub groups: Vec<GroupOverview>,
+    /// Whether it has no data directory.
+    #[serde(default)]
+    pub in_memory: bool,
+    /// The id of its process, if it runs.
+    #[serde(default)]
+    pub process: Option<u32>,
 }
 
 /// A group, as a member of it sees it.
@@ -65,6 +72,28 @@ pub struct GroupOverview {
     pub halted: Option<String>,
     /// Why this member must not continue the group alone; `None` if the majority is lost.
     pub not_alone: Option<String>,
+    /// Whether the program has joined it only as an observer.
+    #[serde(default)]
+    pub is_observer: bool,
+    /// See [`GroupStatus::stall`].
+    #[serde(default)]
+    pub stall: Option<StallOverview>,
+    /// Stored groups that differ from this one only in their settings.
+    #[serde(default)]
+    pub other_settings: Vec<OtherSettings>,
+}
+
+/// See [`Stall`](crate::groups::Stall).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StallOverview {
+    /// The missing voters.
+    pub missing: Vec<Digest>,
+    /// The number of voters, including the missing ones.
+    pub voters: u64,
+    /// How many more voting writers would let the group continue; zero if none would.
+    pub writers_needed: u64,
+    /// The cause and the remedy, in words.
+    pub message: String,
 }
 
 /// A member of a group, as another one sees it.
@@ -146,6 +175,14 @@ impl GroupOverview {
             members: status.members.iter().map(of).collect(),
             halted: status.halted.as_ref().map(ToString::to_string),
             not_alone: Some("no program has joined the group here".to_owned()),
+            is_observer: false,
+            stall: status.stall.as_ref().map(|stall| StallOverview {
+                missing: stall.missing.iter().map(digest).collect(),
+                voters: stall.voters as u64,
+                writers_needed: stall.writers_needed as u64,
+                message: stall.to_string(),
+            }),
+            other_settings: Vec::new(),
         }
     }
 
@@ -168,6 +205,7 @@ impl GroupOverview {
         };
         let mut shown = Self {
             joined: true,
+            is_observer: group.is_observer,
             role: role(status.role).to_owned(),
             committed: Some(status.committed.as_u64()),
             applied: Some(group.shared.progress.borrow().committed.as_u64()),
@@ -198,10 +236,8 @@ impl GroupOverview {
     /// group takes a voter for dead.
     fn objection(&self, death: Duration) -> Option<String> {
         let patience = death.max(LEAST_SILENCE);
-        let (voters, me) = (
-            self.voters().count(),
-            self.members.iter().find(|m| m.is_self),
-        );
+        let voters = self.voters().count();
+        let is_stalled = self.stall.is_some();
         let majority = voters / 2 + 1;
         let answering = self.voters().filter(|voter| voter.answers()).count();
         // Those that may only be late.
@@ -212,15 +248,16 @@ impl GroupOverview {
         let recent: Vec<_> = recent.collect();
         Some(if let Some(why) = &self.halted {
             format!("the group has stopped on this node: {why}")
-        } else if let Some(leader) = self.leader {
+        } else if let Some(leader) = self.leader.filter(|_| !is_stalled) {
             format!("the group has a leader, {leader}, so a majority of its voters answers")
-        } else if self.role == "joining" || voters == 0 {
+        } else if self.is_observer {
+            "this node is an observer, which cannot lead. Start a writer that votes (such as `mosaik map \
+             keep`) and recover from that; keep this node running, so that the writer can copy its data".into()
+        } else if (self.role == "joining" || voters == 0) && !is_stalled {
             "this node has not found the group yet, and has no data of it to continue from".into()
-        } else if me.is_some_and(|me| me.standing == "observer") {
-            "this node is an observer, which cannot lead; choose another member".into()
-        } else if answering >= majority {
+        } else if answering >= majority && !is_stalled {
             format!("{answering} of its {voters} voters answer, and will elect a leader")
-        } else if answering + recent.len() >= majority {
+        } else if !recent.is_empty() && answering + recent.len() >= majority {
             let wait = recent.iter().max().map_or(0, |wait| wait.as_secs() + 1);
             format!(
                 "some voters have been silent for less than {} s and may only be late; try again in \

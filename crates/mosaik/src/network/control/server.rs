@@ -4,23 +4,25 @@ use {
     super::{
         Refused,
         backup::{self, BackUp},
+        blocking, local,
         message::{self, Arrived, Kind, Request},
         overview::{GroupOverview, NodeOverview, disk_bytes},
+        settings,
         socket::Socket,
     },
     crate::{
         PeerId,
         groups::{GroupId, Groups, Overview},
-        network::{NetworkId, tasks::Tasks},
+        network::{NetworkId, store::Opened, tasks::Tasks},
         primitives::Datum,
     },
     core::{future::Future, pin::pin, time::Duration},
     mosaik_primitives::Digest,
-    mosaik_storage::{DiskStore, LogStore},
+    mosaik_storage::LogStore,
     std::{
-        collections::BTreeMap,
+        collections::{BTreeMap, BTreeSet},
         io,
-        path::{Path, PathBuf},
+        path::Path,
         sync::Arc,
     },
     tokio::{
@@ -40,32 +42,57 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 const RECOVERY: Duration = Duration::from_secs(30);
 
 /// What can be asked for.
-pub(in crate::network) struct Control {
-    pub(in crate::network) directory: PathBuf,
-    pub(in crate::network) network: NetworkId,
-    pub(in crate::network) local: PeerId,
-    pub(in crate::network) groups: Groups,
-    pub(in crate::network) store: DiskStore,
+pub(super) struct Control {
+    pub(super) network: NetworkId,
+    pub(super) local: PeerId,
+    pub(super) groups: Groups,
+    pub(super) disk: Option<Opened>,
 }
 
-/// Serves a node's control socket until the network closes. Where there can be none, the log says so, and
+/// Serves a node's control sockets until the network closes. Where there can be none, the log says so, and
 /// the node works without.
-pub(in crate::network) fn serve(control: Control, tasks: &Tasks) {
-    let listening = Socket::listen(&control.directory).and_then(|(socket, listener)| {
-        listener.set_nonblocking(true)?;
-        Ok((socket, UnixListener::from_std(listener)?))
-    });
-    match listening {
-        Ok((socket, listener)) => {
-            let serving = accept(socket, listener, Arc::new(control), tasks.clone());
-            tasks.spawn(serving);
-        }
-        Err(error) => tracing::warn!(
-            directory = %control.directory.display(), %error,
-            "cannot create the control socket in the data directory: `mosaik group` works on this node \
-             only while it is stopped",
-        ),
+pub(super) fn serve(control: Control, tasks: &Tasks) {
+    let control = Arc::new(control);
+    if let Some(Opened { directory, .. }) = &control.disk
+        && let Err(error) = spawn(Socket::listen(directory), &control, tasks)
+    {
+        tracing::warn!(
+            directory = %directory.display(), %error,
+            "cannot create the control socket in the data directory: `mosaik group` works on this \
+             directory only while the node is stopped",
+        );
     }
+    tasks.spawn(serve_locally(control, tasks.clone()));
+}
+
+/// Listens in the runtime directories once there is a group to ask about.
+async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
+    if control.groups.joins().wait_for(|any| *any).await.is_err() {
+        return;
+    }
+    let spawned = local::listen()
+        .into_iter()
+        .map(|listening| spawn(listening, &control, &tasks));
+    if let Some(Err(error)) = spawned.reduce(Result::or) {
+        tracing::warn!(
+            %error,
+            "cannot create a control socket in the runtime directory: `mosaik group` finds this node \
+             only by its data directory. Set MOSAIK_RUNTIME_DIR to a writable directory",
+        );
+    }
+    local::sweep().await;
+}
+
+fn spawn(
+    listening: io::Result<(Socket, std::os::unix::net::UnixListener)>,
+    control: &Arc<Control>,
+    tasks: &Tasks,
+) -> io::Result<()> {
+    let (socket, listener) = listening?;
+    listener.set_nonblocking(true)?;
+    let listener = UnixListener::from_std(listener)?;
+    tasks.spawn(accept(socket, listener, Arc::clone(control), tasks.clone()));
+    Ok(())
 }
 
 async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, tasks: Tasks) {
@@ -100,6 +127,7 @@ impl Control {
         match &*request.ask {
             message::STATUS => reply(&mut stream, self.overview(tasks)).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
+            message::REMOVE_MEMBER => reply(&mut stream, self.remove_member(&request)).await,
             message::BACK_UP => reply(&mut stream, self.back_up(&request.path, tasks)).await,
             other => {
                 let version = env!("CARGO_PKG_VERSION");
@@ -111,27 +139,40 @@ impl Control {
     }
 
     async fn overview(&self, tasks: &Tasks) -> Result<NodeOverview, Refused> {
-        let (mut store, directory) = (self.store.clone(), self.directory.clone());
-        let read = blocking(tasks, move || {
-            let mut groups = BTreeMap::new();
-            for group in store.groups().map_err(Refused::new)? {
-                // Without its log, which may be long.
-                let state = store.load(group).map_err(Refused::new)?;
-                let entries = state.map_or(0, |state| state.last.index - state.base.index);
-                groups.insert(group, GroupOverview::unused(group, entries));
-            }
-            Ok((groups, disk_bytes(&directory)))
-        });
-        let (mut groups, disk_bytes) = read.await?;
-        for group in self.groups.overview() {
-            let shown = GroupOverview::joined(&group, &self.local);
-            groups.insert(shown.id, shown);
+        let joined = self.groups.overview();
+        let shown = joined
+            .iter()
+            .map(|group| GroupOverview::joined(group, &self.local));
+        let mut groups: BTreeMap<_, _> = shown.map(|group| (group.id, group)).collect();
+        let mut bytes = 0;
+        if let Some(disk) = &self.disk {
+            let (mut store, directory) = (disk.store.clone(), disk.directory.clone());
+            let read = blocking(tasks, move || {
+                let mut unused = BTreeSet::from_iter(store.groups().map_err(Refused::new)?);
+                unused.retain(|id| !groups.contains_key(id));
+                for Overview { config, .. } in joined {
+                    let found = settings::find(&mut store, &unused, &config)?;
+                    groups
+                        .entry(*config.group_id())
+                        .and_modify(|group| group.other_settings = found);
+                }
+                for group in unused {
+                    // Without its log, which may be long.
+                    let state = store.load(group).map_err(Refused::new)?;
+                    let entries = state.map_or(0, |state| state.last.index - state.base.index);
+                    groups.insert(group, GroupOverview::unused(group, entries));
+                }
+                Ok((groups, disk_bytes(&directory)))
+            });
+            (groups, bytes) = read.await?;
         }
         Ok(NodeOverview {
             running: true,
             node: Some(Digest::from_bytes(*self.local.as_bytes())),
             network: Some(self.network),
-            disk_bytes,
+            disk_bytes: bytes,
+            in_memory: self.disk.is_none(),
+            process: Some(std::process::id()),
             groups: groups.into_values().collect(),
         })
     }
@@ -153,7 +194,9 @@ impl Control {
         let goes_on = async {
             loop {
                 let after = now();
-                if after.lineage != before.lineage && after.leader.is_some() {
+                // A member that only waited for more voters has begun its lineage already.
+                let has_changed = after.lineage != before.lineage || before.stall.is_some();
+                if has_changed && after.leader.is_some() && after.stall.is_none() {
                     return after;
                 }
                 sleep(Duration::from_millis(10)).await;
@@ -167,13 +210,26 @@ impl Control {
         })
     }
 
+    async fn remove_member(&self, request: &Request) -> Result<GroupOverview, Refused> {
+        let group = self.joined(request.group)?;
+        let peer = request
+            .member
+            .and_then(|id| PeerId::from_bytes(id.as_bytes()).ok());
+        let peer = peer.ok_or_else(|| Refused::new("the request names no valid member"))?;
+        group.remove_member(peer).await.map_err(Refused::new)?;
+        Ok(GroupOverview::joined(&group, &self.local))
+    }
+
     async fn back_up(&self, to: &[u8], tasks: &Tasks) -> Result<BackUp, Refused> {
         use std::os::unix::ffi::OsStrExt;
         let to = Path::new(std::ffi::OsStr::from_bytes(to)).to_owned();
         if !to.is_absolute() {
             return Err(Refused::new("the path of the backup is not absolute"));
         }
-        let (store, from) = (self.store.clone(), self.directory.clone());
+        let Some(disk) = &self.disk else {
+            return Err(Refused::new("the node has no data directory"));
+        };
+        let (store, from) = (disk.store.clone(), disk.directory.clone());
         // Until this future is dropped: the tool has left, or the network closes.
         let asked = Arc::new(());
         let wanted = Arc::downgrade(&asked);
@@ -183,25 +239,6 @@ impl Control {
         let written = written.await;
         drop(asked);
         written
-    }
-}
-
-/// Runs what waits for the disk. The network's close waits for its end, so that nothing holds the
-/// store when it is over.
-async fn blocking<T: Send + 'static>(
-    tasks: &Tasks,
-    work: impl FnOnce() -> Result<T, Refused> + Send + 'static,
-) -> Result<T, Refused> {
-    let (done, result) = tokio::sync::oneshot::channel();
-    let running = tokio::task::spawn_blocking(work);
-    tasks.spawn_to_end(async move {
-        // Whoever asked may have left.
-        let _ = done.send(running.await);
-    });
-    match result.await {
-        Ok(Ok(result)) => result,
-        Ok(Err(error)) => Err(Refused::new(error)),
-        Err(_) => Err(Refused::new("the program is ending")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The socket in a node's data directory: its place, and how it is reached where its path is too long
+//! A control socket: its place, and how it is reached where its path is too long
 //! for a socket's name.
 
 use std::{
@@ -6,12 +6,12 @@ use std::{
     io,
     os::unix::{
         fs::{DirBuilderExt, PermissionsExt},
-        net::{SocketAddr, UnixListener, UnixStream},
+        net::{SocketAddr, UnixListener},
     },
     path::{Path, PathBuf},
 };
 
-const NAME: &str = "control.sock";
+pub(super) const NAME: &str = "control.sock";
 /// Where the socket is made, so that nobody can connect before it is its owner's only.
 const UNFINISHED: &str = "control.new";
 
@@ -79,9 +79,26 @@ impl Socket {
         Ok((Self { path }, listener?))
     }
 
-    /// Connects to the program that uses a directory.
-    pub(super) fn connect(directory: &Path) -> io::Result<UnixStream> {
-        UnixStream::connect(Reached::new(directory)?.path.join(NAME))
+    /// Listens under a new name in a directory that only its owner can enter.
+    pub(super) fn listen_in_private(
+        directory: &Path,
+        name: &str,
+    ) -> io::Result<(Self, UnixListener)> {
+        let reached = Reached::new(directory)?;
+        // It gets its name once it accepts connections, or it would look left over.
+        let unfinished = reached.path.join(format!(".{name}"));
+        let listener = UnixListener::bind(&unfinished)?;
+        let path = directory.join(name);
+        fs::rename(unfinished, &path)?;
+        Ok((Self { path }, listener))
+    }
+
+    /// Connects to the socket at `path`.
+    pub(super) async fn connect(path: &Path) -> io::Result<tokio::net::UnixStream> {
+        let parts = path.parent().zip(path.file_name());
+        let (directory, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;
+        let reached = Reached::new(directory)?;
+        tokio::net::UnixStream::connect(reached.path.join(name)).await
     }
 }
 

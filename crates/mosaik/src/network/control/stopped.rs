@@ -52,6 +52,8 @@ pub(super) fn overview(directory: &Path) -> Result<NodeOverview, Refused> {
         running: false,
         node: node.map(|node| Digest::from_bytes(*node.as_bytes())),
         network: None,
+        in_memory: false,
+        process: None,
         disk_bytes: disk_bytes(directory),
         groups,
     })

@@ -1,0 +1,144 @@
+//! Finds the nodes and the group that a `mosaik group` command is meant for.
+
+use {
+    super::{
+        args::{NodeArgs, parse_id},
+        failure::Failure,
+        session::say,
+    },
+    mosaik::{
+        Digest,
+        network::control::{self, GroupOverview, NodeOverview, Target},
+        primitives::ShortFmtExt,
+    },
+    std::{
+        collections::BTreeSet,
+        path::{Path, PathBuf},
+    },
+};
+
+/// A node with its view of one group.
+pub(crate) struct Member {
+    pub(crate) target: Target,
+    pub(crate) node: NodeOverview,
+    pub(crate) group: GroupOverview,
+}
+
+/// Splits operands of the form `[DIR] ID…` that end with `N` ids.
+pub(crate) fn operands<const N: usize>(
+    operands: &[PathBuf],
+) -> Result<(Option<&Path>, [String; N]), Failure> {
+    let Some((directory @ ([] | [_]), texts)) = operands.split_last_chunk::<N>() else {
+        return Err(Failure::usage("wrong number of arguments; see --help"));
+    };
+    let mut ids = [const { String::new() }; N];
+    for (id, text) in ids.iter_mut().zip(texts) {
+        let text = text.to_string_lossy();
+        *id = parse_id(&text).map_err(|why| Failure::usage(format!("{text}: {why}")))?;
+    }
+    Ok((directory.first().map(PathBuf::as_path), ids))
+}
+
+/// The one id that begins with `prefix`. `what` it is the id of is for the error.
+pub(crate) fn complete(
+    ids: impl Iterator<Item = Digest>,
+    prefix: &str,
+    what: &str,
+) -> Result<Option<Digest>, Failure> {
+    let mut found: BTreeSet<_> = ids
+        .filter(|id| id.to_string().starts_with(prefix))
+        .collect();
+    if found.len() > 1 {
+        return Err(Failure::new(format!(
+            "there are several {what}s whose id begins with {prefix}; give more of it"
+        )));
+    }
+    Ok(found.pop_first())
+}
+
+impl NodeArgs {
+    /// What a stopped node does not know about itself is not compared.
+    fn selects(&self, node: &NodeOverview) -> bool {
+        let begins = |id: Digest, text: &str| {
+            parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
+        };
+        let network = node.network.zip(self.network.as_deref());
+        let node = node.node.zip(self.node.as_deref());
+        node.is_none_or(|(id, text)| begins(id, text))
+            && network.is_none_or(|(id, text)| id == Digest::from(text) || begins(id, text))
+    }
+
+    /// The node that uses `directory`, or else the selected running nodes. Never empty.
+    pub(crate) async fn nodes(
+        &self,
+        directory: Option<&Path>,
+    ) -> Result<Vec<(Target, NodeOverview)>, Failure> {
+        if let Some(directory) = directory {
+            let node = control::status(directory).await?;
+            if !self.selects(&node) {
+                let directory = directory.display();
+                return Err(Failure::new(format!(
+                    "{directory} belongs to another node or network"
+                )));
+            }
+            return Ok(vec![(Target::Directory(directory.to_owned()), node)]);
+        }
+        let mut nodes = Vec::new();
+        for answer in control::running().await {
+            match answer {
+                Ok(node) => nodes.push(node),
+                Err(why) => say!("skipped {why}"),
+            }
+        }
+        nodes.retain(|(_, node)| self.selects(node));
+        nodes.sort_by_key(|(_, node)| (node.network, node.node));
+        if nodes.is_empty() {
+            return Err(Failure::new(
+                "no matching node runs here. Run this on the node's machine, as the same user and with \
+                 the same MOSAIK_RUNTIME_DIR, or name its data directory",
+            ));
+        }
+        Ok(nodes)
+    }
+
+    /// The selected members of the group whose id begins with `prefix`. Never empty.
+    pub(crate) async fn members(
+        &self,
+        directory: Option<&Path>,
+        prefix: &str,
+    ) -> Result<Vec<Member>, Failure> {
+        let nodes = self.nodes(directory).await?;
+        let groups = nodes.iter().flat_map(|(_, node)| &node.groups);
+        let id = complete(groups.map(|group| group.id), prefix, "group")?.ok_or_else(|| {
+            let has = if directory.is_some() {
+                "the node has"
+            } else {
+                "the nodes here have"
+            };
+            Failure::new(format!(
+                "{has} no group whose id begins with {prefix}; `mosaik group status` lists them"
+            ))
+        })?;
+        let members = nodes.into_iter().filter_map(|(target, node)| {
+            let group = node.groups.iter().find(|group| group.id == id)?.clone();
+            Some(Member {
+                target,
+                node,
+                group,
+            })
+        });
+        let members: Vec<_> = members.collect();
+        // A group's id does not depend on its network.
+        let networks = members.iter().filter_map(|member| member.node.network);
+        let networks: BTreeSet<_> = networks.collect();
+        if networks.len() > 1 {
+            let networks: Vec<_> = networks.iter().map(|id| id.short().to_string()).collect();
+            return Err(Failure::new(format!(
+                "group {} exists in the networks {}; choose one with --network",
+                id.short(),
+                networks.join(", ")
+            )));
+        }
+        Ok(members)
+    }
+}

@@ -1,0 +1,19 @@
+//! [`Managed`]: a group without the type of its state machine, for the control socket.
+
+use {
+    super::{Group, ManageError, StateMachine, handle::Inner},
+    crate::PeerId,
+    futures::future::BoxFuture,
+    std::sync::Arc,
+};
+
+pub(super) trait Managed: Send + Sync {
+    /// See [`Group::remove_member`].
+    fn remove_member(self: Arc<Self>, peer: PeerId) -> BoxFuture<'static, Result<(), ManageError>>;
+}
+
+impl<M: StateMachine> Managed for Inner<M> {
+    fn remove_member(self: Arc<Self>, peer: PeerId) -> BoxFuture<'static, Result<(), ManageError>> {
+        Box::pin(async move { Group(self).remove_member(peer).await })
+    }
+}

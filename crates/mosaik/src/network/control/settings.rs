@@ -1,0 +1,171 @@
+//! Finds groups that are stored with other settings than the program now uses.
+//!
+//! Settings are part of a group's id, so changing one opens a new, empty group beside the stored one.
+//! The store records only ids. This module recognises a stored group by deriving the ids that a joined
+//! group would have with other consensus settings. It cannot recognise other types or validators.
+
+use {
+    super::{Refused, blocking},
+    crate::{
+        groups::{self, ConsensusConfig, GroupConfig, GroupId, Groups, PanicPolicy},
+        network::tasks::Tasks,
+    },
+    core::fmt,
+    mosaik_primitives::ShortFmtExt,
+    mosaik_storage::{DiskStore, LogStore},
+    serde::{Deserialize, Serialize},
+    std::collections::{BTreeSet, HashSet},
+};
+
+/// Values of `max_voters` up to this are tried, besides the current one.
+const MAX_VOTERS_TRIED: u32 = 9;
+
+/// A stored group that differs from a joined one only in its settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherSettings {
+    /// The stored group.
+    pub id: GroupId,
+    /// Number of commands that it holds.
+    pub commands: u64,
+    /// Its `min_voters`.
+    pub min_voters: u32,
+    /// The settings that differ, with their stored and current values.
+    pub differences: String,
+}
+
+impl fmt::Display for OtherSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            id,
+            commands,
+            differences,
+            ..
+        } = self;
+        write!(
+            f,
+            "stored as group {} with {differences}, up to command {commands}",
+            id.short()
+        )
+    }
+}
+
+fn candidates(now: &ConsensusConfig) -> HashSet<ConsensusConfig> {
+    let mut candidates = HashSet::new();
+    for timing in [now, &ConsensusConfig::default()] {
+        for panic_policy in [PanicPolicy::Halt, PanicPolicy::Skip] {
+            let own = now.validate().is_ok().then_some(now.max_voters);
+            for max_voters in (1..=MAX_VOTERS_TRIED).chain(own) {
+                candidates.extend((1..=max_voters).map(|min_voters| ConsensusConfig {
+                    heartbeat_interval: timing.heartbeat_interval,
+                    heartbeat_jitter: timing.heartbeat_jitter,
+                    max_missed_heartbeats: timing.max_missed_heartbeats,
+                    min_voters,
+                    max_voters,
+                    panic_policy,
+                    ..now.clone()
+                }));
+            }
+        }
+    }
+    candidates
+}
+
+fn differences(stored: &ConsensusConfig, now: &ConsensusConfig) -> String {
+    macro_rules! compare {
+        ($($field:ident),*) => {
+            [$((stored.$field != now.$field).then(|| {
+                format!("{} = {:?} (now {:?})", stringify!($field), stored.$field, now.$field)
+            })),*]
+        };
+    }
+    let compared = compare!(
+        min_voters,
+        max_voters,
+        panic_policy,
+        heartbeat_interval,
+        heartbeat_jitter,
+        max_missed_heartbeats
+    );
+    compared
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// Those of the `unused` stored groups that are `config` with other settings and not empty. Blocks.
+pub(super) fn find(
+    store: &mut DiskStore,
+    unused: &BTreeSet<GroupId>,
+    config: &GroupConfig,
+) -> Result<Vec<OtherSettings>, Refused> {
+    let mut found = Vec::new();
+    if unused.is_empty() {
+        return Ok(found);
+    }
+    for candidate in candidates(config.consensus()) {
+        let id = config.id_with(&candidate);
+        // Reading a group that has been erased meanwhile would create it again.
+        if !unused.contains(&id) || store.load(id).map_err(Refused::new)?.is_none() {
+            continue;
+        }
+        let commands = groups::stored(store, id)
+            .map_err(Refused::new)?
+            .status
+            .last
+            .as_u64();
+        if commands > 0 {
+            found.push(OtherSettings {
+                id,
+                commands,
+                min_voters: candidate.min_voters,
+                differences: differences(&candidate, config.consensus()),
+            });
+        }
+    }
+    found.sort_by_key(|other| other.id);
+    Ok(found)
+}
+
+/// Logs a warning whenever the program joins a group that is stored with other settings.
+pub(super) async fn warn_of_other_settings(groups: Groups, store: DiskStore, tasks: Tasks) {
+    if let Err(error) = check_joins(groups, store, &tasks).await {
+        tracing::warn!(%error, "cannot check whether groups are stored with other settings");
+    }
+}
+
+async fn check_joins(groups: Groups, store: DiskStore, tasks: &Tasks) -> Result<(), Refused> {
+    let mut reader = store.clone();
+    let stored = blocking(tasks, move || reader.groups().map_err(Refused::new)).await?;
+    let mut unused = BTreeSet::from_iter(stored);
+    let mut checked = BTreeSet::new();
+    let mut joins = groups.joins();
+    joins.mark_changed();
+    while !unused.is_empty() && joins.changed().await.is_ok() {
+        let mut new: Vec<_> = groups
+            .overview()
+            .into_iter()
+            .map(|group| group.config)
+            .collect();
+        let joined: BTreeSet<_> = new.iter().map(|config| *config.group_id()).collect();
+        new.retain(|config| !checked.contains(config.group_id()));
+        unused.retain(|id| !joined.contains(id));
+        checked = joined;
+        let mut store = store.clone();
+        let check = move || {
+            for config in new {
+                for other in find(&mut store, &unused, &config)? {
+                    tracing::warn!(
+                        group = %config.group_id().short(),
+                        "the data directory holds this group or collection with other settings: it is \
+                         {other}. Other settings open a separate group, without that content. The \
+                         stored one is unchanged: open it with its settings to use it or to copy it"
+                    );
+                }
+            }
+            Ok(unused)
+        };
+        unused = blocking(tasks, check).await?;
+    }
+    Ok(())
+}
