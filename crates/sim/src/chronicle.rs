@@ -83,6 +83,17 @@ impl Chronicle {
         self.parents.insert(into, from);
     }
 
+    /// Notes that `into` begins like `from`, up to `applied`. Returns whether that can be so.
+    pub fn inherit(&mut self, from: Lineage, into: Lineage, applied: LogIndex) -> bool {
+        let entries = self.line(from).into_iter().flat_map(|line| &line.entries);
+        let entries: Vec<_> = entries.take(applied.0 as usize).cloned().collect();
+        for entry in &entries {
+            self.note(into, entry, entry.entry.term);
+        }
+        self.line(into)
+            .is_some_and(|line| line.entries.starts_with(&entries))
+    }
+
     /// Whether a lineage is `past`, or goes on from it.
     pub fn goes_on_from(&self, lineage: Lineage, past: Lineage) -> bool {
         core::iter::successors(Some(lineage), |at| self.parents.get(at).copied())

@@ -81,7 +81,6 @@ impl Image {
                 // From one lineage straight into another: it starts where this log ends, and
                 // shares its past.
                 if !self.hard.lineage.is_none()
-                    && self.hard.member == before.member
                     && let Some(snapshot) = &mut self.snapshot
                     && snapshot.lineage == before.lineage
                 {

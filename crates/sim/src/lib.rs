@@ -11,6 +11,7 @@ pub mod failure;
 pub mod finale;
 pub mod history;
 pub mod invariants;
+pub mod lifecycle;
 pub mod linearizability;
 pub mod machine;
 pub mod mutants;

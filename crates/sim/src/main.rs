@@ -4,7 +4,7 @@ use {
     mosaik_sim::{
         campaign::{self, Outcome},
         failure::Failure,
-        mutants, open,
+        lifecycle, mutants, open,
         run::{self, Options},
         scenario,
         trace::Trace,
@@ -21,12 +21,14 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
 
   --seed S          replay one run and print its story
   --seeds N         run N seeds on all cores
+  --lifecycle S     replay one lifecycle with default settings and print its story
+  --lifecycles N    run N lifecycles on all cores
   --scenarios       run every scenario script
   --scenario NAME   run one scenario script and print its story
   --determinism     run a few seeds twice and compare their traces
   --mutants         plant every known fault and require that each is found
                     (needs the feature `mutants`)
-  --ci              determinism, scenarios and 2,000 seeds
+  --ci              determinism, scenarios, 2,000 seeds and 2,000 lifecycles
 
   --first S         first seed of --seeds (default 0)
   --members N       members a run starts with (default 5)
@@ -43,6 +45,8 @@ struct Arguments {
     options: Options,
     seed: Option<u64>,
     seeds: Option<u64>,
+    lifecycle: Option<u64>,
+    lifecycles: Option<u64>,
     first: u64,
     jobs: usize,
     scenarios: bool,
@@ -67,6 +71,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
         match word.as_str() {
             "--seed" => arguments.seed = Some(number(value()?)?),
             "--seeds" => arguments.seeds = Some(number(value()?)?),
+            "--lifecycle" => arguments.lifecycle = Some(number(value()?)?),
+            "--lifecycles" => arguments.lifecycles = Some(number(value()?)?),
             "--first" => arguments.first = number(value()?)?,
             "--members" => arguments.options.members = number(value()?)? as usize,
             "--seconds" => arguments.options.seconds = number(value()?)?,
@@ -110,6 +116,14 @@ fn carry_out(arguments: &Arguments) -> Vec<bool> {
     if let Some(name) = &arguments.scenario {
         ran.push(tell(name, &arguments.options));
     }
+    if let Some(seed) = arguments.lifecycle {
+        let result = lifecycle::run(seed, &arguments.options, Trace::printed());
+        match &result {
+            Ok(writes) => println!("lifecycle {seed}: no violation; {writes} acknowledged"),
+            Err(failure) => println!("lifecycle {seed}: {failure}"),
+        }
+        ran.push(result.is_ok());
+    }
     campaign::silence_panics();
     if arguments.determinism || arguments.ci {
         ran.push(determinism(arguments));
@@ -119,6 +133,9 @@ fn carry_out(arguments: &Arguments) -> Vec<bool> {
     }
     if let Some(count) = arguments.seeds.or(arguments.ci.then_some(CI_SEEDS)) {
         ran.push(seeds(count, arguments));
+    }
+    if let Some(count) = arguments.lifecycles.or(arguments.ci.then_some(CI_SEEDS)) {
+        ran.push(lifecycles(count, arguments));
     }
     if arguments.mutants {
         ran.push(all_mutants(arguments));
@@ -203,6 +220,20 @@ fn seeds(count: u64, arguments: &Arguments) -> bool {
     println!("  {} ended with a majority lost", apart.into_inner());
     summary("seeds", &outcome, started.elapsed(), |seed| {
         seed_command(seed, arguments)
+    })
+}
+
+fn lifecycles(count: u64, arguments: &Arguments) -> bool {
+    let started = Instant::now();
+    let writes = AtomicU64::new(0);
+    let outcome = campaign::run_all(arguments.first, count, arguments.jobs, 10, |seed| {
+        let acknowledged = lifecycle::run(seed, &arguments.options, Trace::hashed())?;
+        writes.fetch_add(acknowledged as u64, Ordering::Relaxed);
+        Ok(())
+    });
+    println!("  {} writes were acknowledged", writes.into_inner());
+    summary("lifecycles", &outcome, started.elapsed(), |seed| {
+        format!("--lifecycle {seed}{}", options_text(&arguments.options))
     })
 }
 

@@ -85,6 +85,8 @@ pub struct View {
     pub commit: LogIndex,
     /// Whether it believes to lead.
     pub leading: bool,
+    /// The leader that it follows.
+    pub leader: Option<Member>,
     /// The membership that it takes to be in force.
     pub membership: Membership,
 }
@@ -160,6 +162,10 @@ pub struct Node {
     pub disk: Disk,
     /// The place that its disk is in: another one for each copy that was put there.
     pub place: u64,
+    /// Names the latest explicit restore of its disk, or 0.
+    pub backup: u64,
+    /// The machine that it runs on. Nodes see whether processes on their own machine have ended.
+    pub host: usize,
     /// Copies of what it had stored at some time.
     pub copies: Vec<Image>,
     /// Its machine.
@@ -213,6 +219,8 @@ impl Node {
             clock: Clock::new(offset),
             disk: Disk::default(),
             place: 1,
+            backup: 0,
+            host: 0,
             copies: Vec::new(),
             machine: Machine::default(),
             applied: LogIndex::ZERO,
@@ -296,6 +304,7 @@ impl Node {
             commit: status.commit,
             leading: status.role == RoleName::Leader,
             membership: status.membership,
+            leader: status.leader,
         };
     }
 

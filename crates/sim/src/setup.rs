@@ -83,6 +83,7 @@ fn habits(rng: &mut Rng) -> Habits {
         slow_clocks: if rng.chance(300) { 400 } else { 0 },
         fast_clocks: if rng.chance(300) { 300 } else { 0 },
         aloof_observers: rng.chance(700),
+        pauses_lose_links: false,
     }
 }
 

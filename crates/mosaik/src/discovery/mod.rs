@@ -71,4 +71,5 @@ pub(crate) use {
     dht::Access as DhtAccess,
     life::Place,
     membership::{Difference, Membership},
+    rendezvous::Presence,
 };

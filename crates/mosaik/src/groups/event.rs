@@ -86,9 +86,9 @@ pub enum Event {
         /// How many of them are lost.
         dropped: u64,
     },
-    /// This member continues from its log in a lineage of its own, with its state unchanged. Either
-    /// [`Group::recover`](super::Group::recover) was called, or its side had given way to another
-    /// one that has not been heard from since.
+    /// The group continues in a new lineage, and this member keeps its state. Voters have ended or
+    /// were outvoted by the tie-breaker, [`Group::recover`](super::Group::recover) was called, or this
+    /// side had given way to another one that has not been heard from since.
     Continued {
         /// The lineage that this member left.
         from: Digest,

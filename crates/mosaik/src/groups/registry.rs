@@ -235,8 +235,8 @@ impl Groups {
         if !self.0.inbox.tell(Command::Close(done)) {
             return;
         }
-        // The driver ends each departure by itself; twice the time is for a busy machine.
-        let patience = self.0.departure_window * 2;
+        // The driver ends each departure by itself; the extra window is for a busy machine.
+        let patience = self.0.departure_window * (super::driver::HAND_OVER_WINDOWS + 1);
         if tokio::time::timeout(patience, left).await.is_err() {
             tracing::debug!("some members may not know of the departure");
         }

@@ -15,7 +15,7 @@ use {
 };
 
 /// The file's name.
-pub(super) const FILE: &str = "identity";
+pub(crate) const FILE: &str = "identity";
 /// The store's tables, which are there if anything was ever stored.
 const STORED: &str = "groups.redb";
 

@@ -11,7 +11,7 @@ pub mod control;
 pub mod error;
 mod handle;
 pub(crate) mod handshake;
-mod identity;
+pub(crate) mod identity;
 pub(crate) mod links;
 mod local;
 mod preset;

@@ -132,6 +132,7 @@ impl Core {
                 Purpose::Apply => self.apply_fetched(entries, out),
                 Purpose::Peer(member) => self.on_fetched_for_peer(member, from, entries, out),
                 Purpose::Resubmit => self.on_fetched_to_resubmit(entries, out),
+                Purpose::Copy(member, prev) => self.on_fetched_to_copy(member, prev, entries, out),
                 Purpose::Nothing | Purpose::Left => {}
             }
         }

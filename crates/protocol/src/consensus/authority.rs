@@ -21,6 +21,16 @@ pub enum Authority {
 }
 
 impl Message {
+    /// Marks the message as coming from a member that may only read, whose copy of the state and
+    /// whose word about others must not be relied on.
+    pub fn distrust(&mut self) {
+        if let Body::Hello(hello) = &mut self.body
+            && let Some(profile) = &mut hello.profile
+        {
+            profile.trusted = false;
+        }
+    }
+
     /// What has to be known of the sender before the message is handed to a core.
     pub fn authority(&self) -> Authority {
         let reads_only = |preference: &Preference| *preference == Preference::Observer;
@@ -43,6 +53,9 @@ impl Message {
             // Whoever may write hands the same commands over. Others only ask how far they are.
             Body::Resubmit(resubmit) if !resubmit.commands.is_empty() => Authority::Writer,
             Body::Foreign { .. }
+            | Body::Farewell { .. }
+            | Body::Copy { .. }
+            | Body::CopySnapshot(_)
             | Body::Outlived { .. }
             | Body::GenesisAnswer { .. }
             | Body::PreVoteAnswer { .. }
@@ -58,6 +71,7 @@ impl Message {
             | Body::AppendReject { .. }
             | Body::HeartbeatAck { .. }
             | Body::ReadIndex { .. }
+            | Body::CopyRequest { .. }
             | Body::Ping
             | Body::Pong => Authority::Member,
         }

@@ -14,7 +14,9 @@ use super::{
     membership::{Membership, Preference, Standing},
     message::Body,
     mutants::mutant,
+    profile::Fate,
     progress::{Mode, Progress},
+    survey::fate_in,
 };
 
 /// A learner at most this many entries behind is taken for caught up.
@@ -126,8 +128,14 @@ impl Leader {
         // back any time, and counts at once if it was never taken out; otherwise it has to catch
         // up first, and the next one to die takes the group with it.
         let gains = voters.len().is_multiple_of(2) || dead_voters > 1;
+        // An in-memory voter that has ended never comes back.
+        let volatile = &cx.storing.hard().history.volatile;
+        let has_ended = |voter: &Member| {
+            voters.len() > cx.config.min_voters as usize
+                && matches!(fate_in(volatile, voter), Some(Fate::Ended(_)))
+        };
         dead.iter()
-            .filter(|member| gains || !voters.contains(member))
+            .filter(|member| gains || has_ended(member) || !voters.contains(member))
             .map(|member| now.with(*member, None))
             .find(|next| self.could_commit(next, cx))
     }
@@ -190,6 +198,7 @@ impl Leader {
             |progress: &&Progress| cx.now.since(progress.heard) < cx.config.election_timeout;
         let voters = cx.log.membership().voters().iter();
         voters
+            .filter(|voter| !self.leaves.contains(voter))
             .filter_map(|voter| Some((self.peers.get(voter).filter(alive)?.matched, *voter)))
             .max()
             .map(|(_, voter)| voter)
@@ -279,6 +288,8 @@ impl Core {
             return;
         }
         if let Role::Leader(leader) = &mut self.role {
+            // If both want to go, the leader stays until the other has left.
+            leader.transfer.take_if(|transfer| transfer.to == member);
             if self.log.membership().standing(&member).is_none() {
                 if self.log.membership_index() <= self.commit && leader.is_ready(self.commit) {
                     self.send(member, Body::Removed, out);
@@ -286,6 +297,7 @@ impl Core {
             } else if !leader.leaves.contains(&member) && leader.leaves.len() < limits::MEMBERS {
                 leader.leaves.push(member);
             }
+
             self.wake();
         } else if let Some(leader) = self.following.leader
             && from == member
@@ -325,40 +337,6 @@ impl Core {
         }
     }
 
-    pub(super) fn on_leave(&mut self, out: &mut Outputs) {
-        self.leaving = true;
-        self.ask_at = self.now;
-        if matches!(self.role, Role::Leader(_)) {
-            self.on_transfer(None);
-            if let Role::Leader(leader) = &self.role
-                && leader.transfer.is_none()
-                && self.log.membership().voters().len() <= 1
-            {
-                // Nobody to hand over to. The group ends here, or waits for its learners.
-                self.left(out);
-            }
-        }
-    }
-
-    /// Asks to be let go until it is granted.
-    pub(super) fn leave_tick(&mut self, out: &mut Outputs) {
-        if !self.leaving || self.now < self.ask_at || matches!(self.role, Role::Stopped) {
-            return;
-        }
-        self.ask_at = self.now + self.patience();
-        let me = self.me();
-        match &self.role {
-            Role::Fresh(_) => self.left(out),
-            Role::Leader(leader) if leader.transfer.is_none() => self.on_transfer(None),
-            Role::Follower | Role::Candidate(_) => {
-                if let Some(leader) = self.following.leader {
-                    self.send(leader, Body::Leave { member: me }, out);
-                }
-            }
-            _ => {}
-        }
-    }
-
     /// This member has been an observer, and is to vote.
     pub(super) fn take_part(&mut self, preference: Preference) {
         if !self.is_observer() || preference == Preference::Observer {
@@ -376,7 +354,7 @@ impl Core {
     /// somebody to tell.
     pub(super) fn could_ask_to_vote(&self) -> bool {
         !self.is_observer()
-            && !self.leaving
+            && !self.is_leaving()
             && matches!(self.role, Role::Follower)
             && self.following.leader.is_some()
             && self.log.membership().standing(&self.me()) == Some(Standing::Observer)
@@ -394,14 +372,9 @@ impl Core {
         }
     }
 
-    pub(super) fn left(&mut self, out: &mut Outputs) {
-        out.push(Output::Event(Event::Left));
-        self.stop("left the group", out);
-    }
-
     /// A leader says that this member is not in its membership.
     pub(super) fn on_removed(&mut self, from: Member, out: &mut Outputs) {
-        if self.leaving {
+        if self.is_leaving() {
             self.left(out);
             return;
         }
@@ -435,7 +408,7 @@ impl Core {
             leader.heartbeat(false, &mut cx, out);
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);
-            if self.leaving {
+            if self.is_leaving() {
                 self.left(out);
             }
         }

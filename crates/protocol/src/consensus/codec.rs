@@ -4,9 +4,10 @@ use {
     super::{
         config::limits,
         entry::{Entry, get_runs, put_runs},
-        ids::{GroupKeyId, Index, Lineage, LogIndex, Term},
+        ids::{GroupKeyId, Index, Lineage, LogIndex, Position, Term},
         membership::Preference,
         message::{Body, Forward, ForwardAnswer, Hello, Message, Resubmit, Strength, Verdict},
+        profile::Profile,
         state::SnapshotMeta,
         wire::{
             Reader, WireError, put_bool, put_bytes, put_member, put_option_member, put_position,
@@ -48,6 +49,10 @@ mod tag {
     pub(super) const FOREIGN: u8 = 25;
     pub(super) const FORGOT: u8 = 26;
     pub(super) const OUTLIVED: u8 = 27;
+    pub(super) const FAREWELL: u8 = 28;
+    pub(super) const COPY_REQUEST: u8 = 29;
+    pub(super) const COPY: u8 = 30;
+    pub(super) const COPY_SNAPSHOT: u8 = 31;
 }
 
 impl Message {
@@ -184,21 +189,23 @@ fn put_replication(buf: &mut BytesMut, body: &Body) {
             prev,
             commit,
             entries,
-        } => {
-            buf.reserve(
-                48 + entries
-                    .iter()
-                    .map(|entry| entry.body.len() + 12)
-                    .sum::<usize>(),
-            );
-            buf.put_u8(tag::APPEND);
-            put_position(buf, *prev);
-            put_varint(buf, commit.0);
-            put_varint(buf, entries.len() as u64);
-            for entry in entries {
-                put_varint(buf, entry.term.0);
-                put_bytes(buf, &entry.body);
-            }
+        } => put_entries(buf, tag::APPEND, (*prev, *commit), entries),
+        Body::Copy {
+            prev,
+            commit,
+            entries,
+        } => put_entries(buf, tag::COPY, (*prev, *commit), entries),
+        Body::Farewell { last } => {
+            buf.put_u8(tag::FAREWELL);
+            put_position(buf, *last);
+        }
+        Body::CopyRequest { after } => {
+            buf.put_u8(tag::COPY_REQUEST);
+            put_position(buf, *after);
+        }
+        Body::CopySnapshot(meta) => {
+            buf.put_u8(tag::COPY_SNAPSHOT);
+            put_bytes(buf, &meta.encode());
         }
         Body::AppendAck { matched } => {
             buf.put_u8(tag::APPEND_ACK);
@@ -240,6 +247,24 @@ fn put_replication(buf: &mut BytesMut, body: &Body) {
             put_bytes(buf, &meta.encode());
         }
         other => unreachable!("{other:?} is encoded elsewhere"),
+    }
+}
+
+fn put_entries(
+    buf: &mut BytesMut,
+    tag: u8,
+    (prev, commit): (Position, LogIndex),
+    entries: &[Entry],
+) {
+    let bytes: usize = entries.iter().map(|entry| entry.body.len() + 12).sum();
+    buf.reserve(48 + bytes);
+    buf.put_u8(tag);
+    put_position(buf, prev);
+    put_varint(buf, commit.0);
+    put_varint(buf, entries.len() as u64);
+    for entry in entries {
+        put_varint(buf, entry.term.0);
+        put_bytes(buf, &entry.body);
     }
 }
 
@@ -319,7 +344,11 @@ fn put_hello(buf: &mut BytesMut, hello: &Hello) {
     for member in &hello.sees {
         put_member(buf, member);
     }
-    put_bool(buf, hello.answer);
+    // Without a profile, this byte is the plain flag that earlier versions read.
+    buf.put_u8(u8::from(hello.answer) | u8::from(hello.profile.is_some()) << 1);
+    if let Some(profile) = &hello.profile {
+        profile.encode(buf);
+    }
 }
 
 fn put_verdict(buf: &mut BytesMut, verdict: &Verdict) {
@@ -418,7 +447,14 @@ fn get_body(reader: &mut Reader) -> Result<Body, WireError> {
 
 fn get_commands_or_replication(reader: &mut Reader, tag: u8) -> Result<Body, WireError> {
     Ok(match tag {
-        tag::APPEND => get_append(reader)?,
+        tag::APPEND | tag::COPY => get_entries(reader, tag)?,
+        tag::FAREWELL => Body::Farewell {
+            last: reader.position()?,
+        },
+        tag::COPY_REQUEST => Body::CopyRequest {
+            after: reader.position()?,
+        },
+        tag::COPY_SNAPSHOT => Body::CopySnapshot(get_snapshot(reader)?),
         tag::APPEND_ACK => Body::AppendAck {
             matched: LogIndex(reader.varint()?),
         },
@@ -450,10 +486,7 @@ fn get_commands_or_replication(reader: &mut Reader, tag: u8) -> Result<Body, Wir
                 quiesced,
             }
         }
-        tag::SNAPSHOT => {
-            let bytes = reader.bytes("snapshot", limits::MESSAGE_BYTES)?;
-            Body::Snapshot(Box::new(SnapshotMeta::decode(bytes)?))
-        }
+        tag::SNAPSHOT => Body::Snapshot(get_snapshot(reader)?),
         tag::FORWARD => Body::Forward(Forward {
             after: reader.varint()?,
             first: reader.varint()?,
@@ -478,7 +511,11 @@ fn get_commands_or_replication(reader: &mut Reader, tag: u8) -> Result<Body, Wir
     })
 }
 
-fn get_append(reader: &mut Reader) -> Result<Body, WireError> {
+fn get_snapshot(reader: &mut Reader) -> Result<Box<SnapshotMeta>, WireError> {
+    SnapshotMeta::decode(reader.bytes("snapshot", limits::MESSAGE_BYTES)?).map(Box::new)
+}
+
+fn get_entries(reader: &mut Reader, tag: u8) -> Result<Body, WireError> {
     let prev = reader.position()?;
     let commit = LogIndex(reader.varint()?);
     let count = reader.count("entries", limits::APPEND_ENTRIES, 4)?;
@@ -494,10 +531,17 @@ fn get_append(reader: &mut Reader) -> Result<Body, WireError> {
             })
         })
         .collect::<Result<_, WireError>>()?;
-    Ok(Body::Append {
-        prev,
-        commit,
-        entries,
+    Ok(match tag {
+        tag::COPY => Body::Copy {
+            prev,
+            commit,
+            entries,
+        },
+        _ => Body::Append {
+            prev,
+            commit,
+            entries,
+        },
     })
 }
 
@@ -536,7 +580,7 @@ fn get_preference(reader: &mut Reader) -> Result<Preference, WireError> {
 }
 
 fn get_hello(reader: &mut Reader) -> Result<Hello, WireError> {
-    Ok(Hello {
+    let mut hello = Hello {
         group: GroupKeyId(reader.array()?),
         age_ms: reader.varint()?,
         preference: get_preference(reader)?,
@@ -549,8 +593,17 @@ fn get_hello(reader: &mut Reader) -> Result<Hello, WireError> {
         sealed: reader.bool()?,
         cut: reader.bool()?,
         sees: reader.members("fresh members", limits::FRESH_MEMBERS)?,
-        answer: reader.bool()?,
-    })
+        ..Hello::default()
+    };
+    let tag = reader.u8()?;
+    if tag > 3 {
+        return Err(WireError::UnknownTag { what: "hello", tag });
+    }
+    hello.answer = tag & 1 != 0;
+    if tag & 2 != 0 {
+        hello.profile = Some(Profile::decode(reader)?);
+    }
+    Ok(hello)
 }
 
 fn get_verdict(reader: &mut Reader) -> Result<Verdict, WireError> {

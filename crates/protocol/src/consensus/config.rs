@@ -4,6 +4,7 @@ use {
     super::{
         ids::{GroupKeyId, PeerKey},
         membership::Preference,
+        profile::ProcessId,
     },
     core::time::Duration,
 };
@@ -14,6 +15,10 @@ pub mod limits {
     pub const MEMBERS: usize = 1_024;
     /// Voters a configuration may ask for.
     pub const VOTERS: u32 = 31;
+    /// In-memory voters that a member keeps track of: those before and after a change.
+    pub const VOLATILE: usize = 2 * VOTERS as usize;
+    /// Ancestors that a lineage remembers. Older ones are treated like any other fork.
+    pub const ANCESTORS: usize = 64;
     /// Commands in one entry.
     pub const ENTRY_COMMANDS: usize = 65_536;
     /// Bytes of one encoded entry body.
@@ -66,6 +71,8 @@ pub struct Config {
     pub incarnation: u64,
     /// What this member wants to be.
     pub preference: Preference,
+    /// This process, if the member keeps its state in memory. `None` for a durable member.
+    pub process: Option<ProcessId>,
     /// Seed of this member's randomness: jitter of timers and the lineage of a genesis. Two
     /// members should not share one.
     pub seed: u64,
@@ -124,6 +131,7 @@ impl Config {
             peer,
             incarnation,
             preference: Preference::Normal,
+            process: None,
             seed,
             heartbeat_interval: Duration::from_millis(500),
             heartbeat_jitter: Duration::from_millis(150),
@@ -159,6 +167,18 @@ impl Config {
     /// every heartbeat.
     pub(super) fn answers_within(&self) -> Duration {
         self.heartbeat_interval + self.heartbeat_jitter + self.election_timeout / 4
+    }
+
+    /// How long a member is without a majority before it reports a stall.
+    pub(super) fn stall_timeout(&self) -> Duration {
+        self.election_timeout + self.heartbeat_interval * 2
+    }
+
+    /// How long a member waits for peers before it begins a lineage. A peer that discovery shows but
+    /// that has not been heard gets more time, though not enough for a stranger to block the group.
+    pub(super) fn look_around(&self, heard_everyone: bool) -> Duration {
+        self.bootstrap_delay
+            .saturating_mul(if heard_everyone { 1 } else { 2 })
     }
 
     /// What is wrong with this configuration, if anything is.

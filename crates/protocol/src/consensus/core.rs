@@ -4,6 +4,7 @@ use {
     super::{
         clock::Clock,
         config::{Config, ConfigError},
+        continuation::Gathering,
         election::{Candidate, Following},
         entry::{Entry, EntryBody},
         fetches::Fetches,
@@ -11,7 +12,8 @@ use {
         ids::{Index, LogIndex, Member, PeerKey, Position},
         input::{Event, Input, NotDone, Outcome, Output, Outputs},
         leader::{Cx, Leader},
-        lives::{Later, settle_in},
+        leaderless::{Leaderless, Stall},
+        lives::settle_in,
         log::{Log, Mark},
         membership::Preference,
         merge::Foreign,
@@ -21,7 +23,9 @@ use {
         reads::Reads,
         resubmit::Retired,
         state::{HardState, SnapshotMeta},
+        stopping::{Intent, Stopping},
         storing::Storing,
+        survey::Survey,
     },
     core::time::Duration,
     mosaik_primitives::{
@@ -59,6 +63,8 @@ pub struct Restored {
     /// does not have: elsewhere than where it was written, a store may hold less than its member
     /// acknowledged. 0: nobody can tell, and it is taken for whole.
     pub place: u64,
+    /// Names the backup or restore that made the store; 0 for a store that was never copied that way.
+    pub backup: u64,
 }
 
 /// A member of a group.
@@ -99,13 +105,16 @@ pub struct Core {
     pub(super) installing: Option<Box<SnapshotMeta>>,
     /// Elections stood for in vain since a leader was heard.
     pub(super) stood: u32,
-    pub(super) leaving: bool,
+    pub(super) stopping: Option<Stopping>,
     /// When to ask again to be let in or out.
     pub(super) ask_at: Instant,
-    /// Peers that the log knows in an earlier life.
-    pub(super) later: BTreeMap<PeerKey, Later>,
-    /// Whether it was said that the majority is lost, since a leader was heard.
-    pub(super) told_lost: bool,
+    /// Peers that the log knows in an earlier life, with their current incarnations.
+    pub(super) later: BTreeMap<PeerKey, u64>,
+    pub(super) survey: Survey,
+    pub(super) leaderless: Option<Box<Leaderless>>,
+    pub(super) gathering: Option<Gathering>,
+    /// The stall that was reported last.
+    pub(super) stall: Option<Stall>,
     /// See [`Input::Refused`].
     pub(super) refused: bool,
 }
@@ -140,7 +149,12 @@ impl Core {
         config.validate()?;
         let mut rng = Prng::new(config.seed);
         let mut hard = start_again(&config, restored.hard_state)?;
-        let was = settle_in(&mut hard, restored.place, &config, &mut rng);
+        let was = settle_in(
+            &mut hard,
+            (restored.place, restored.backup),
+            &config,
+            &mut rng,
+        );
         let (log, wipe) = if hard.lineage.is_none() {
             hard.commit = LogIndex::ZERO;
             (
@@ -183,10 +197,13 @@ impl Core {
             snapshot: snapshot.map(Box::new),
             installing: None,
             stood: 0,
-            leaving: false,
+            stopping: None,
             ask_at: now,
             later: BTreeMap::new(),
-            told_lost: false,
+            survey: Survey::default(),
+            leaderless: None,
+            gathering: None,
+            stall: None,
             refused: false,
             storing: Storing::new(hard, log.last_index()),
             log,
@@ -234,7 +251,10 @@ impl Core {
                     self.tally(out);
                 }
             }
-            Input::StorageFailed => self.stop("the store has failed", out),
+            Input::StorageFailed => {
+                self.say_farewell(out);
+                self.stop("the store has failed", out);
+            }
             Input::Propose(proposals) => self.propose(proposals, out),
             Input::Read(id) => self.read(id, out),
             Input::Applied(index) => self.on_applied(index),
@@ -250,7 +270,10 @@ impl Core {
             }
             Input::Transfer(to) => self.on_transfer(to),
             Input::Vote(preference) => self.take_part(preference),
-            Input::Leave => self.on_leave(out),
+            Input::Leave => self.begin_to_stop(Intent::Leave),
+            Input::Stop => self.on_stop(),
+            Input::Process { member, running } => self.on_process(member, running, out),
+            Input::SetAside => self.on_set_aside(),
             Input::Recover => self.recover(out),
             Input::Remove(member) => self.on_leave_request(member, member, out),
             Input::Refused(refused) => self.on_refused(refused),
@@ -265,10 +288,12 @@ impl Core {
             Role::Candidate(_) => self.candidate_tick(out),
             Role::Leader(_) => self.leader_tick(out),
             Role::Retired(_) => self.retired_tick(out),
-            Role::Stopped => {}
+            Role::Stopped => return,
         }
+        self.leaderless_tick(out);
+        self.survey_tick(out);
         self.fetches.again_at.take_if(|at| *at <= self.now);
-        self.leave_tick(out);
+
         self.ask_to_vote(out);
         self.ask_to_read(out);
         self.proposals.expire(self.now, out);
@@ -281,6 +306,14 @@ impl Core {
         self.hand_out(out);
         self.forward(out);
         self.acknowledge(out);
+        self.stopping_tick(out);
+        if !matches!(self.role, Role::Stopped) {
+            self.update_survey();
+        }
+        self.track_leader();
+        if self.following.leader.is_some() && self.gathering.is_none() {
+            self.set_stall(None, out);
+        }
         self.storing.flush(out);
     }
 
@@ -295,11 +328,14 @@ impl Core {
             Role::Stopped => return None,
         };
         let can_ask = matches!(self.role, Role::Follower) && self.following.leader.is_some();
-        let is_leaving = self.leaving && !matches!(self.role, Role::Leader(_));
+        let is_leaving = self.is_leaving() && !matches!(self.role, Role::Leader(_));
         let asking = (is_leaving || self.could_ask_to_vote()).then_some(self.ask_at);
+        let gathering = self.gathering.as_ref().map(|gathering| gathering.until);
         [
             role,
             asking,
+            gathering.filter(|until| *until > self.now),
+            self.leaderless.as_ref().map(|state| state.look_at),
             self.fetches.again_at,
             self.proposals.deadline(),
             self.reads.deadline(can_ask),

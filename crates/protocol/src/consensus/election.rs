@@ -126,10 +126,8 @@ impl Core {
             self.lose_leader(out);
             self.reset_election_timer();
             self.seek(out);
-            self.look_for_a_majority(out);
-            if matches!(self.role, Role::Follower) {
-                self.stand_if_eligible(out);
-            }
+
+            self.stand_if_eligible(out);
             return;
         }
         if !self.is_voter() || self.following.leader.is_none() {
@@ -245,7 +243,7 @@ impl Core {
             };
             self.proposals.requeue();
             self.reads.requeue();
-            if self.leaving {
+            if self.is_leaving() {
                 self.ask_at = self.now;
             }
             out.push(Output::Event(Event::Leader { leader, term }));
@@ -332,10 +330,8 @@ impl Core {
                 self.lose_leader(out);
             }
             self.seek(out);
-            self.look_for_a_majority(out);
-            if matches!(&self.role, Role::Candidate(candidate) if candidate.retry_at <= self.now) {
-                self.stand_if_eligible(out);
-            }
+
+            self.stand_if_eligible(out);
         }
         self.abandon_if_blocked(out);
     }
@@ -378,7 +374,7 @@ impl Core {
         let term = self.storing.hard().term;
         assert!(self.storing.hard_stored(), "a leader's own vote is stored");
         self.stood = 0;
-        self.told_lost = false;
+
         self.take_over_time();
         self.role = Role::Leader(Box::new(Leader::new(&self.log, me, now)));
         self.following = Following {
@@ -499,6 +495,9 @@ impl Core {
             if hard.vote.is_none() {
                 self.storing.change().vote = Some(from);
             }
+            if !mutant!("two-tie-breakers") {
+                self.set_tie_breaker(None);
+            }
             self.role = Role::Follower;
             self.reset_election_timer();
         }
@@ -516,7 +515,8 @@ impl Core {
     }
 
     pub(super) fn on_timeout_now(&mut self, from: Member, out: &mut Outputs) {
-        if self.following.leader == Some(from) && matches!(self.role, Role::Follower) {
+        let follows = self.following.leader == Some(from) && matches!(self.role, Role::Follower);
+        if follows && !self.is_leaving() {
             self.stand(true, out);
         }
     }

@@ -8,7 +8,7 @@
 use {
     super::{
         config::{Config, limits},
-        ids::{LogIndex, Member},
+        ids::{LogIndex, Member, Position},
         input::{Output, Outputs},
         log::Log,
     },
@@ -25,6 +25,8 @@ pub(super) enum Purpose {
     Peer(Member),
     /// To propose them to another lineage.
     Resubmit,
+    /// To answer a peer that asked for a copy of the entries after this one.
+    Copy(Member, Position),
     /// For nothing any more.
     Nothing,
     /// For nothing, and the log was another lineage's when they were asked for.

@@ -47,7 +47,11 @@ impl Core {
             self.become_follower(term, Some(from), out);
         }
         self.heard_leader();
-        self.told_lost = false;
+        self.gathering = None;
+        if self.storing.hard().history.restored_at != 0 {
+            // The group runs, so the backup was only this member's starting point.
+            self.storing.change().history.restored_at = 0;
+        }
         true
     }
 
@@ -121,7 +125,11 @@ impl Core {
     }
 
     /// Appends what the log does not hold, after removing what contradicts it.
-    fn take_entries(&mut self, entries: Vec<Entry>, out: &mut Outputs) -> Result<(), &'static str> {
+    pub(super) fn take_entries(
+        &mut self,
+        entries: Vec<Entry>,
+        out: &mut Outputs,
+    ) -> Result<(), &'static str> {
         let mut cut = false;
         if mutant!("truncate-on-reorder")
             && let Some(last) = entries.last()
@@ -163,7 +171,7 @@ impl Core {
         Ok(())
     }
 
-    fn truncate(&mut self, from: LogIndex, out: &mut Outputs) {
+    pub(super) fn truncate(&mut self, from: LogIndex, out: &mut Outputs) {
         assert!(from > self.commit, "committed entries are never removed");
         let membership = self.log.membership_index();
         self.log.truncate(from);
@@ -192,7 +200,7 @@ impl Core {
             && matched == self.commit
             && self.proposals.is_empty()
             && self.reads.is_empty()
-            && !self.leaving
+            && !self.is_leaving()
             && !self.storing.is_busy();
         self.following.quiet = quiesce && idle && self.config.quiesce;
         let quiesced = self.following.quiet;

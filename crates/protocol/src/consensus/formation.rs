@@ -45,7 +45,9 @@ pub(super) struct Fresh {
     join_at: Instant,
     found_at: Instant,
     /// Since when this member is fresh; before, it may have been in a lineage.
-    since: Instant,
+    pub(super) since: Instant,
+    /// An operator has told this member to found beside peers whose state it cannot copy.
+    pub(super) recovering: bool,
 }
 
 impl Fresh {
@@ -58,6 +60,7 @@ impl Fresh {
             joining_since: now,
             join_at: now,
             found_at: now,
+            recovering: false,
             since: now,
         }
     }
@@ -148,6 +151,7 @@ impl Core {
 
     pub(super) fn on_link_down(&mut self, peer: PeerKey) {
         self.links.remove(&peer);
+        self.survey.reports.remove(&peer);
         self.foreign.remove(&peer);
         self.wake();
         if let Role::Fresh(fresh) = &mut self.role {
@@ -178,6 +182,7 @@ impl Core {
     }
 
     pub(super) fn fresh_tick(&mut self, out: &mut Outputs) {
+        self.wait_beside_state(out);
         let interval = self.hello_interval();
         let (now, me) = (self.now, self.me());
         let Role::Fresh(fresh) = &mut self.role else {
@@ -213,7 +218,7 @@ impl Core {
             }
             return;
         }
-        if !self.is_observer() && !self.refused {
+        if !self.is_observer() && !self.must_not_found() {
             self.found_if_due(me, out);
         }
     }
@@ -239,6 +244,7 @@ impl Core {
     }
 
     fn found_if_due(&mut self, me: Member, out: &mut Outputs) {
+        let delay = self.config.look_around(self.has_heard_everyone());
         let now = self.now;
         let Role::Fresh(fresh) = &mut self.role else {
             return;
@@ -250,7 +256,7 @@ impl Core {
             .filter(|other| circle.contains(&other.member))
             .map(|other| other.started)
             .fold(self.started, Instant::min);
-        fresh.found_at = earliest.max(fresh.since) + self.config.bootstrap_delay;
+        fresh.found_at = earliest.max(fresh.since) + delay;
         let all_here = !self.discovered.is_empty()
             && self.discovered.iter().all(|peer| {
                 *peer == me.peer
@@ -340,7 +346,10 @@ impl Core {
         self.enter_lineage(out);
     }
 
-    fn enter_lineage(&mut self, out: &mut Outputs) {
+    pub(super) fn enter_lineage(&mut self, out: &mut Outputs) {
+        self.leaderless = None;
+        self.gathering = None;
+        self.learn_ancestry();
         self.role = Role::Follower;
         self.following = super::election::Following {
             heard: self.now,
@@ -353,7 +362,7 @@ impl Core {
         }
     }
 
-    /// A leader whose log names this very member has written to it: that is where it belongs.
+    /// Enters a lineage with an empty log, to be filled by its leader or from a copy.
     pub(super) fn adopt_lineage(&mut self, lineage: Lineage, out: &mut Outputs) {
         let hard = self.storing.change();
         hard.lineage = lineage;
@@ -381,7 +390,7 @@ impl Core {
             return;
         }
         let joining = matches!(&self.role, Role::Fresh(fresh) if fresh.joining.is_some());
-        if self.lineage().is_none() && !joining && !self.is_observer() {
+        if self.lineage().is_none() && !joining && !self.must_not_found() && !self.is_observer() {
             self.take_genesis(&genesis, entry, out);
         }
         let hard = self.storing.hard();
@@ -417,7 +426,8 @@ impl Core {
             return;
         }
         let answer = hello.answer;
-        self.compare_lives(from, lineage, hello, out);
+        self.note_hello(from, lineage, hello);
+        self.compare_lives(from, lineage, out);
         if matches!(self.role, Role::Fresh(_)) {
             self.on_hello_while_fresh(from, lineage, hello, out);
         } else if lineage.is_none() {
@@ -425,6 +435,13 @@ impl Core {
             // lineage is a genesis yet, the one that it named will never take it.
             self.note_replaced(from, out);
         } else if lineage != self.lineage() {
+            if self.following.leader == Some(from) && self.kinship(lineage, hello).descends {
+                // The leader itself has continued the group in another lineage.
+                self.become_follower(self.storing.hard().term, None, out);
+            }
+            if let Some(state) = &mut self.leaderless {
+                state.look_at = self.now;
+            }
             self.on_foreign(from, lineage, hello, out);
         } else {
             self.on_hello_of_own(from, hello, out);
@@ -503,9 +520,9 @@ impl Core {
             .unwrap_or(from);
         let better = match fresh.joining {
             None => true,
-            Some((joining, old)) => joining == lineage && hello.leader.is_some() && old != contact,
+            Some((joining, old)) => joining == lineage && old != contact,
         };
-        if hello.formed && !hello.sealed && better {
+        if hello.formed && hello.leader.is_some() && !hello.sealed && better {
             if fresh.joining.is_none() {
                 fresh.joining_since = now;
             }
@@ -565,8 +582,6 @@ impl Core {
                 self.send(voter, Body::Genesis(genesis.clone()), out);
             }
         }
-        for peer in self.links.clone() {
-            self.say_hello(Member::new(peer, 0), true, out);
-        }
+        self.greet_everyone(out);
     }
 }

@@ -50,7 +50,8 @@ impl Core {
     /// may be. What others forward may be more than what this member's own proposals are, which
     /// wait here to be coalesced.
     pub(super) fn has_room(&self, entries: usize) -> bool {
-        self.log.last_index().distance(self.commit) < entries as u64
+        self.gathering.is_none()
+            && self.log.last_index().distance(self.commit) < entries as u64
             && self.log.bytes_after(self.commit) < limits::BACKLOG_BYTES
     }
 

@@ -17,8 +17,10 @@ use {
     super::{
         entry::Entry,
         ids::{Index, Lineage, LogIndex, Member, PeerKey, Position, Term, Token},
+        leaderless::Stall,
         membership::{Membership, Preference},
         message::Message,
+        profile::ProcessId,
         state::SnapshotMeta,
     },
     bytes::Bytes,
@@ -105,6 +107,18 @@ pub enum Input {
     Remove(Member),
     /// Whether a proven member of the group refuses this node. A refused node does not found.
     Refused(bool),
+    /// The process is about to end. A member in memory leaves. A durable one keeps its data, and its
+    /// vote unless it is one of two durable voters. Ends with [`Event::Left`].
+    Stop,
+    /// Answer to [`Output::CheckProcess`], if the process ran on this machine.
+    Process {
+        /// The voter.
+        member: Member,
+        /// Whether its process still exists. `false` must be certain.
+        running: bool,
+    },
+    /// [`Output::SetAside`] is done.
+    SetAside,
 }
 
 /// One step for the store.
@@ -165,6 +179,17 @@ pub enum Output {
     Read(ReadId, ReadOutcome),
     /// Something the driver may want to show.
     Event(Event),
+    /// Find out whether a silent in-memory voter still runs, and answer with [`Input::Process`]. No
+    /// answer is needed if that cannot be known.
+    CheckProcess {
+        /// The voter.
+        member: Member,
+        /// Its process.
+        process: ProcessId,
+    },
+    /// A restore has superseded this member's data: keep a copy of the store for the operator, then
+    /// answer with [`Input::SetAside`].
+    SetAside,
 }
 
 /// An entry handed out to be applied.
@@ -244,14 +269,25 @@ pub enum Event {
     Membership(Membership),
     /// The member belongs to this lineage from now on.
     Lineage(Lineage),
-    /// This member goes on from its log in a lineage of its own: it was told to
-    /// ([`Input::Recover`]), or its lineage gave way to one that is not heard of any more. The
-    /// state machine stays as it is. [`Event::Lineage`] follows.
+    /// This member begins a new lineage from its log, because the old one has lost its majority or
+    /// was sealed in vain. The state machine stays as it is. [`Event::Lineage`] follows.
     Continued {
         /// The lineage left.
         from: Lineage,
         /// The lineage that starts where the other one's log ended.
         into: Lineage,
+        /// Whether the log certainly holds everything that the old lineage has committed.
+        complete: bool,
+    },
+    /// This member moves to a lineage that another one has continued. The state machine stays as it
+    /// is. [`Event::Lineage`] follows.
+    Followed {
+        /// The lineage left.
+        from: Lineage,
+        /// Its descendant.
+        into: Lineage,
+        /// As in [`Event::Continued`].
+        complete: bool,
     },
     /// This lineage gives way to another: nothing will be committed in it any more.
     Sealed {
@@ -272,7 +308,8 @@ pub enum Event {
         commands: Index,
         /// Of these, how many this member proposed to the other lineage.
         resubmitted: u64,
-        /// Of these, how many were not proposed because the policy is to discard them.
+        /// Of these, how many were not proposed because the policy is to discard them,
+        /// this member only reads, or a restore has taken them back.
         dropped: u64,
     },
     /// Another lineage of the group was met, and this one stays apart: the policy says so, or
@@ -288,14 +325,10 @@ pub enum Event {
         /// Who it is.
         now: Member,
     },
-    /// There is no leader, and there can be none: a majority of the voters began new lives without
-    /// what they had. The group waits for [`Input::Recover`].
-    MajorityLost {
-        /// Voters that are other members by now.
-        gone: u32,
-        /// All voters.
-        voters: u32,
-    },
+    /// The group cannot commit, for this reason, or (`None`) can again.
+    Stalled(Option<Stall>),
+    /// This in-memory voter stops, and no linked member holds all of its commands.
+    LastCopy,
     /// The other members removed this one. It asks to be taken back.
     Removed,
     /// This member has left the group, as asked.

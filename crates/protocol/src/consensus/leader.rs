@@ -374,9 +374,11 @@ impl Core {
         if !matches!(self.role, Role::Leader(_)) {
             return;
         }
+        self.gather(out);
         self.append_proposals(out);
         self.change_membership(out);
         self.advance_commit(out);
+        self.update_tie_breaker();
         if let Some((leader, mut cx)) = self.leading() {
             leader.replicate(&mut cx, out);
             leader.hand_over(&mut cx, out);
@@ -392,11 +394,17 @@ impl Core {
             return;
         };
         let committed = leader.committed(&cx);
+        let becomes_ready = !leader.is_ready(cx.commit) && leader.is_ready(committed);
         self.commit_to(committed, out);
+        if becomes_ready && self.storing.hard().continued.is_some() {
+            // The members of the parent lineage are waiting to hear of this one.
+            self.greet_everyone(out);
+        }
     }
 
     pub(super) fn leader_tick(&mut self, out: &mut Outputs) {
         let next = self.jittered_heartbeat();
+        let may_rest = self.config.quiesce && self.stopping.is_none();
         let Some((leader, mut cx)) = self.leading() else {
             return;
         };
@@ -418,7 +426,7 @@ impl Core {
             self.become_follower(term, None, out);
             return;
         }
-        let idle = cx.config.quiesce && leader.is_idle(&cx);
+        let idle = may_rest && leader.is_idle(&cx);
         // Who hears the same twice knows that it is of the time since it is here.
         let told = leader.told_strength >= 2 && leader.strength == leader.strength_now(&cx);
         if idle && told && leader.peers.values().all(|progress| progress.quiesced) {

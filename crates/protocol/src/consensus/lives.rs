@@ -27,24 +27,15 @@ use {
         config::Config,
         core::{Core, Role},
         election::Following,
-        ids::{Lineage, LogIndex, Member, PeerKey, Position},
+        ids::{Lineage, LogIndex, Member},
         input::{Event, Output, Outputs},
-        message::{Body, Hello},
+        message::Body,
         mutants::mutant,
         progress::Progress,
         state::HardState,
     },
-    mosaik_primitives::{prng::Prng, time::Instant},
+    mosaik_primitives::prng::Prng,
 };
-
-/// A peer that the membership in force knows in an earlier life.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Later {
-    incarnation: u64,
-    /// The end of its log, where it has one of this lineage: a copy.
-    copy: Option<Position>,
-    heard: Instant,
-}
 
 /// The life after `before`, of which others may have followed that nobody here knows of: the same copy
 /// may be put back again and again. Lives are numbered by the time at which they begin, and a second
@@ -62,7 +53,7 @@ fn next_life(config: &Config, before: u64, rng: &mut Prng) -> u64 {
 /// another place than it was written in.
 pub(super) fn settle_in(
     hard: &mut HardState,
-    place: u64,
+    (place, backup): (u64, u64),
     config: &Config,
     rng: &mut Prng,
 ) -> Option<Member> {
@@ -70,11 +61,16 @@ pub(super) fn settle_in(
     if place != 0 {
         hard.place = place;
     }
+    let is_restored = core::mem::replace(&mut hard.history.backup, backup) != backup;
     if !moved || mutant!("copy-counts-as-original") {
         return None;
     }
     let was = hard.member;
     hard.member.incarnation = next_life(config, was.incarnation, rng);
+    hard.history.outvotes = None;
+    if is_restored && !hard.lineage.is_none() {
+        hard.history.restored_at = config.incarnation.max(1);
+    }
     hard.vote = None;
     Some(was)
 }
@@ -101,6 +97,7 @@ impl Core {
         let incarnation = next_life(&self.config, before, &mut self.rng);
         let hard = self.storing.change();
         hard.member.incarnation = incarnation;
+        hard.history.outvotes = None;
         hard.vote = None;
         let now = hard.member;
         self.storing.drop_held();
@@ -168,13 +165,7 @@ impl Core {
     }
 
     /// Compares the life in which a peer speaks with the one in which the log knows it.
-    pub(super) fn compare_lives(
-        &mut self,
-        from: Member,
-        lineage: Lineage,
-        hello: &Hello,
-        out: &mut Outputs,
-    ) {
+    pub(super) fn compare_lives(&mut self, from: Member, lineage: Lineage, out: &mut Outputs) {
         let membership = self.log.membership();
         let known = membership
             .members()
@@ -187,12 +178,7 @@ impl Core {
         if from.incarnation == known {
             self.later.remove(&from.peer);
         } else if from.incarnation > known {
-            let later = Later {
-                incarnation: from.incarnation,
-                copy: own.then_some(hello.last),
-                heard: self.now,
-            };
-            self.later.insert(from.peer, later);
+            self.later.insert(from.peer, from.incarnation);
         } else if (own || lineage.is_none()) && !mutant!("slow-clock-shuts-out") {
             let body = Body::Outlived {
                 incarnation: known,
@@ -213,51 +199,7 @@ impl Core {
     pub fn lost_voters(&self) -> impl Iterator<Item = &Member> {
         self.log.membership().voters().iter().filter(|voter| {
             let later = self.later.get(&voter.peer);
-            later.is_some_and(|later| later.incarnation > voter.incarnation)
+            later.is_some_and(|later| *later > voter.incarnation)
         })
-    }
-
-    /// Without a leader for long: whether there can be one at all.
-    pub(super) fn look_for_a_majority(&mut self, out: &mut Outputs) {
-        let (me, outlived) = (self.me(), self.is_outlived());
-        let membership = self.log.membership();
-        let voters = membership.voters();
-        let later = |voter: &Member| {
-            let later = self.later.get(&voter.peer);
-            later.filter(|later| later.incarnation > voter.incarnation)
-        };
-        let is_me = |voter: &Member| voter.peer == me.peer;
-        let recently = (self.config.election_timeout + self.config.election_timeout_jitter) * 2;
-        // Of two that end alike, one goes on.
-        let mine = (self.log.last(), me.peer);
-        let behind = |peer: PeerKey, later: &Later| {
-            let lives = self.now.since(later.heard) <= recently;
-            lives && later.copy.is_some_and(|last| (last, peer) < mine)
-        };
-        let all_copies = outlived
-            && voters.len() >= self.config.min_voters as usize
-            && self.now >= self.started + self.config.bootstrap_delay
-            && voters
-                .iter()
-                .all(|voter| is_me(voter) || later(voter).is_some_and(|at| behind(voter.peer, at)));
-        let gone = voters.iter().filter(|voter| {
-            if is_me(voter) {
-                outlived
-            } else {
-                later(voter).is_some()
-            }
-        });
-        let (gone, count) = (gone.count(), voters.len());
-        let lost = gone > count - membership.quorum().min(count);
-        let long = self.now.since(self.following.heard) > self.config.death_timeout();
-        if all_copies && !self.is_observer() {
-            self.go_on_alone(out);
-        } else if lost && long && !self.told_lost {
-            self.told_lost = true;
-            out.push(Output::Event(Event::MajorityLost {
-                gone: gone as u32,
-                voters: count as u32,
-            }));
-        }
     }
 }

@@ -1,5 +1,5 @@
-//! Two lineages of one group meet. It takes two sides that each founded while unable to see the
-//! other; after formation it cannot happen, because it takes a majority to commit.
+//! Two lineages of one group meet, and each has commands of its own: they were founded or continued
+//! while unable to see each other. Only writers hand commands over, from where the logs part.
 //!
 //! The side with more committed commands goes on. The other side's leader seals its log: a last
 //! entry, after which nothing is committed, so that all its members agree on what was. Each
@@ -23,8 +23,10 @@
 
 use {
     super::{
+        ancestry::Prefix,
         config::{MergePolicy, limits},
         core::{Core, Role},
+        descent::Kinship,
         entry::{EntryBody, Seal},
         formation::Fresh,
         ids::{Index, Lineage, LogIndex, Member, Position, Term},
@@ -33,7 +35,7 @@ use {
         message::{Body, Hello, Resubmit},
         mutants::mutant,
         resubmit::Retired,
-        state::SnapshotMeta,
+        state::{History, SnapshotMeta},
     },
     core::cmp::Reverse,
 };
@@ -48,10 +50,12 @@ pub(super) struct Foreign {
 /// What decides which of two lineages goes on: greater wins.
 type Weight = (bool, bool, Index, u32, Reverse<Lineage>);
 
-fn weight(lineage: Lineage, hello: &Hello) -> Weight {
+/// Compacting the `inherited` commands, which both lineages hold, is no obstacle to giving way.
+fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
+    let profile = hello.profile.as_ref();
     (
         !hello.sealed,
-        hello.cut,
+        profile.map_or(hello.cut, |profile| profile.compacted > inherited),
         hello.committed,
         hello.voters,
         Reverse(lineage),
@@ -75,9 +79,17 @@ impl Core {
         !self.log.base().commands.is_zero()
     }
 
+    /// Whether this member proposes its lineage's commands to the winner. Readers never do.
+    fn hands_over(&self) -> bool {
+        self.config.merge != MergePolicy::Discard
+            && (!self.is_observer() || mutant!("reader-resubmits"))
+    }
+
     /// Whether giving way would drop what was acknowledged.
-    fn must_stay(&self) -> bool {
-        self.config.merge == MergePolicy::Resubmit && self.is_cut() && !mutant!("cut-log-gives-way")
+    fn must_stay(&self, shared: Prefix) -> bool {
+        self.hands_over()
+            && self.log.base().commands > shared.commands
+            && !mutant!("cut-log-gives-way")
     }
 
     /// Whether nothing can be committed in this lineage any more.
@@ -159,30 +171,67 @@ impl Core {
             }
             return;
         }
+        self.give_way_if_due(member, lineage, hello, out);
+    }
+
+    /// As leader, or without one: the leader of another lineage has been heard.
+    fn give_way_if_due(
+        &mut self,
+        member: Member,
+        lineage: Lineage,
+        hello: &Hello,
+        out: &mut Outputs,
+    ) {
+        let kinship = self.kinship(lineage, hello);
+        let Kinship {
+            generation,
+            descends,
+            shared,
+            inherited,
+            ..
+        } = kinship;
+        let leads = self.is_leader();
+        if generation.is_lt() || generation.is_gt() && leads {
+            // A merge would undo the restore.
+            return out.push(Output::Event(Event::Apart(lineage)));
+        }
+        if hello.sealed || generation.is_gt() || !leads && self.can_follow(hello, &kinship) {
+            return;
+        }
         let silence = self.now.since(self.following.heard);
-        let leads = matches!(self.role, Role::Leader(_));
-        let heavier = weight(lineage, hello) > weight(self.lineage(), &self.hello(false));
-        // What has had no leader for very long gives way whatever it holds: it is handed over.
-        // Who is a copy, like everyone here, has been told where one of them goes on.
-        let goes_on = hello.continues == self.lineage() && self.is_outlived();
-        let hopeless = !leads && (goes_on || silence >= self.config.death_timeout() * 5);
-        if hello.sealed || !heavier && !hopeless {
+        let heavier = weight(lineage, hello, inherited)
+            > weight(self.lineage(), &self.hello(false), inherited);
+        // Earlier versions name only their parent lineage.
+        let goes_on = descends && self.is_cut_off()
+            || hello.continues == self.lineage() && self.is_outlived();
+        // No election here needs a member without a vote.
+        let is_spare = self.is_cut_off()
+            && self.is_outsider(self.me().peer)
+            && self
+                .fellows()
+                .all(|report| !report.votes() || self.is_outsider(report.member.peer));
+        // A lineage that has had no leader for very long gives way however much it holds.
+        let hopeless =
+            !leads && (goes_on || is_spare || silence >= self.config.death_timeout() * 5);
+        if !heavier && !hopeless {
             return;
         }
         let patient = silence >= self.config.death_timeout() * 2;
+        let is_fork = !goes_on || !self.is_outlived() && self.log.end().commands > shared.commands;
         if self.has_only_genesis() && !leads {
             // There is nothing to hand over or to keep apart, and nobody relies on this one.
             if patient {
                 self.forget_lineage(out);
                 self.role = Role::Fresh(Box::new(Fresh::joining(self.now, lineage, member)));
             }
-        } else if self.config.merge == MergePolicy::Refuse && !goes_on || leads && self.must_stay()
+        } else if self.config.merge == MergePolicy::Refuse && is_fork
+            || leads && self.must_stay(shared)
         {
             out.push(Output::Event(Event::Apart(lineage)));
         } else if leads {
             self.seal(lineage, member, out);
-        } else if hopeless || patient && !self.must_stay() {
-            // Who has cut its log seldom can, and is better there when the others elect.
+        } else if hopeless || patient && !self.must_stay(shared) {
+            // A member that has compacted its log can seldom hand over, and is more use in an election.
             self.retire(lineage, Some(member), out);
         }
     }
@@ -191,14 +240,18 @@ impl Core {
     /// heard of any more, in any that is open.
     fn on_foreign_while_retired(&mut self, member: Member, lineage: Lineage, hello: &Hello) {
         let (now, patience) = (self.now, self.config.death_timeout());
-        let (base, lacking) = (self.log.base(), self.lacking());
+        let kinship = self.kinship(lineage, hello);
+        let (start, lacking) = (
+            self.hand_over_after(kinship.shared),
+            self.lacking(kinship.shared),
+        );
         let Role::Retired(retired) = &mut self.role else {
             return;
         };
         let other = lineage != retired.winner;
         let lost = now.since(retired.heard) > patience;
         let open = hello.formed && !hello.sealed && hello.leader.is_some();
-        if !open || other && !lost {
+        if !open || other && !lost || kinship.generation.is_ne() {
             return;
         }
         let leads = hello.leader == Some(member);
@@ -208,15 +261,27 @@ impl Core {
             // That one has not seen what the one before was given. Operations reach a lineage in
             // their order or not at all.
             retired.heard = now;
-            retired.start_over(base, lacking);
+            retired.start_over(start, lacking);
+        } else if retired.next <= start.index || retired.lacks_commands() && lacking.is_none() {
+            // The common past was not known when this member retired.
+            retired.start_over(start, lacking);
         }
+    }
+
+    /// The part of the log that is not handed over: the winner has it, or it has been compacted.
+    fn hand_over_after(&self, shared: Prefix) -> Prefix {
+        let base = self.log.base();
+        shared.max(Prefix {
+            index: base.at.index,
+            commands: base.commands,
+        })
     }
 
     /// What others have to hand over, or have handed over, before this member may: operations of
     /// which it has the effect only.
-    fn lacking(&self) -> Option<Resubmit> {
+    fn lacking(&self, shared: Prefix) -> Option<Resubmit> {
         let base = self.log.base();
-        self.must_stay().then(|| Resubmit {
+        self.must_stay(shared).then(|| Resubmit {
             upto: base.commands,
             runs: self.log.window().latest(base.commands),
             commands: Vec::new(),
@@ -317,23 +382,36 @@ impl Core {
         }
         let patience = self.config.death_timeout();
         let grace = patience * 8 + self.rng.upto(patience);
-        // What was cut off the log has to come from somebody who has it still.
-        let base = self.log.base();
-        let discard = self.config.merge == MergePolicy::Discard;
+        let of_winner = self
+            .survey
+            .reports
+            .values()
+            .filter(|report| report.lineage == winner);
+        let shared = of_winner
+            .map(|report| self.kinship(winner, &report.hello).shared)
+            .max()
+            .unwrap_or_default();
+        let start = self.hand_over_after(shared);
+        let discard = !self.hands_over();
+        // The writers of a sealed lineage hand over what its readers let go.
+        let is_kept = !discard || sealed && self.config.merge != MergePolicy::Discard;
         let retired = Retired {
             winner,
             contact,
             heard: self.now,
             grace,
-            upto: if discard { base.at.index } else { upto },
+            upto: if discard { LogIndex::ZERO } else { upto },
             limit,
-            commands,
-            batch: self.lacking(),
-            next: base.at.index.next(),
-            next_command: base.commands.next(),
+            batch: self.lacking(shared),
+            next: start.index.next(),
+            next_command: start.commands.next(),
             resubmitted: 0,
             counted: Index::ZERO,
-            dropped: if discard { commands.0 } else { 0 },
+            dropped: if is_kept {
+                0
+            } else {
+                commands.distance(shared.commands)
+            },
             retry_at: self.now,
         };
         if let Role::Leader(leader) = &mut self.role {
@@ -370,8 +448,12 @@ impl Core {
             self.following.heard = self.now;
             return true;
         }
-        if self.is_sealed() && waited > retired.grace && !self.is_observer() {
-            self.go_on_alone(out);
+        let grace = retired.grace;
+        if waited > self.config.stall_timeout() * 2 {
+            self.set_stall(Some(super::Stall::default()), out);
+        }
+        if self.is_sealed() && waited > grace && !self.is_observer() {
+            self.go_on_alone(true, out);
             return true;
         }
         false
@@ -379,24 +461,10 @@ impl Core {
 
     /// All is handed over: forgets the old lineage and joins the other as a new member.
     pub(super) fn rejoin(&mut self, out: &mut Outputs) {
-        let from = self.lineage();
-        let Role::Retired(retired) = &self.role else {
-            return;
-        };
-        let (into, contact, commands) = (retired.winner, retired.contact, retired.commands);
-        let (resubmitted, dropped) = (retired.resubmitted, retired.dropped);
-        self.leave_lineage(out);
-        out.push(Output::Event(Event::Merged {
-            from,
-            into,
-            commands,
-            resubmitted,
-            dropped,
-        }));
-        self.role = Role::Fresh(Box::new(match contact {
-            Some(contact) => Fresh::joining(self.now, into, contact),
-            None => Fresh::new(self.now),
-        }));
+        if let Role::Retired(retired) = &self.role {
+            let counts = (retired.resubmitted, retired.dropped);
+            self.start_over_in(retired.winner, retired.contact, counts, out);
+        }
     }
 
     /// Belongs to no lineage from here on, as a new member with an empty log.
@@ -408,6 +476,12 @@ impl Core {
         hard.vote = None;
         hard.commit = LogIndex::ZERO;
         hard.continued = None;
+        hard.history = History {
+            backup: hard.history.backup,
+            ..History::default()
+        };
+        self.gathering = None;
+        self.leaderless = None;
         self.storing.drop_held();
         self.storing.reset(Position::ZERO);
         self.log = Log::after(&SnapshotMeta::default());

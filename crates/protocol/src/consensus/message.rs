@@ -8,6 +8,7 @@ use super::{
     entry::Entry,
     ids::{GroupKeyId, Index, Lineage, LogIndex, Member, OpRun, Position, Term},
     membership::Preference,
+    profile::Profile,
     state::SnapshotMeta,
 };
 use bytes::Bytes;
@@ -26,6 +27,21 @@ pub struct Message {
     pub term: Term,
     /// What it says.
     pub body: Body,
+}
+
+impl Message {
+    /// This message as a peer reads it that predates [`Profile`]s; `None` if it has no such form.
+    pub fn for_legacy_peer(mut self) -> Option<Self> {
+        match &mut self.body {
+            Body::Hello(hello) | Body::Foreign { hello, .. } => hello.profile = None,
+            Body::Farewell { .. }
+            | Body::CopyRequest { .. }
+            | Body::Copy { .. }
+            | Body::CopySnapshot(_) => return None,
+            _ => {}
+        }
+        Some(self)
+    }
 }
 
 /// What a message says.
@@ -183,6 +199,27 @@ pub enum Body {
         /// Whether the sender leads, and what it has committed says so.
         surely: bool,
     },
+    /// The sender, a voter, stops for good and its state ends with it.
+    Farewell {
+        /// The end of its log if it was the only voter; otherwise [`Position::ZERO`].
+        last: Position,
+    },
+    /// Asks a member of a leaderless lineage for its log.
+    CopyRequest {
+        /// The entry before the first that is wanted.
+        after: Position,
+    },
+    /// Answer to [`Body::CopyRequest`].
+    Copy {
+        /// The entry before the first.
+        prev: Position,
+        /// The sender's commit index.
+        commit: LogIndex,
+        /// The entries, without gaps.
+        entries: Vec<Entry>,
+    },
+    /// Answer to [`Body::CopyRequest`] for entries that have been compacted.
+    CopySnapshot(Box<SnapshotMeta>),
     /// Passed on to the leader: a member of another lineage said this.
     Foreign {
         /// Who.
@@ -236,6 +273,8 @@ pub struct Hello {
     pub sees: Vec<Member>,
     /// Whether the sender would like to hear the receiver's hello.
     pub answer: bool,
+    /// `None` from and to earlier versions.
+    pub profile: Option<Profile>,
 }
 
 /// Commands on their way to the leader.

@@ -10,13 +10,17 @@
 //! proof of the group's key, and any use of connections in deciding what a quorum is.
 
 mod abandon;
+pub mod ancestry;
 mod apply;
 mod authority;
 mod change;
 mod clock;
 pub mod codec;
 pub mod config;
+mod continuation;
+mod copying;
 pub mod core;
+mod descent;
 mod election;
 pub mod entry;
 mod fetches;
@@ -26,12 +30,16 @@ mod forward;
 pub mod ids;
 pub mod input;
 mod leader;
+mod leaderless;
 mod lives;
 mod log;
 pub mod membership;
 mod merge;
 pub mod message;
 pub mod mutants;
+mod newcomer;
+mod pair;
+pub mod profile;
 mod progress;
 mod proposals;
 mod reads;
@@ -42,7 +50,9 @@ mod resubmit;
 mod snapshots;
 pub mod state;
 pub mod status;
+mod stopping;
 mod storing;
+mod survey;
 pub mod window;
 pub mod wire;
 
@@ -58,9 +68,11 @@ pub use {
         CommittedEntry, Event, Input, NotDone, Outcome, Output, Outputs, Proposal, ProposalId,
         ReadId, ReadOutcome, Write,
     },
+    leaderless::Stall,
     membership::{Membership, Preference, Replacement, Standing},
     message::{Body, Message, Strength},
-    state::{HardState, SnapshotMeta},
+    profile::{ProcessId, Profile},
+    state::{HardState, History, SnapshotMeta},
     status::{RoleName, Status},
     wire::WireError,
 };

@@ -163,6 +163,59 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "apply-uncommitted",
         "entries are handed out as soon as they are stored",
     ),
+    (
+        "found-beside-state",
+        "a newcomer founds an empty group beside a lineage without a leader",
+    ),
+    (
+        "two-tie-breakers",
+        "a tie-breaker keeps its role when it votes for its partner",
+    ),
+    (
+        "tie-breaker-of-three",
+        "a tie-breaker keeps its role when a third voter is added",
+    ),
+    (
+        "memory-outvotes-disk",
+        "an in-memory voter continues without its durable partner",
+    ),
+    (
+        "paused-counts-as-ended",
+        "a silent voter counts as ended although its process runs",
+    ),
+    (
+        "continue-without-disk",
+        "a newcomer continues from a reader although a durable voter is missing",
+    ),
+    (
+        "continue-from-own-log",
+        "a survivor continues without fetching a better copy",
+    ),
+    ("stall-untold", "a group without a majority does not say so"),
+    (
+        "descendant-always-wins",
+        "a writer drops commands that a continuation lacks",
+    ),
+    (
+        "reader-resubmits",
+        "a reader hands its lineage's commands over",
+    ),
+    (
+        "generations-merge",
+        "commands from before a restore are merged back in",
+    ),
+    (
+        "restore-catches-up",
+        "a restored member copies a reader's later commands",
+    ),
+    (
+        "pair-keeps-its-votes",
+        "one of two durable voters stops without resigning",
+    ),
+    (
+        "last-voter-runs-off",
+        "the last voter stops before its readers have its log",
+    ),
 ];
 
 #[cfg(feature = "mutants")]

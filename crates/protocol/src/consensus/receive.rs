@@ -27,6 +27,7 @@ impl Core {
                 self.on_resubmit_answer(message.from, message.lineage, &message.body, out);
             }
             Body::ResubmitAnswer { .. } => {}
+            Body::Farewell { last } => self.on_ended(message.from, last, out),
             Body::Outlived {
                 incarnation,
                 surely,
@@ -147,6 +148,13 @@ impl Core {
                 self.on_timeout_now(from, out);
             }
             Body::Ping => self.on_ping(from, out),
+            Body::CopyRequest { after } => self.on_copy_request(from, after, out),
+            Body::Copy {
+                prev,
+                commit,
+                entries,
+            } => self.on_copy(from, (prev, commit), entries, out),
+            Body::CopySnapshot(meta) => self.on_copy_snapshot(from, meta, out),
             Body::Pong if self.following.leader == Some(from) => self.heard_leader(),
             Body::Foreign {
                 member,
@@ -188,6 +196,7 @@ impl Core {
             cut: self.is_cut(),
             sees,
             answer,
+            profile: Some(self.profile()),
         })
     }
 
@@ -199,7 +208,7 @@ impl Core {
 
 /// A hello may come before its sender knows which incarnation it talks to.
 fn is_for_any_incarnation(body: &Body) -> bool {
-    matches!(body, Body::Hello(_))
+    matches!(body, Body::Hello(_) | Body::Farewell { .. })
 }
 
 fn is_from_leader(body: &Body) -> bool {

@@ -1,11 +1,12 @@
 //! Going on alone, in a new lineage that starts where this member's log ends.
 //!
-//! For a majority that is lost for good, when somebody says so, and for a sealed lineage that
-//! nobody takes in. The new lineage shares the old one's past, the numbering of its commands and
-//! the operations known to be applied, and treats whatever is in this member's log as committed.
-//! It has one voter; whoever else is there joins it, or gives way to it.
+//! This happens at an operator's request, on the grounds in `continuation`, and for a sealed lineage
+//! that nobody takes in. The new lineage shares the old one's past, the numbering of its commands
+//! and the operations known to be applied, and treats this member's whole log as committed. It
+//! starts with one voter.
 
 use super::{
+    ancestry::Branch,
     core::{Core, Role},
     entry::{Entry, EntryBody, Recovery},
     ids::Lineage,
@@ -13,18 +14,29 @@ use super::{
 };
 
 impl Core {
-    /// The majority is lost for good.
+    /// An operator says that the majority is lost for good.
     pub(super) fn recover(&mut self, out: &mut Outputs) {
-        let able = matches!(
-            self.role,
-            Role::Follower | Role::Candidate(_) | Role::Retired(_)
-        );
-        if able && !self.is_observer() {
-            self.go_on_alone(out);
+        if self.is_observer() {
+            return;
+        }
+        if self.lineage().is_none()
+            && let Some(lineage) = self.lineage_to_copy()
+        {
+            self.adopt_lineage(lineage, out);
+            self.track_leader();
+        }
+        let must_copy = self.better_copy().is_some() || self.log.last_index().is_zero();
+        let is_stalled = self.stall.is_some();
+        match (&mut self.role, &mut self.leaderless) {
+            (Role::Fresh(fresh), _) => fresh.recovering = is_stalled,
+            (Role::Leader(_) | Role::Stopped, _) => self.gathering = None,
+            (_, Some(state)) if must_copy => state.recovering = true,
+            _ => self.go_on_alone(false, out),
         }
     }
 
-    pub(super) fn go_on_alone(&mut self, out: &mut Outputs) {
+    /// Begins the new lineage. `complete`: the old one has committed nothing that this log lacks.
+    pub(super) fn go_on_alone(&mut self, complete: bool, out: &mut Outputs) {
         if self.lineage().is_none() || self.log.last_index().is_zero() {
             return;
         }
@@ -39,9 +51,29 @@ impl Core {
             &nonce,
         ];
         let lineage = Lineage(*mosaik_primitives::Digest::from_parts(&parts).as_bytes());
+        let tip = Branch {
+            complete,
+            ..self.tip()
+        };
+        // Earlier versions know no epochs, and would derive other fencing tokens from the same log.
+        let knows_epochs = self
+            .survey
+            .reports
+            .values()
+            .all(|report| report.hello.profile.is_some());
         let hard = self.storing.change();
         hard.lineage = lineage;
-        hard.term = hard.term.next();
+        hard.term = if complete || !knows_epochs {
+            hard.term.next()
+        } else {
+            hard.term.next_epoch()
+        };
+        let history = &mut hard.history;
+        history.outvotes = None;
+        history.ancestry = history.ancestry.continued_from(tip);
+        if let time @ 1.. = core::mem::take(&mut history.restored_at) {
+            history.ancestry.generation = time.max(history.ancestry.generation.saturating_add(1));
+        }
         hard.vote = Some(survivor);
         hard.continued = Some((last.index.next(), parent));
         self.storing.drop_held();
@@ -49,9 +81,13 @@ impl Core {
         self.foreign.clear();
         self.fetches.give_up(|_| true);
         self.role = Role::Follower;
+        self.leaderless = None;
+        self.gathering = None;
+        self.installing = None;
         out.push(Output::Event(Event::Continued {
             from: parent,
             into: lineage,
+            complete,
         }));
         out.push(Output::Event(Event::Lineage(lineage)));
         self.announce_membership(out);

@@ -6,13 +6,13 @@
 
 use {
     super::{
+        ancestry::Prefix,
         config::limits,
         core::{Core, Role},
         entry::{Commands, Entry, EntryBody},
         fetches::Purpose,
         ids::{Index, Lineage, LogIndex, Member, OpRun, Origin},
         input::Outputs,
-        log::Mark,
         message::{Body, Resubmit},
         mutants::mutant,
         proposals::command_bytes,
@@ -35,8 +35,7 @@ pub(super) struct Retired {
     pub(super) upto: LogIndex,
     /// The last command to hand over.
     pub(super) limit: Index,
-    /// Commands known committed in the own lineage.
-    pub(super) commands: Index,
+
     /// What is being handed over; the next is read when it is committed over there.
     pub(super) batch: Option<Resubmit>,
     /// Where the next command is looked for.
@@ -56,9 +55,9 @@ impl Retired {
     }
 
     /// Nothing is known to be handed over.
-    pub(super) fn start_over(&mut self, base: Mark, lacking: Option<Resubmit>) {
-        self.next = base.at.index.next();
-        self.next_command = base.commands.next();
+    pub(super) fn start_over(&mut self, after: Prefix, lacking: Option<Resubmit>) {
+        self.next = after.index.next();
+        self.next_command = after.commands.next();
         self.batch = lacking;
     }
 
@@ -246,7 +245,11 @@ impl Core {
         let fits = counted == resubmit.commands.len() as u64
             && counted <= limits::ENTRY_COMMANDS as u64
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
-        if leading && fits && !resubmit.commands.is_empty() {
+        // Readers of earlier versions resubmit. They are told that there is nothing to hand over.
+        let report = self.survey.reports.get(&from.peer);
+        let reads_only =
+            report.is_some_and(|report| !report.votes() && report.hello.profile.is_none());
+        if leading && fits && !reads_only && !resubmit.commands.is_empty() {
             if !self.has_room(self.backlog_entries()) {
                 // Whoever hands them over asks again how far they are, and brings them again.
                 return;
@@ -263,8 +266,8 @@ impl Core {
             leading,
             leader: self.following.leader,
             upto: resubmit.upto,
-            taken: resubmit.runs.iter().all(in_log),
-            committed: resubmit.runs.iter().all(in_commit),
+            taken: reads_only || resubmit.runs.iter().all(in_log),
+            committed: reads_only || resubmit.runs.iter().all(in_commit),
         };
         self.send(from, body, out);
     }

@@ -3,8 +3,10 @@
 
 use {
     super::{
+        ancestry::Ancestry,
         ids::{Index, Lineage, LogIndex, Member, PeerKey, Position, Term},
         membership::Membership,
+        profile::{Volatile, get_volatile, put_volatile},
         window::Window,
         wire::{Reader, WireError, put_member, put_option_member, put_position, put_varint},
     },
@@ -12,8 +14,8 @@ use {
     mosaik_primitives::time::UnixMillis,
 };
 
-/// Versions of hard states: the second names a place, the first has none.
-const HARD_STATE_VERSIONS: [u8; 2] = [1, 2];
+/// Versions of hard states: the second adds a place, the third a [`History`].
+const HARD_STATE_VERSIONS: [u8; 3] = [1, 2, 3];
 const SNAPSHOT_VERSION: u8 = 1;
 
 /// What a member must not forget, besides its log.
@@ -39,13 +41,57 @@ pub struct HardState {
     /// The place of the store in which this was written, see [`super::Restored::place`]. 0 where it
     /// was written before there were places, or where nobody can tell.
     pub place: u64,
+    /// What decides whether this member may continue the group without the other voters.
+    pub history: History,
+}
+
+/// The part of the hard state that continuations depend on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    /// The ancestry of the member's lineage.
+    pub ancestry: Ancestry,
+    /// The voters that are known to keep their state in memory.
+    pub volatile: Vec<Volatile>,
+    /// The other voter, while this member is the tie-breaker of two.
+    pub outvotes: Option<Member>,
+    /// [`super::Restored::backup`] as of the latest start.
+    pub backup: u64,
+    /// When the member started from a backup, if it has not followed or led since; otherwise 0.
+    pub restored_at: u64,
+}
+
+impl History {
+    fn encode(&self, buf: &mut BytesMut) {
+        self.ancestry.encode(buf);
+        put_volatile(buf, &self.volatile);
+        put_option_member(buf, self.outvotes.as_ref());
+        put_varint(buf, self.backup);
+        put_varint(buf, self.restored_at);
+    }
+
+    fn decode(reader: &mut Reader) -> Result<Self, WireError> {
+        Ok(Self {
+            ancestry: Ancestry::decode(reader)?,
+            volatile: get_volatile(reader)?,
+            outvotes: reader.option_member()?,
+            backup: reader.varint()?,
+            restored_at: reader.varint()?,
+        })
+    }
 }
 
 impl HardState {
     /// The bytes to store.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(160);
-        buf.put_u8(HARD_STATE_VERSIONS[usize::from(self.place != 0)]);
+        // The oldest version that can hold the state, so that earlier releases read it if they can.
+        let has_history = self.history != History::default();
+        let version = if has_history {
+            2
+        } else {
+            usize::from(self.place != 0)
+        };
+        buf.put_u8(HARD_STATE_VERSIONS[version]);
         put_member(&mut buf, &self.member);
         buf.extend_from_slice(&self.lineage.0);
         put_varint(&mut buf, self.term.0);
@@ -57,8 +103,11 @@ impl HardState {
         if !index.is_zero() {
             buf.extend_from_slice(&parent.0);
         }
-        if self.place != 0 {
+        if version > 0 {
             buf.put_u64_le(self.place);
+        }
+        if has_history {
+            self.history.encode(&mut buf);
         }
         buf.freeze()
     }
@@ -79,6 +128,7 @@ impl HardState {
             commit: LogIndex(reader.varint()?),
             continued: None,
             place: 0,
+            history: History::default(),
         };
         let index = LogIndex(reader.varint()?);
         if !index.is_zero() {
@@ -89,6 +139,10 @@ impl HardState {
             if state.place == 0 {
                 return Err(WireError::Invalid("a store in no place names none"));
             }
+        }
+        if version == HARD_STATE_VERSIONS[2] {
+            state.place = reader.u64_le()?;
+            state.history = History::decode(&mut reader)?;
         }
         reader.finish()?;
         Ok(state)

@@ -164,6 +164,18 @@ impl Storing {
         );
     }
 
+    /// Sends at once: the member stops, and the message depends on nothing that is being stored.
+    pub(super) fn send_last_words(&self, to: Member, body: Body, out: &mut Outputs) {
+        let (lineage, from, term) = (self.hard.lineage, self.hard.member, Term::ZERO);
+        out.push(Output::Send(Message {
+            lineage,
+            from,
+            to,
+            term,
+            body,
+        }));
+    }
+
     fn post(&mut self, message: Message, out: &mut Outputs) {
         if self.hard_stored() || mutant!("vote-not-stored") {
             out.push(Output::Send(message));

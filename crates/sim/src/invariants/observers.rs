@@ -21,6 +21,9 @@ impl Invariant for Observers {
         match fact {
             Fact::Leads => Err("leads, though it is an observer".to_owned()),
             Fact::Sends(message) => match &message.body {
+                Body::Resubmit(batch) if !batch.commands.is_empty() => {
+                    Err("resubmits commands, though it is an observer".to_owned())
+                }
                 Body::Vote { .. }
                 | Body::PreVote { .. }
                 | Body::VoteAnswer { granted: true }

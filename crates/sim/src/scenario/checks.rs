@@ -85,6 +85,16 @@ pub(super) const CHECKS: &[Check] = &[
             .any(|leader| holes.nodes[0].contains(leader));
         require(none, || tell_leaders(stage))
     }),
+    ("{nodes} report|reports a stall", |stage, holes| {
+        let mut cores = holes.nodes[0]
+            .iter()
+            .map(|node| stage.world.nodes[*node].core.as_ref());
+        let told = cores.all(|core| {
+            core.and_then(|core| core.stall())
+                .is_some_and(|stall| !stall.missing.is_empty())
+        });
+        require(told, || "no missing voter is named".to_owned())
+    }),
     ("nobody leads", |stage, _| {
         require(leaders(stage).is_empty(), || tell_leaders(stage))
     }),

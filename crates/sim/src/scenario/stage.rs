@@ -86,6 +86,9 @@ const PREMISES: &[Premise] = &[
     ("nothing is stored on disk", |world, _| {
         world.nodes.iter_mut().for_each(|node| node.durable = false);
     }),
+    ("{node} keeps nothing on disk", |world, holes| {
+        world.nodes[holes.node(0)].durable = false;
+    }),
     ("a merge refuses", |world, _| {
         world
             .nodes
@@ -176,6 +179,13 @@ const ACTIONS: &[Action] = &[
             world.put_back(node, latest);
             Ok(())
         })
+    }),
+    ("{nodes} stop|stops", |stage, holes| {
+        each(stage, holes, World::stop)
+    }),
+    ("{node} is restored", |stage, holes| {
+        stage.world.restore(holes.node(0));
+        Ok(())
     }),
     ("{nodes} go|goes back in time", |stage, holes| {
         each(stage, holes, World::turn_back)

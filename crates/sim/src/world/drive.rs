@@ -15,7 +15,7 @@ use {
     },
     mosaik_protocol::consensus::{
         CommittedEntry, EntryBody, Event as News, HardState, Input, Lineage, LogIndex, Member,
-        Message, Output, SnapshotMeta, Token, Write,
+        Message, Output, Preference, SnapshotMeta, Token, Write,
     },
 };
 
@@ -59,6 +59,7 @@ impl World {
         for output in outputs.drain(..) {
             match output {
                 Output::Send(message) => self.send(node, &message)?,
+                Output::Persist { .. } if self.nodes[node].process == Process::Down => {}
                 Output::Persist { token, writes } => self.persist(node, token, writes)?,
                 Output::Apply(entries) => self.apply(node, entries)?,
                 Output::Fetch {
@@ -81,6 +82,14 @@ impl World {
                 Output::Proposal(id, outcome) => self.proposal_ended(node, id, outcome)?,
                 Output::Read(id, outcome) => self.read_ended(node, id, outcome)?,
                 Output::Event(news) => self.news(node, &news)?,
+                Output::CheckProcess { member, process } => {
+                    let other = &self.nodes[crate::node::Node::of_key(member.peer)];
+                    if other.host == self.nodes[node].host {
+                        let running = other.is_up() && other.config.process == Some(process);
+                        self.tell_later(node, MILLI, Input::Process { member, running });
+                    }
+                }
+                Output::SetAside => self.tell_later(node, 20 * MILLI, Input::SetAside),
                 other => {
                     return Err(self.failure("the driver knows every output", format!("{other:?}")));
                 }
@@ -444,14 +453,30 @@ impl World {
         self.input(node, Input::SnapshotInstalled(last))
     }
 
+    /// A node takes its state into a descendant, whose log must begin with what the node has applied.
+    fn follow(&mut self, node: usize, into: Lineage) -> Result<(), Failure> {
+        let (from, applied) = (self.nodes[node].lineage, self.nodes[node].applied);
+        self.nodes[node].lineage = into;
+        if !self.chronicle.inherit(from, into, applied) {
+            let facts = format!("{} follows {into} at {applied}", node_name(node));
+            return Err(self.failure("a descendant holds the state that is taken into it", facts));
+        }
+        self.fact(node, &Fact::Continues { from, applied })
+    }
+
     fn news(&mut self, node: usize, news: &News) -> Result<(), Failure> {
         let text = format!("{news:?}");
         let key = text
             .bytes()
             .fold(0, |hash, byte| splitmix64(hash ^ u64::from(byte)));
         self.tell(key, || format!("{}: {text}", node_name(node)));
+        self.told.push((node, news.clone()));
         match news {
-            News::Continued { from, into } => {
+            News::Followed { into, .. } => {
+                self.follow(node, *into)?;
+            }
+            News::Left if !self.nodes[node].leaving => self.crash(node, Unsynced::Kept),
+            News::Continued { from, into, .. } => {
                 self.nodes[node].lineage = *into;
                 let (from, applied) = (*from, self.nodes[node].applied);
                 self.chronicle.go_on(from, *into, applied);
@@ -460,7 +485,10 @@ impl World {
             News::Lineage(lineage) if self.nodes[node].lineage == *lineage => {}
             News::Lineage(lineage) => self.new_machine(node, *lineage)?,
             News::Merged { dropped, .. } => {
-                self.dropped += dropped;
+                // Readers drop their copies, and the writers still have to bring the commands.
+                if self.nodes[node].config.preference != Preference::Observer {
+                    self.dropped += dropped;
+                }
                 self.new_machine(node, Lineage::NONE)?;
             }
             News::Left => {

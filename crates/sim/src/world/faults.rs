@@ -15,7 +15,8 @@ use {
     },
     mosaik_primitives::time::UnixMillis,
     mosaik_protocol::consensus::{
-        Core, HardState, Input, Lineage, LogIndex, Member, MergePolicy, Preference, Restored,
+        Core, HardState, Input, Lineage, LogIndex, Member, MergePolicy, Preference, ProcessId,
+        Restored,
     },
 };
 
@@ -46,6 +47,7 @@ impl World {
         state.process = Process::Running;
         state.life += 1;
         state.config.incarnation = time;
+        state.config.process = ProcessId::new(starts).filter(|_| !state.durable);
         state.config.seed = splitmix64(self.seed ^ splitmix64(starts));
         state.wake_at = None;
         state.led = None;
@@ -80,6 +82,7 @@ impl World {
             snapshot: snapshot.map(|snapshot| snapshot.meta),
             entries: image.entries.iter().cloned().collect(),
             place: state.place,
+            backup: state.backup,
         };
         state.member = restored
             .hard_state
@@ -214,7 +217,19 @@ impl World {
         state.place += 1;
     }
 
-    /// The same, with nothing that shows it.
+    /// Puts the first copy back as an operator does with `mosaik group restore`.
+    pub fn restore(&mut self, node: usize) {
+        self.put_back(node, 0);
+        self.nodes[node].backup += 1;
+    }
+
+    /// Asks a process to stop cleanly.
+    pub fn stop(&mut self, node: usize) -> Result<(), Failure> {
+        self.tell(node as u64, || format!("{} STOPS", node_name(node)));
+        self.input(node, Input::Stop)
+    }
+
+    /// Puts the latest copy back, with nothing that shows it.
     pub fn turn_back(&mut self, node: usize) -> Result<(), Failure> {
         let Some(copy) = self.nodes[node].copies.last().cloned() else {
             return Ok(());

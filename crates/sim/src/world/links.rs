@@ -97,7 +97,11 @@ impl World {
                 let observes =
                     |node: usize| self.nodes[node].config.preference == Preference::Observer;
                 let aloof = self.habits.aloof_observers && observes(node) && observes(end);
-                let there = self.nodes[end].is_up() && reaches && !aloof;
+                let timed_out = self.habits.pauses_lose_links
+                    && [node, end]
+                        .iter()
+                        .any(|one| self.nodes[*one].process == Process::Paused);
+                let there = self.nodes[end].is_up() && reaches && !timed_out && !aloof;
                 if self.links.there[node][peer] != there {
                     self.links.there[node][peer] = there;
                     let after = if there {

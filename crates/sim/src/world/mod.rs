@@ -57,6 +57,8 @@ pub struct Habits {
     pub fast_clocks: u32,
     /// Observers have no links with each other, which would be too many where there are hundreds.
     pub aloof_observers: bool,
+    /// Whether the links of a paused process time out.
+    pub pauses_lose_links: bool,
 }
 
 impl Default for Habits {
@@ -71,6 +73,7 @@ impl Default for Habits {
             slow_clocks: 0,
             fast_clocks: 0,
             aloof_observers: false,
+            pauses_lose_links: false,
         }
     }
 }
@@ -105,6 +108,8 @@ pub struct World {
     pub watch_leaders: bool,
     /// Commands that merges could not move, as their members said.
     pub dropped: u64,
+    /// The events that nodes have reported since somebody looked.
+    pub told: Vec<(usize, mosaik_protocol::consensus::Event)>,
     /// Members whose disks were lost.
     pub wiped: BTreeSet<Member>,
     /// Message filters of a scenario.
@@ -145,6 +150,7 @@ impl World {
             acted: Vec::new(),
             watch_leaders: false,
             dropped: 0,
+            told: Vec::new(),
             wiped: BTreeSet::new(),
             filters: Vec::new(),
             held: Vec::new(),

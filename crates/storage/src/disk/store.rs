@@ -299,6 +299,16 @@ impl DiskStore {
         self.place.origin.copy != 0
     }
 
+    /// A number that differs for each backup and each restore; 0 unless [`is_copy`](Self::is_copy).
+    pub fn copy_id(&self) -> u64 {
+        self.place.origin.copy
+    }
+
+    /// The directory that holds the store.
+    pub fn directory(&self) -> &Path {
+        self.shared.directory()
+    }
+
     /// Makes this process the one on this machine that uses the store, and fails where another
     /// uses a copy of it. Holds until the last handle is dropped.
     pub fn claim(&self) -> Result<(), OpenError> {

@@ -47,7 +47,7 @@ pub(super) struct Location {
 
 /// An open rendezvous directory.
 #[derive(Debug)]
-pub(super) struct Directory(OwnedFd);
+pub(super) struct Directory(pub(super) OwnedFd);
 
 impl Location {
     /// The network's directories: wherever processes of this user leave notes.
@@ -65,6 +65,16 @@ impl Location {
         let bases = bases(user, from_env, std::env::temp_dir(), is_own);
         let bases = bases.into_iter();
         bases.map(|base| Self::under(base, network)).collect()
+    }
+
+    /// The directories of the lock files that show which nodes run, in any network.
+    pub(super) fn of_processes() -> impl Iterator<Item = Self> {
+        Self::all(&NetworkId::zero())
+            .into_iter()
+            .map(|location| Self {
+                network: "processes".to_owned(),
+                ..location
+            })
     }
 
     pub(super) fn under(base: PathBuf, network: &NetworkId) -> Self {
@@ -206,7 +216,7 @@ impl Directory {
         Ok(peers)
     }
 
-    fn names(&self) -> Result<Vec<String>, Errno> {
+    pub(super) fn names(&self) -> Result<Vec<String>, Errno> {
         let mut names = Vec::new();
         for entry in Dir::read_from(&self.0)? {
             let entry = entry?;

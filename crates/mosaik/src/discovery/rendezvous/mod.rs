@@ -23,6 +23,8 @@ mod directory;
 #[cfg(unix)]
 mod note;
 #[cfg(unix)]
+mod presence;
+#[cfg(unix)]
 mod watch;
 
 #[cfg(unix)]
@@ -34,7 +36,27 @@ pub(super) use directory::tests::Scratch;
 #[cfg(all(fuzzing, unix))]
 pub(super) use note::fuzz as fuzz_note;
 #[cfg(unix)]
+pub(crate) use presence::Presence;
+#[cfg(unix)]
 pub(super) use watch::{Rendezvous, start};
+
+/// Without runtime directories, only a farewell proves that a node has ended.
+#[cfg(not(unix))]
+#[derive(Debug)]
+pub(crate) struct Presence;
+
+#[cfg(not(unix))]
+impl Presence {
+    pub(crate) fn announce(_: core::num::NonZeroU64) -> Self {
+        Self
+    }
+
+    pub(crate) fn is_running(_: core::num::NonZeroU64) -> Option<bool> {
+        None
+    }
+
+    pub(crate) fn sweep() {}
+}
 
 #[cfg(not(unix))]
 pub(super) fn networks()

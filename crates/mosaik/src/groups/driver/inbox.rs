@@ -166,6 +166,11 @@ pub(crate) enum Command {
     },
     /// The state machine has applied a good deal since this was said last.
     Applied(Slot),
+    /// The store has been backed up to this path, before a restore replaces the group's data.
+    SetAside {
+        slot: Slot,
+        result: Result<std::path::PathBuf, String>,
+    },
     /// The state machine cannot go on.
     Halted {
         slot: Slot,

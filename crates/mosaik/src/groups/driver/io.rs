@@ -8,7 +8,7 @@ use {
     },
     crate::{
         PeerId,
-        discovery::Discovery,
+        discovery::{Discovery, Presence},
         groups::{Config, store::Disk},
         network::links::Links,
     },
@@ -17,7 +17,7 @@ use {
         Digest,
         time::{Instant, UnixMillis},
     },
-    mosaik_protocol::consensus::{Outputs, PeerKey},
+    mosaik_protocol::consensus::{Outputs, PeerKey, ProcessId},
     std::{sync::Arc, time::SystemTime},
 };
 
@@ -38,6 +38,8 @@ pub(super) struct Io {
     pub(super) disk: Option<Disk>,
     /// Scratch space for a core's outputs.
     pub(super) outputs: Outputs,
+    /// Set when the first in-memory member starts.
+    presence: Option<(ProcessId, Presence)>,
 }
 
 impl Io {
@@ -62,7 +64,23 @@ impl Io {
             peers,
             disk,
             outputs: Outputs::new(),
+            presence: None,
         }
+    }
+
+    /// The id by which peers on this machine find out whether this node still runs.
+    pub(super) fn process(&mut self) -> ProcessId {
+        /// One of this many nodes cleans up after the others.
+        const SWEEP_EVERY: u64 = 32;
+        if let Some((process, _)) = &self.presence {
+            return *process;
+        }
+        let process = ProcessId::MIN | random();
+        self.presence = Some((process, Presence::announce(process)));
+        if random().is_multiple_of(SWEEP_EVERY) {
+            self.spawn_blocking(Presence::sweep);
+        }
+        process
     }
 
     /// Looks at the clock.

@@ -45,6 +45,9 @@ use {
 /// How often a core that works is told the wall clock.
 const CLOCK_EVERY: Duration = Duration::from_secs(1);
 
+/// Departure windows that one of the last two voters may take, because the others depend on it.
+pub(crate) const HAND_OVER_WINDOWS: u32 = 4;
+
 /// A proposal whose caller waits.
 #[derive(Debug)]
 pub(super) struct Waiting {
@@ -55,7 +58,7 @@ pub(super) struct Waiting {
 /// A departure under way.
 #[derive(Debug)]
 pub(super) struct Leaving {
-    /// Only leadership is handed over; the member will be back.
+    /// The member keeps its data, and may be back.
     keeps_place: bool,
 }
 
@@ -140,6 +143,8 @@ impl Member {
         if let Store::Disk(log) = &store {
             // The time, unless a clock that was ahead when the group was made says otherwise.
             join.core.incarnation = join.core.incarnation.max(log.incarnation());
+        } else {
+            join.core.process = Some(io.process());
         }
         let observes = join.core.preference == consensus::Preference::Observer;
         let mut outputs = Outputs::new();
@@ -275,8 +280,7 @@ impl Member {
             .map(|(member, _)| *member)
     }
 
-    /// Starts to leave. A member that keeps its log keeps its place too, unless told otherwise:
-    /// it only hands over leadership.
+    /// Starts to leave. A durable member keeps its data unless it leaves for good.
     pub(super) fn leave(&mut self, for_good: bool, io: &mut Io) {
         if self.leaving.is_some() {
             return;
@@ -286,26 +290,27 @@ impl Member {
             self.propose_batch(io);
         }
         let keeps_place = !for_good && self.config.durability() == Durability::Disk;
-        let until = io.now + io.departure_window();
+        let status = self.core.status();
+        let is_needed = status.leader.is_some()
+            && status.membership.is_voter(&status.me)
+            && status.membership.voters().len() <= 2;
+        let windows = if is_needed { HAND_OVER_WINDOWS } else { 1 };
+        let until = io.now + io.departure_window() * windows;
         self.leaving = Some(Leaving { keeps_place });
         io.timers
             .set(Timer::Leave(self.slot), &mut self.leave_timer, Some(until));
         io.unlist(*self.config.group_id());
         if keeps_place {
-            self.handle(Input::Transfer(None), io);
+            self.handle(Input::Stop, io);
         } else {
             self.handle(Input::Leave, io);
         }
         self.check_left();
     }
 
-    /// A member that keeps its place has left once another leads.
+    /// A member without bonds has nobody to hand anything over to.
     fn check_left(&mut self) {
-        let Some(leaving) = &self.leaving else {
-            return;
-        };
-        let alone = self.bonds.values().all(|bond| bond.up.is_none());
-        if alone || leaving.keeps_place && !self.core.is_leader() {
+        if self.leaving.is_some() && self.bonds.values().all(|bond| bond.up.is_none()) {
             self.over.get_or_insert(Over::Left);
         }
     }
@@ -660,6 +665,7 @@ fn is_online(status: &Status) -> bool {
     let works = matches!(status.role, RoleName::Leader | RoleName::Follower);
     works
         && status.leader.is_some()
+        && !status.gathering
         && status.membership.standing(&status.me).is_some()
         && !status.commit.is_zero()
         && status.emitted == status.commit

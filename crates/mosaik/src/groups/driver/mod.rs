@@ -9,6 +9,7 @@
 
 mod bond;
 mod catalog;
+mod continuity;
 mod cutting;
 mod handshake;
 mod holding;
@@ -28,5 +29,6 @@ mod timers;
 pub(super) use {
     inbox::{Command, Inbox, Propose, Question, Refusal, Reply, Settled, Slot, Wish},
     io::{random, wall_clock},
+    member::HAND_OVER_WINDOWS,
     run::Driver,
 };

@@ -9,6 +9,7 @@ use {
     },
     crate::{
         PeerId,
+        discovery::Presence,
         groups::{
             error::Halted,
             event::Event,
@@ -32,7 +33,7 @@ impl Member {
     pub(super) fn carry_out(&mut self, outputs: &mut Outputs, io: &mut Io) {
         for output in outputs.drain(..) {
             match output {
-                Output::Send(message) => self.send(&message, io.now),
+                Output::Send(message) => self.send(message, io.now),
                 Output::Persist { token, writes } => {
                     self.persist(token, writes, io);
                 }
@@ -51,13 +52,19 @@ impl Member {
                 Output::Proposal(id, outcome) => self.resolve(id, outcome, io),
                 Output::Read(id, outcome) => self.answer(id, outcome),
                 Output::Event(event) => self.on_event(&event, io),
+                Output::CheckProcess { member, process } => {
+                    if let Some(running) = Presence::is_running(process) {
+                        self.inputs.push_back(Input::Process { member, running });
+                    }
+                }
+                Output::SetAside => self.set_aside(io),
                 other => unreachable!("the driver knows every output: {other:?}"),
             }
         }
     }
 
     /// Queues a message. What finds no room or no bond is lost, which the core makes good.
-    fn send(&mut self, message: &Message, now: Instant) {
+    fn send(&mut self, message: Message, now: Instant) {
         let up = self
             .bonds
             .get(&message.to.peer)
@@ -65,10 +72,18 @@ impl Member {
         let Some(up) = up else {
             return;
         };
-        if matches!(message.body, Body::Snapshot(_)) {
+        let readable = if up.lane.is_legacy() {
+            message.for_legacy_peer()
+        } else {
+            Some(message)
+        };
+        let Some(message) = readable else {
+            return;
+        };
+        if matches!(message.body, Body::Snapshot(_) | Body::CopySnapshot(_)) {
             self.cutting.note_offer(now);
         }
-        self.pacing.note_sent(message);
+        self.pacing.note_sent(&message);
         let message = message.encode();
         let len = message.len() as u64;
         let slot = up.slot;
@@ -179,7 +194,16 @@ impl Member {
                 Event::Leader { leader, term }
             }
             News::Membership(_) => Event::Membership,
-            News::Continued { from, into } => self.continue_as(digest(from), digest(into)),
+            News::Continued {
+                from,
+                into,
+                complete,
+            }
+            | News::Followed {
+                from,
+                into,
+                complete,
+            } => self.continue_as(from, into, complete),
             News::Lineage(lineage) => {
                 self.machine.change_lineage(digest(lineage));
                 Event::Lineage(digest(lineage))
@@ -225,13 +249,12 @@ impl Member {
                 );
                 return;
             }
-            News::MajorityLost { gone, voters } => {
-                tracing::error!(
-                    group = ?self.config.group_id(), gone, voters,
-                    "the group has lost its majority: too many voters have come back without their \
-                     data, or with an older copy of it, to know whether every committed command \
-                     still exists. The group answers nothing until the missing voters are back, or \
-                     until `Group::recover` is called to continue from the data of one member",
+            News::Stalled(ref stall) => self.on_stall(stall.as_ref()),
+            News::LastCopy => {
+                tracing::warn!(
+                    group = ?self.config.group_id(),
+                    "the group's state ends with this node: it has no data directory, and no \
+                     connected member holds a full copy",
                 );
                 return;
             }
@@ -254,20 +277,6 @@ impl Member {
             _ => return,
         };
         self.news.push(shown);
-    }
-
-    /// The member goes on from its own log, with the state as it is.
-    fn continue_as(&mut self, from: Digest, into: Digest) -> Event {
-        tracing::warn!(
-            group = ?self.config.group_id(), %from, %into,
-            "this member continues the group alone, from its own log",
-        );
-        self.machine.continue_lineage(into);
-        if let Some(position) = self.cutting.want_nothing() {
-            // Of the lineage that was left.
-            self.inputs.push_back(Input::SnapshotFailed(position));
-        }
-        Event::Continued { from, into }
     }
 
     fn count_leader(&self, leader: Option<PeerId>, local: PeerId) {
@@ -322,11 +331,11 @@ impl Member {
             metrics.messages_dropped.increment(1);
             return Ok(());
         }
-        let message = Message::decode(message).map_err(|_| "a message that cannot be read")?;
+        let mut message = Message::decode(message).map_err(|_| "a message that cannot be read")?;
         if message.from.peer != key {
             return Err("a message in another's name");
         }
-        if !self.may_say(key, peer, &message) {
+        if !self.may_say(key, peer, &mut message) {
             return Ok(());
         }
         let next = self.pacing.take(message, bytes, io.now);
@@ -335,7 +344,7 @@ impl Member {
     }
 
     /// Whether the peer, which is the one that its connection authenticates, has a right to what it says.
-    fn may_say(&mut self, key: consensus::PeerKey, peer: PeerId, message: &Message) -> bool {
+    fn may_say(&mut self, key: consensus::PeerKey, peer: PeerId, message: &mut Message) -> bool {
         let bond = self.bonds.get_mut(&key);
         let Some(up) = bond.and_then(|bond| bond.up.as_mut()) else {
             return false;
@@ -343,6 +352,7 @@ impl Member {
         if up.state.may_write() {
             return true;
         }
+        message.distrust();
         let authority = message.authority();
         if authority == Authority::OnlyWriter {
             self.shared.metrics.not_allowed.increment(1);

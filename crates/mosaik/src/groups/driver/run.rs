@@ -226,6 +226,9 @@ impl Driver {
                 from,
                 entries,
             } => self.with(slot, |member, _| member.on_fetched(from, entries)),
+            Command::SetAside { slot, result } => {
+                self.with(slot, |member, _| member.on_set_aside(result));
+            }
             Command::Applied(slot) => self.with(slot, |_, _| {}),
             Command::Halted { slot, why } => {
                 self.with(slot, |member, _| member.on_halted(why));
@@ -324,6 +327,7 @@ impl Driver {
             let opened = reader.place().and_then(|place| {
                 let mut opened = store::open(&mut reader, id, fresh)?;
                 opened.restored.place = place;
+                opened.restored.backup = reader.copy_id();
                 // What a group of a backup wrote before places were noted was written elsewhere.
                 if reader.is_copy()
                     && let Some(hard) = &mut opened.restored.hard_state

@@ -15,6 +15,10 @@ use {
     serde::{Deserialize, Serialize},
 };
 
+/// The reply to a greeting: the revision of the group protocol that this node reads. Earlier versions
+/// reply with nothing, and ignore the reply.
+const REVISION: u8 = 1;
+
 /// What a lane is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum LaneKind {
@@ -69,7 +73,8 @@ pub(crate) async fn open(
         .await?;
     // What is large is not written in the driver's own task.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
-    let (sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
+    let (mut sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
+    sender.set_legacy(opened.reply.is_empty());
     Ok(OpenedLane {
         sender,
         writer,
@@ -80,7 +85,7 @@ pub(crate) async fn open(
 
 /// Accepts a lane that a peer opened; `None` when the peer has gone.
 pub(crate) async fn serve(incoming: Incoming) -> Option<(Reader, Link)> {
-    let (mut send, recv, link) = incoming.accept(Bytes::new()).await?;
+    let (mut send, recv, link) = incoming.accept(Bytes::from_static(&[REVISION])).await?;
     // A lane goes one way. Fails only when the peer has gone.
     let _ = send.finish();
     Some((Reader::new(recv), Link::new(link)))

@@ -153,7 +153,10 @@ impl Flushes {
 
 /// Queues frames for one lane. Never waits; the lane is finished when it is dropped.
 #[derive(Debug)]
-pub(crate) struct LaneSender(Arc<Shared>);
+pub(crate) struct LaneSender {
+    shared: Arc<Shared>,
+    is_legacy: bool,
+}
 
 impl LaneSender {
     /// A sender that queues at most `max_bytes`, and what writes its lane: by itself, or where
@@ -166,7 +169,23 @@ impl LaneSender {
             max_bytes,
             flushes,
         });
-        (Self(Arc::clone(&shared)), Writer(shared))
+        let writer = Writer(Arc::clone(&shared));
+        (
+            Self {
+                shared,
+                is_legacy: false,
+            },
+            writer,
+        )
+    }
+
+    /// Whether the peer runs a version that knows no continuations, and rejects their messages.
+    pub(crate) const fn is_legacy(&self) -> bool {
+        self.is_legacy
+    }
+
+    pub(super) const fn set_legacy(&mut self, is_legacy: bool) {
+        self.is_legacy = is_legacy;
     }
 
     /// Queues a frame.
@@ -175,8 +194,13 @@ impl LaneSender {
     /// loss would not be made good.
     pub(crate) fn send(&self, frame: Frame) -> Result<(), Full> {
         let payload = matches!(frame, Frame::Core { .. } | Frame::Sync { .. });
-        let mut queue = self.0.queue.lock();
-        let room = self.0.max_bytes - if payload { self.0.max_bytes / 8 } else { 0 };
+        let mut queue = self.shared.queue.lock();
+        let room = self.shared.max_bytes
+            - if payload {
+                self.shared.max_bytes / 8
+            } else {
+                0
+            };
         // A frame that is larger than all the room goes alone.
         if queue.bytes > 0 && queue.bytes + frame.len() > room {
             return Err(Full);
@@ -184,9 +208,9 @@ impl LaneSender {
         let idle = queue.is_empty();
         queue.push(frame);
         drop(queue);
-        match &self.0.flushes {
-            Some(flushes) if idle => flushes.0.lock().push(Arc::clone(&self.0)),
-            None if idle => self.0.wake.notify_one(),
+        match &self.shared.flushes {
+            Some(flushes) if idle => flushes.0.lock().push(Arc::clone(&self.shared)),
+            None if idle => self.shared.wake.notify_one(),
             _ => {}
         }
         Ok(())
@@ -194,15 +218,15 @@ impl LaneSender {
 
     /// Ends the lane at once.
     pub(crate) fn cut(&self, code: u32) {
-        self.0.queue.lock().cut = Some(code);
-        self.0.wake.notify_one();
+        self.shared.queue.lock().cut = Some(code);
+        self.shared.wake.notify_one();
     }
 }
 
 impl Drop for LaneSender {
     fn drop(&mut self) {
-        self.0.queue.lock().finished = true;
-        self.0.wake.notify_one();
+        self.shared.queue.lock().finished = true;
+        self.shared.wake.notify_one();
     }
 }
 

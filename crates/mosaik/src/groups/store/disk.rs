@@ -271,6 +271,7 @@ pub(crate) fn open(
         hard_state: state.hard_state,
     };
     let restored = Restored {
+        backup: 0,
         hard_state,
         snapshot,
         entries,

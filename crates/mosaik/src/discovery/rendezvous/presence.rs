@@ -1,0 +1,138 @@
+//! [`Presence`]: proof that a node on this machine has ended.
+//!
+//! A node locks a file in the user's runtime directories for as long as it runs. The kernel releases
+//! the lock however the process ends, and keeps it while the process is paused. A file that exists
+//! and is not locked therefore proves the end. A missing file proves nothing.
+
+use {
+    super::directory::{Directory, Location},
+    core::time::Duration,
+    mosaik_protocol::consensus::ProcessId,
+    rustix::fs::{self, AtFlags, Mode, OFlags},
+    std::{
+        fs::{File, TryLockError},
+        io::{self, Write},
+        sync::LazyLock,
+    },
+};
+
+/// How long the file of an ended node is kept, counted from when a sweep first finds it unlocked.
+const KEPT: Duration = Duration::from_hours(24);
+/// The same, in a directory with more than [`CROWDED`] files.
+const KEPT_IF_CROWDED: Duration = Duration::from_mins(10);
+const CROWDED: usize = 1_024;
+
+/// Locks held for a running node.
+#[derive(Debug)]
+pub(crate) struct Presence {
+    _locks: Vec<File>,
+}
+
+/// Includes the boot id, because a cloned or shared disk shows the files without their locks.
+fn file_name(process: ProcessId) -> String {
+    static BOOT: LazyLock<String> = LazyLock::new(|| {
+        std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+    });
+    format!("{process:016x}.{}", BOOT.trim())
+}
+
+fn open(directory: &Directory, name: &str, flags: OFlags) -> io::Result<File> {
+    let flags = flags | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(fs::openat(&directory.0, name, flags, Mode::RUSR | Mode::WUSR)?.into())
+}
+
+fn directories() -> impl Iterator<Item = Directory> {
+    // The rendezvous reports runtime directories that cannot be used.
+    Location::of_processes().filter_map(|location| location.open().ok())
+}
+
+impl Presence {
+    /// Marks a node as running. Without a usable directory, peers cannot prove its end and wait.
+    pub(crate) fn announce(process: ProcessId) -> Self {
+        let name = file_name(process);
+        let lock = |directory: &Directory| -> io::Result<File> {
+            // The file gets its name only once it is locked.
+            let unfinished = format!("{name}.new");
+            let file = open(directory, &unfinished, OFlags::CREATE | OFlags::EXCL)?;
+            file.lock()?;
+            fs::renameat(&directory.0, &unfinished, &directory.0, &name)?;
+            Ok(file)
+        };
+        let locks = directories().filter_map(|directory| {
+            let locked = lock(&directory);
+            locked.inspect_err(|error| tracing::warn!(%error, "cannot lock a file in the runtime directory: if this process is killed, its groups may need `mosaik group recover`")).ok()
+        });
+        Self {
+            _locks: locks.collect(),
+        }
+    }
+
+    /// Whether a node still runs; `None` if it did not run on this machine, or that is unknown.
+    pub(crate) fn is_running(process: ProcessId) -> Option<bool> {
+        let name = file_name(process);
+        directories().find_map(|directory| {
+            match open(&directory, &name, OFlags::empty())
+                .ok()?
+                .try_lock_shared()
+            {
+                Ok(()) => Some(false),
+                Err(TryLockError::WouldBlock) => Some(true),
+                Err(TryLockError::Error(_)) => None,
+            }
+        })
+    }
+
+    /// Removes the files of nodes that ended long ago. Blocks.
+    pub(crate) fn sweep() {
+        for directory in directories() {
+            let names = directory.names().unwrap_or_default();
+            let kept = if names.len() > CROWDED {
+                KEPT_IF_CROWDED
+            } else {
+                KEPT
+            };
+            for name in names {
+                // The node still runs, or another sweep was faster.
+                let _ = sweep_file(&directory, &name, kept);
+            }
+        }
+    }
+}
+
+fn sweep_file(directory: &Directory, name: &str, kept: Duration) -> io::Result<()> {
+    let mut file = open(directory, name, OFlags::empty())?;
+    file.try_lock_shared()?;
+    let metadata = file.metadata()?;
+    if metadata.len() == 0 {
+        file.write_all(b"ended\n")?;
+    } else if metadata.modified()?.elapsed().is_ok_and(|age| age > kept) {
+        fs::unlinkat(&directory.0, name, AtFlags::empty())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_released_lock_proves_that_a_node_has_ended() {
+        let random = *mosaik_primitives::Digest::random()
+            .as_bytes()
+            .first_chunk()
+            .unwrap();
+        let process = ProcessId::MIN | u64::from_le_bytes(random);
+        assert_eq!(Presence::is_running(process), None);
+        let presence = Presence::announce(process);
+        Presence::sweep();
+        assert_eq!(Presence::is_running(process), Some(true));
+        // Unlocked explicitly: a child that another test is spawning may share the descriptors.
+        let Presence { _locks: locks } = presence;
+        for lock in locks {
+            lock.unlock().unwrap();
+        }
+        Presence::sweep();
+        Presence::sweep();
+        assert_eq!(Presence::is_running(process), Some(false));
+    }
+}

@@ -1,0 +1,95 @@
+//! The driver's part when a group loses its majority: stalls, continuations and restores.
+
+use {
+    super::{
+        inbox::Command,
+        io::{Io, wall_clock},
+        member::Member,
+    },
+    crate::groups::{error::Halted, event::Event, stall::Stall, status::peer_id},
+    mosaik_primitives::Digest,
+    mosaik_protocol::consensus::{self, Input, Lineage},
+    std::{path::PathBuf, sync::Arc},
+};
+
+impl Member {
+    pub(super) fn on_stall(&self, stall: Option<&consensus::Stall>) -> Event {
+        let group = *self.config.group_id();
+        let stall = stall.map(|stall| Stall {
+            group,
+            missing: stall.missing.iter().filter_map(peer_id).collect(),
+            voters: stall.voters,
+            writers_needed: stall.writers_needed,
+        });
+        self.shared.status.lock().stall.clone_from(&stall);
+        let Some(stall) = stall else {
+            tracing::info!(?group, "the group works again");
+            return Event::Resumed;
+        };
+        tracing::warn!(?group, "{stall}");
+        Event::Stalled(stall)
+    }
+
+    /// The member keeps its state in a lineage that continues its own. `complete`: the new lineage
+    /// certainly holds every acknowledged command.
+    pub(super) fn continue_as(&mut self, from: Lineage, into: Lineage, complete: bool) -> Event {
+        let group = self.config.group_id();
+        if complete {
+            tracing::info!(?group, %from, %into, "the group continues with all of its commands");
+        } else {
+            tracing::warn!(
+                ?group, %from, %into,
+                "the group continues from the best remaining copy; commands that only the missing \
+                 voters held, if any, are not in it",
+            );
+        }
+        let applied = u64::from(self.shared.progress.borrow().committed);
+        if !self.applied.is_zero() && applied > self.core.status().last_command.0 {
+            // New commands would be skipped as already applied.
+            let why = "the group continued while this member was catching up; restart this node";
+            self.halt(Halted::Other(why.into()));
+        }
+        let (from, into) = (Digest::from_bytes(from.0), Digest::from_bytes(into.0));
+        self.machine.continue_lineage(into);
+        if let Some(position) = self.cutting.want_nothing() {
+            // The snapshot belongs to the lineage that was left.
+            self.inputs.push_back(Input::SnapshotFailed(position));
+        }
+        Event::Continued { from, into }
+    }
+
+    /// Backs the node's store up before a restore replaces this group's data.
+    pub(super) fn set_aside(&self, io: &Io) {
+        let disk = io
+            .disk
+            .as_ref()
+            .expect("only members on disk set data aside");
+        let (store, slot, inbox) = (disk.reader(), self.slot, Arc::clone(&io.inbox));
+        io.spawn_blocking(move || {
+            let name = format!("{}-{slot}", wall_clock().0);
+            let to = store.directory().join("set-aside").join(name);
+            let copied = store.back_up_with(&to, &[crate::network::identity::FILE]);
+            // Dropped first, because the last handle closes the store.
+            drop(store);
+            let result = copied.map(|_| to).map_err(|error| error.to_string());
+            inbox.tell(Command::SetAside { slot, result });
+        });
+    }
+
+    pub(super) fn on_set_aside(&mut self, result: Result<PathBuf, String>) {
+        match result {
+            Ok(path) => {
+                tracing::warn!(
+                    group = ?self.config.group_id(), path = %path.display(),
+                    "the group was restored from a backup; this node's later data has been set aside",
+                );
+                self.inputs.push_back(Input::SetAside);
+            }
+            Err(error) => {
+                let why =
+                    format!("the group was restored, and later data cannot be set aside: {error}");
+                self.halt(Halted::Storage(why.into()));
+            }
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! A member without a leader: it looks for a way to continue, and otherwise reports a [`Stall`].
+
+use {
+    super::{
+        copying::Copying,
+        core::{Core, Role},
+        ids::Member,
+        input::{Event, Output, Outputs},
+        mutants::mutant,
+    },
+    core::time::Duration,
+    mosaik_primitives::time::Instant,
+};
+
+/// Why a group cannot commit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stall {
+    /// The voters that are out of reach or have lost their state. Empty if they are not known.
+    pub missing: Vec<Member>,
+    /// The number of voters.
+    pub voters: usize,
+    /// How many more writers let the group continue by itself; 0 if new writers do not help.
+    pub writers_needed: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Leaderless {
+    pub(super) since: Instant,
+    pub(super) look_at: Instant,
+    hello_at: Instant,
+    pub(super) copying: Option<Copying>,
+    /// An operator has asked to recover, and the best copy is being fetched first.
+    pub(super) recovering: bool,
+    /// `Some` once the driver was asked to set the data aside: whether it has done so.
+    pub(super) set_aside: Option<bool>,
+}
+
+impl Core {
+    /// Notes when a leader is lost or found.
+    pub(super) fn track_leader(&mut self) {
+        let waits = matches!(self.role, Role::Follower | Role::Candidate(_));
+        if !waits || self.following.leader.is_some() {
+            self.leaderless = None;
+        } else if self.leaderless.is_none() {
+            // An ordinary election is over before the first look.
+            let look_at = self.now + self.patience() / 4;
+            self.leaderless = Some(Box::new(Leaderless {
+                since: self.now,
+                look_at,
+                hello_at: look_at,
+                copying: None,
+                recovering: false,
+                set_aside: None,
+            }));
+        }
+    }
+
+    pub(super) fn leaderless_for(&self) -> Duration {
+        let state = self.leaderless.as_ref();
+        state.map_or(Duration::ZERO, |state| self.now.since(state.since))
+    }
+
+    /// Whether this very member is this one or in reach, in this lineage.
+    pub(super) fn is_present(&self, voter: &Member) -> bool {
+        if *voter == self.me() {
+            return !self.is_observer();
+        }
+        self.fellows()
+            .any(|report| report.member == *voter && report.votes())
+    }
+
+    /// Whether there is no leader, and too few voters have answered to elect one.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.leaderless_for() >= self.patience()
+            && !self
+                .log
+                .membership()
+                .is_quorum(|voter| self.is_present(voter))
+    }
+
+    pub(super) fn leaderless_tick(&mut self, out: &mut Outputs) {
+        self.track_leader();
+        let (now, interval) = (self.now, self.config.heartbeat_interval);
+        let Some(state) = self
+            .leaderless
+            .as_mut()
+            .filter(|state| now >= state.look_at)
+        else {
+            return;
+        };
+        state.look_at = now + interval / 2;
+        if now >= state.hello_at {
+            state.hello_at = now + interval;
+            self.greet_everyone(out);
+        }
+        self.update_survey();
+        if self.storing.is_busy() {
+            // A new lineage must not be stored before the log that it begins with.
+            if let Some(state) = &mut self.leaderless {
+                state.look_at = now + interval / 32;
+            }
+        } else if !self.follow_successor(out) {
+            self.continue_if_allowed(out);
+        }
+        self.track_leader();
+        let waited = self.leaderless_for();
+        if waited >= self.config.stall_timeout() && self.is_cut_off()
+            || waited >= self.config.stall_timeout() * 2
+        {
+            self.set_stall(Some(self.describe_stall()), out);
+        }
+    }
+
+    pub(super) fn greet_everyone(&mut self, out: &mut Outputs) {
+        for peer in self.links.clone() {
+            self.say_hello(Member::new(peer, 0), true, out);
+        }
+    }
+
+    pub(super) fn describe_stall(&self) -> Stall {
+        let voters = self.log.membership().voters();
+        let missing: Vec<_> = voters
+            .iter()
+            .filter(|voter| !self.is_present(voter))
+            .copied()
+            .collect();
+        let writers_help = self.grounds().is_some() || self.only_readers_are_left();
+        let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
+        Stall {
+            missing,
+            voters: voters.len(),
+            writers_needed: if writers_help { lacking } else { 0 },
+        }
+    }
+
+    pub(super) fn set_stall(&mut self, stall: Option<Stall>, out: &mut Outputs) {
+        if self.stall != stall && !mutant!("stall-untold") {
+            self.stall.clone_from(&stall);
+            out.push(Output::Event(Event::Stalled(stall)));
+        }
+    }
+
+    /// Why the group cannot commit, once that has lasted for a while.
+    pub const fn stall(&self) -> Option<&Stall> {
+        self.stall.as_ref()
+    }
+}

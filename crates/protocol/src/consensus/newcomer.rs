@@ -1,0 +1,87 @@
+//! Join or wait: a member without a lineage never founds beside a peer that holds the group's state.
+
+use super::{
+    core::{Core, Role},
+    ids::Lineage,
+    input::Outputs,
+    leaderless::Stall,
+    mutants::mutant,
+    survey::Report,
+};
+
+impl Core {
+    /// The linked peers whose state keeps this member from founding.
+    fn holders(&self) -> impl Iterator<Item = &Report> {
+        let reports = self.survey.reports.values().map(|report| &**report);
+        reports.filter(|report| report.has_state() && !is_orphan(report))
+    }
+
+    pub(super) fn must_not_found(&self) -> bool {
+        let is_told_to = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
+        self.refused
+            || !is_told_to && self.holders().next().is_some() && !mutant!("found-beside-state")
+    }
+
+    /// The lineage to copy, if all that are in reach have lost their majority.
+    pub(super) fn lineage_to_copy(&self) -> Option<Lineage> {
+        if self.holders().any(|report| report.hello.leader.is_some())
+            || mutant!("found-beside-state")
+        {
+            return None;
+        }
+        let open = self
+            .in_reach()
+            .filter(|report| report.has_state() && !report.hello.sealed);
+        let sources = open.filter_map(|report| Some((report, report.trusted()?)));
+        let (report, profile) = sources.max_by_key(|(report, profile)| {
+            (
+                profile.ancestry.generation,
+                profile.commands,
+                report.hello.last,
+            )
+        })?;
+        profile.cut_off.then_some(report.lineage)
+    }
+
+    /// Enters a leaderless lineage to copy it, or reports that nobody lets this member in.
+    pub(super) fn wait_beside_state(&mut self, out: &mut Outputs) {
+        let Role::Fresh(fresh) = &self.role else {
+            return;
+        };
+        let waited = self.now.since(fresh.since);
+        if let Some(lineage) = self.lineage_to_copy()
+            && waited >= self.config.settle_delay
+            && (self.has_heard_everyone() || waited >= self.config.bootstrap_delay)
+            && !self.storing.is_busy()
+        {
+            return self.adopt_lineage(lineage, out);
+        }
+        let is_led = self.holders().any(|report| report.hello.leader.is_some());
+        let voters = self
+            .holders()
+            .map(|report| report.hello.voters as usize)
+            .max();
+        match voters {
+            Some(voters) if !is_led && waited >= self.config.stall_timeout() * 2 => {
+                self.set_stall(
+                    Some(Stall {
+                        voters,
+                        ..Stall::default()
+                    }),
+                    out,
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Whether the peer is a reader that may not write, and whose in-memory voters are all gone. Nobody
+/// can vouch for its copy any more.
+fn is_orphan(report: &Report) -> bool {
+    report.hello.profile.as_ref().is_some_and(|profile| {
+        !profile.trusted
+            && profile.cut_off
+            && profile.volatile.len() >= report.hello.voters as usize
+    })
+}

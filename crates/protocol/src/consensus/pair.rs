@@ -1,0 +1,73 @@
+//! Two voters: their latest leader is the tie-breaker, and may continue without the other.
+//!
+//! Every commit and election of a pair needs both voters. Only a leader can change that, and the
+//! partner cannot lead without the tie-breaker's vote. So the tie-breaker holds everything that the
+//! lineage will ever commit without it. The role is part of the hard state, and no message leaves
+//! before a change of the hard state is stored: the role is given up durably before a vote for the
+//! partner, or an entry that adds a third voter, reaches anyone.
+
+use super::{
+    core::{Core, Role},
+    ids::Member,
+    membership::{Membership, Preference},
+    mutants::mutant,
+};
+
+impl Core {
+    /// As leader: takes or gives up the role. Must run between appending and sending a membership.
+    pub(super) fn update_tie_breaker(&mut self) {
+        let Role::Leader(leader) = &self.role else {
+            return;
+        };
+        if !leader.is_ready(self.commit) {
+            return;
+        }
+        let is_steady = leader.transfer.is_none() && self.stopping.is_none();
+        let Some(partner) = self.partner() else {
+            if !mutant!("tie-breaker-of-three") {
+                self.set_tie_breaker(None);
+            }
+            return;
+        };
+        let caught_up = leader.peers.get(&partner).is_some_and(|progress| {
+            progress.matched >= self.commit && self.now.since(progress.heard) < self.patience()
+        });
+        // A partner of an earlier version sends no profile, and could not follow a continuation.
+        let report = self
+            .survey
+            .reports
+            .get(&partner.peer)
+            .filter(|report| report.member == partner);
+        let Some((report, profile)) = report.and_then(|report| Some((report, report.trusted()?)))
+        else {
+            return;
+        };
+        if self.config.process.is_none()
+            || profile.process.is_some()
+            || mutant!("memory-outvotes-disk")
+        {
+            self.set_tie_breaker(Some(partner));
+        } else if is_steady && caught_up && report.hello.preference == Preference::Normal {
+            // Writes must not end up only in memory beside a durable voter.
+            self.on_transfer(Some(partner));
+        }
+    }
+
+    /// The other voter, if there are two and no earlier membership can have a quorum without this one.
+    fn partner(&self) -> Option<Member> {
+        let me = self.me();
+        let needs_me =
+            |membership: &Membership| membership.counted().count() <= 2 && membership.is_voter(&me);
+        let latest = self.log.membership();
+        if !needs_me(latest) || !needs_me(self.log.membership_at(self.commit)?) {
+            return None;
+        }
+        latest.voters().iter().copied().find(|voter| *voter != me)
+    }
+
+    pub(super) fn set_tie_breaker(&mut self, partner: Option<Member>) {
+        if self.storing.hard().history.outvotes != partner {
+            self.storing.change().history.outvotes = partner;
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Seeded lifecycles with default settings, judged by what their users see.
+//!
+//! One to five writers and readers, durable or not, on one machine or several, start, stop, are
+//! killed, paused, partitioned and restored, while scripts come and go. Unlike in [`crate::run`],
+//! faults are not limited to those that leave a majority.
+
+mod oracle;
+
+use {
+    crate::{
+        failure::Failure,
+        finale,
+        history::Call,
+        mutants,
+        nemesis::{Fault, Unsynced},
+        node::{Node, Process},
+        queue::{MILLI, Nanos, SECOND},
+        rng::Rng,
+        run::Options,
+        setup::GROUP,
+        trace::Trace,
+        world::{Habits, World},
+    },
+    mosaik_protocol::consensus::{Config, Input, Preference},
+    oracle::Oracle,
+};
+
+/// Rounds of one history. Each has a few events, and then time to settle.
+const ROUNDS: usize = 8;
+/// Long enough for the slowest merge.
+const SETTLE: Nanos = 60 * SECOND;
+/// How long the real driver gives a member to stop.
+const DEPARTURE: Nanos = 2 * SECOND;
+
+struct History {
+    world: World,
+    oracle: Oracle,
+    rng: Rng,
+}
+
+/// Runs a seed, and returns the number of acknowledged writes.
+pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<usize, Failure> {
+    mutants::with(options.mutant, || {
+        let mut history = History::new(seed, trace);
+        for _ in 0..ROUNDS {
+            history.round()?;
+        }
+        history.finish()?;
+        Ok(history.world.acknowledged.len())
+    })
+}
+
+impl History {
+    fn new(seed: u64, trace: Trace) -> Self {
+        let mut rng = Rng::split(seed, "lifecycle");
+        let count = 1 + rng.below(5) as usize;
+        let (spread, disks) = (rng.chance(400), 500 * rng.below(3) as u32);
+        // The last node runs the scripts.
+        let nodes = (0..=count).map(|id| {
+            let mut config = Config::new(GROUP, Node::key(id), 0, 0);
+            if id < count && rng.chance(300) {
+                config.preference = Preference::Observer;
+            }
+            let mut node = Node::new(id, config, rng.below(1 << 40));
+            node.durable = id < count && rng.chance(disks);
+            node.host = if spread { id } else { 0 };
+            node.sync_time = Some(2 * MILLI);
+            node
+        });
+        let nodes = nodes.collect();
+        let habits = Habits {
+            snapshot_every: rng.chance(300).then_some(8),
+            keep_entries: 4,
+            stalled_reads: 0,
+            pauses_lose_links: true,
+            ..Habits::default()
+        };
+        Self {
+            world: World::new(seed, nodes, habits, trace),
+            oracle: Oracle::new(count + 1),
+            rng,
+        }
+    }
+
+    fn pass(&mut self, time: Nanos) -> Result<(), Failure> {
+        let until = self.world.now() + time;
+        loop {
+            self.oracle.watch(&mut self.world)?;
+            match until.saturating_sub(self.world.now()) {
+                0 => return Ok(()),
+                left => finale::pass(&mut self.world, left.min(100 * MILLI))?,
+            }
+        }
+    }
+
+    fn writers(&self) -> Vec<usize> {
+        let writers = self.world.nodes.iter().filter(|node| oracle::writes(node));
+        writers
+            .filter(|node| node.process == Process::Running)
+            .map(|node| node.id)
+            .collect()
+    }
+
+    /// Writes a new value, and returns whether it was acknowledged.
+    fn write(&mut self, node: usize) -> Result<bool, Failure> {
+        let value = self.world.number();
+        let operation = self.world.propose(node, &[(0, Call::Swap(value))], None)?[0];
+        while !self.world.nodes[node].waiting.is_empty() {
+            self.pass(10 * MILLI)?;
+        }
+        self.pass(0)?;
+        Ok(self.world.answered_in.contains_key(&operation))
+    }
+
+    fn stop(&mut self, node: usize) -> Result<(), Failure> {
+        let until = self.world.now() + DEPARTURE;
+        self.world.stop(node)?;
+        while self.world.nodes[node].is_up() && self.world.now() < until {
+            self.pass(10 * MILLI)?;
+        }
+        self.world.crash(node, Unsynced::Kept);
+        Ok(())
+    }
+
+    fn script(&mut self) -> Result<(), Failure> {
+        let node = self.world.nodes.len() - 1;
+        self.world.start(node)?;
+        let until = self.world.now() + 15 * SECOND;
+        while !self.write(node)? && self.world.now() < until {}
+        if self.rng.chance(700) {
+            return self.stop(node);
+        }
+        self.world.crash(node, Unsynced::Lost);
+        Ok(())
+    }
+
+    fn event(&mut self) -> Result<(), Failure> {
+        let count = self.world.nodes.len();
+        let node = self.rng.below(count as u64 - 1) as usize;
+        let can_restore = self.world.nodes[node].durable && oracle::writes(&self.world.nodes[node]);
+        match (self.rng.below(12), self.world.nodes[node].process) {
+            (0..=2, _) => self.script()?,
+            (3, _) => drop(self.world.suffer(Fault::Heal)?),
+            (_, Process::Absent | Process::Down) => self.world.start(node)?,
+            (_, Process::Paused) => self.world.resume(node)?,
+            (4, _) => {
+                let sides: Vec<_> = (0..count).map(|_| self.rng.below(2) as usize).collect();
+                self.world.tell(0, || format!("PARTITION {sides:?}"));
+                self.world.network.divide(&sides);
+            }
+            (5, _) => self.world.pause(node, None),
+            (6 | 7, _) if can_restore && self.world.nodes[node].copies.is_empty() => {
+                self.world.copy(node)
+            }
+            (6 | 7, _) if can_restore => {
+                self.world.restore(node);
+                self.world.start(node)?;
+                self.oracle.restored(&self.world, node);
+            }
+            (8 | 9, _) => self.stop(node)?,
+            _ => self.world.crash(node, Unsynced::Lost),
+        }
+        self.world.refresh_links();
+        Ok(())
+    }
+
+    fn round(&mut self) -> Result<(), Failure> {
+        for _ in 0..=self.rng.below(3) {
+            self.event()?;
+            let gap = if self.rng.chance(500) {
+                50 * MILLI
+            } else {
+                6 * SECOND
+            };
+            let gap = self.rng.below(gap);
+            self.pass(gap)?;
+            if let Some(&node) = self.rng.pick(&self.writers())
+                && self.rng.chance(500)
+            {
+                self.write(node)?;
+            }
+        }
+        self.pass(SETTLE)?;
+        for node in self.writers() {
+            if !self.write(node)? {
+                self.pass(10 * SECOND)?;
+                if !self.write(node)? {
+                    oracle::explain_refusal(&self.world, node)?;
+                }
+            }
+        }
+        self.pass(SECOND)?;
+        self.oracle.settled(&self.world)
+    }
+
+    /// Everything runs again, and an operator follows the advice of stalled writers.
+    fn finish(&mut self) -> Result<(), Failure> {
+        self.world.start(self.world.nodes.len() - 1)?;
+        self.world.mend()?;
+        self.pass(SETTLE)?;
+        for node in self.writers() {
+            if oracle::is_stalled(&self.world.nodes[node]) {
+                self.world.input(node, Input::Recover)?;
+                self.pass(SETTLE)?;
+            }
+        }
+        for node in self.writers() {
+            if !self.write(node)? {
+                return Err(self
+                    .world
+                    .failure("H4: the advice helps", format!("not at node {node}")));
+            }
+        }
+        self.pass(5 * SECOND)?;
+        self.oracle.settled(&self.world)?;
+        self.oracle.converged(&self.world)
+    }
+}

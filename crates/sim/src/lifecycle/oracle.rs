@@ -1,0 +1,331 @@
+//! The promises H1, H2 and H4 of `docs/guarantees.md`, checked on what users can see: the writes
+//! that a node's state holds, acknowledgements, and events. H3 is the invariant `observers`.
+
+use {
+    crate::{
+        failure::Failure,
+        invariants::node_name,
+        node::{Node, Process},
+        queue::{Nanos, SECOND},
+        world::World,
+    },
+    mosaik_protocol::consensus::{Event, Lineage, Preference},
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+/// Writes, by their tags.
+type Writes = BTreeSet<u64>;
+
+#[derive(Clone, Default)]
+struct User {
+    /// The start of the process that the rest describes.
+    life: u32,
+    /// The acknowledged writes that the node held when the world last settled.
+    held: Writes,
+    /// Since then, the node was told that its state was replaced.
+    was_reset: bool,
+    /// The acknowledged writes that the node's backup lacks, until it continues or joins.
+    taken_back: Option<Writes>,
+    /// Since when the node has had neither a leader nor an explanation.
+    silent_since: Option<Nanos>,
+}
+
+pub(super) struct Oracle {
+    users: Vec<User>,
+    /// Since when two nodes have both been running and able to reach each other.
+    together: BTreeMap<(usize, usize), Nanos>,
+    /// For each acknowledged write, the acknowledged writes that it was applied on top of.
+    pasts: BTreeMap<u64, Writes>,
+    /// For each lineage, the writes that nodes beside its first leader held when it began.
+    owed: BTreeMap<Lineage, Writes>,
+    /// Continuations that were announced as having lost nothing.
+    complete: BTreeSet<Lineage>,
+    restores: BTreeMap<Lineage, Writes>,
+    apart_at: Option<Nanos>,
+}
+
+pub(super) fn writes(node: &Node) -> bool {
+    node.config.preference != Preference::Observer
+}
+
+pub(super) fn is_stalled(node: &Node) -> bool {
+    node.core
+        .as_ref()
+        .is_some_and(|core| core.stall().is_some())
+}
+
+/// The acknowledged writes among the first `count` commands of a lineage, in order.
+fn content(world: &World, lineage: Lineage, count: u64) -> Vec<u64> {
+    let commands = world
+        .chronicle
+        .line(lineage)
+        .into_iter()
+        .flat_map(|line| &line.commands);
+    let tags = commands
+        .take(count as usize)
+        .map(|(.., command)| command.tag);
+    tags.filter(|tag| world.acknowledged.contains_key(tag))
+        .collect()
+}
+
+fn state(world: &World, node: &Node) -> Vec<u64> {
+    content(world, node.lineage, node.machine.commands)
+}
+
+/// H4: a writer that cannot write has been told why, and the reason is one that the rules allow.
+pub(super) fn explain_refusal(world: &World, node: usize) -> Result<(), Failure> {
+    let name = node_name(node);
+    if !is_stalled(&world.nodes[node]) {
+        return Err(world.failure("H4: a refused writer is told why", format!("{name} is not")));
+    }
+    let is_accounted_for = |other: &Node| {
+        !other.durable
+            && other.host == 0
+            && other.process != Process::Paused
+            && (other.id == node || world.network.connected(node, other.id))
+    };
+    if world.nodes.iter().all(is_accounted_for) {
+        return Err(world.failure(
+            "in-memory groups on one machine continue",
+            format!("{name} waits"),
+        ));
+    }
+    Ok(())
+}
+
+impl Oracle {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            users: vec![User::default(); nodes],
+            together: BTreeMap::new(),
+            pasts: BTreeMap::new(),
+            owed: BTreeMap::new(),
+            complete: BTreeSet::new(),
+            restores: BTreeMap::new(),
+            apart_at: None,
+        }
+    }
+
+    pub(super) fn restored(&mut self, world: &World, node: usize) {
+        let kept = world.nodes[node]
+            .core
+            .as_ref()
+            .map(mosaik_protocol::consensus::Core::status);
+        let kept = kept.map(|status| content(world, status.lineage, status.last_command.0));
+        let lost = world
+            .acknowledged
+            .keys()
+            .filter(|tag| !kept.iter().flatten().any(|kept| kept == *tag));
+        self.users[node] = User {
+            taken_back: Some(lost.copied().collect()),
+            ..User::default()
+        };
+    }
+
+    /// Looks at everything that has happened since the last call.
+    pub(super) fn watch(&mut self, world: &mut World) -> Result<(), Failure> {
+        let told = core::mem::take(&mut world.told);
+        for node in &world.nodes {
+            self.watch_node(world, node)?;
+        }
+        for (node, event) in told {
+            self.hear(world, node, &event);
+        }
+        if self.pasts.len() < world.acknowledged.len() {
+            for (tag, lineage) in &world.acknowledged {
+                if !self.pasts.contains_key(tag) {
+                    self.acknowledged(world, *tag, *lineage)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn watch_node(&mut self, world: &World, node: &Node) -> Result<(), Failure> {
+        let (now, runs) = (world.now(), node.process == Process::Running);
+        let user = &mut self.users[node.id];
+        if core::mem::replace(&mut user.life, node.life) != node.life {
+            self.together
+                .retain(|pair, _| pair.0 != node.id && pair.1 != node.id);
+            user.silent_since = None;
+            if !node.durable {
+                user.held.clear();
+            }
+        }
+        for other in world.nodes.iter().filter(|other| other.id != node.id) {
+            if runs
+                && other.process == Process::Running
+                && world.network.connected(node.id, other.id)
+            {
+                self.together.entry((node.id, other.id)).or_insert(now);
+            } else {
+                self.together.remove(&(node.id, other.id));
+            }
+        }
+        let is_led = node.view.leader.is_some_and(|leader| {
+            let leader = Node::of_key(leader.peer);
+            leader == node.id || self.together.contains_key(&(node.id, leader))
+        });
+        if !runs || is_led || is_stalled(node) || node.view.lineage.is_none() {
+            user.silent_since = None;
+        } else if now - *user.silent_since.get_or_insert(now) > 10 * SECOND {
+            let facts = format!("{} has heard nothing", node_name(node.id));
+            return Err(world.failure("H4: a stall is reported within 10 s", facts));
+        }
+        Ok(())
+    }
+
+    /// The writes of the nodes that have been beside `node` for a while, in `lineage` or in any.
+    fn beside(&self, world: &World, node: usize, lineage: Option<Lineage>) -> Writes {
+        let others = world.nodes.iter().filter(|other| {
+            let since = self.together.get(&(node, other.id));
+            since.is_some_and(|since| world.now() - since > SECOND / 2)
+                && lineage.is_none_or(|lineage| other.lineage == lineage)
+        });
+        others.flat_map(|other| state(world, other)).collect()
+    }
+
+    fn hear(&mut self, world: &World, node: usize, event: &Event) {
+        match *event {
+            Event::Continued {
+                from,
+                into,
+                complete,
+            } => {
+                if complete {
+                    self.complete.insert(into);
+                }
+                let mut owed = self.beside(world, node, Some(from));
+                if let Some(taken_back) = self.users[node].taken_back.take() {
+                    owed.clear();
+                    self.restores.insert(into, taken_back);
+                }
+                self.owed.insert(into, owed);
+            }
+            Event::Lineage(lineage) if !self.owed.contains_key(&lineage) => {
+                self.owed.insert(lineage, self.beside(world, node, None));
+            }
+            Event::Leader {
+                leader: Some(_), ..
+            } => self.users[node].taken_back = None,
+            Event::Merged { .. } => {
+                self.users[node].was_reset = true;
+                self.users[node].taken_back = None;
+            }
+            Event::Apart(_) => self.apart_at = Some(world.now()),
+            _ => {}
+        }
+    }
+
+    /// The first lineage of a chain of continuations that were all announced as complete.
+    fn unbroken_since(&self, world: &World, mut lineage: Lineage) -> Lineage {
+        while self.complete.contains(&lineage) {
+            lineage = world.chronicle.parents[&lineage];
+        }
+        lineage
+    }
+
+    fn acknowledged(&mut self, world: &World, tag: u64, lineage: Lineage) -> Result<(), Failure> {
+        let past: Writes = content(world, lineage, u64::MAX)
+            .into_iter()
+            .take_while(|other| *other != tag)
+            .collect();
+        if let Some(lost) = self.owed[&lineage]
+            .iter()
+            .find(|owed| **owed < tag && !past.contains(owed))
+        {
+            let facts = format!("#{tag} was written without #{lost}, which a peer held");
+            return Err(world.failure("H1: nobody starts without a peer's state", facts));
+        }
+        let is_in_line = |other: Lineage| {
+            let chronicle = &world.chronicle;
+            self.unbroken_since(world, other) == self.unbroken_since(world, lineage)
+                && (chronicle.goes_on_from(lineage, other)
+                    || chronicle.goes_on_from(other, lineage))
+        };
+        let mut earlier = self.pasts.keys();
+        if let Some(lost) =
+            earlier.find(|other| !past.contains(other) && is_in_line(world.acknowledged[other]))
+        {
+            let facts = format!("#{tag} was written without #{lost}");
+            return Err(world.failure("H2: no write is lost without a warning", facts));
+        }
+        self.pasts.insert(tag, past);
+        Ok(())
+    }
+
+    /// H2, once nothing has happened for a while.
+    pub(super) fn settled(&mut self, world: &World) -> Result<(), Failure> {
+        let chronicle = &world.chronicle;
+        // Generations order the lineages of one founding only.
+        let founded_once = chronicle
+            .lineages
+            .keys()
+            .filter(|lineage| !chronicle.parents.contains_key(lineage))
+            .count()
+            == 1;
+        for node in world
+            .nodes
+            .iter()
+            .filter(|node| node.process == Process::Running)
+        {
+            let (name, state) = (node_name(node.id), state(world, node));
+            for (at, tag) in state.iter().enumerate() {
+                // Writes on two sides of a fork have no order.
+                let is_earlier = |other: &&u64| {
+                    self.pasts[tag].contains(other)
+                        && chronicle
+                            .goes_on_from(world.acknowledged[tag], world.acknowledged[other])
+                };
+                if let Some(old) = state[at..].iter().find(is_earlier) {
+                    return Err(world.failure(
+                        "H2: old never replaces new",
+                        format!("{name} applied #{old} after #{tag}"),
+                    ));
+                }
+            }
+            let holds: Writes = state.into_iter().collect();
+            for (lineage, taken_back) in &self.restores {
+                if founded_once
+                    && chronicle.goes_on_from(node.lineage, *lineage)
+                    && !holds.is_disjoint(taken_back)
+                {
+                    return Err(world.failure(
+                        "H2: a restore stays",
+                        format!("{name} holds some of {taken_back:?}"),
+                    ));
+                }
+            }
+            let user = &mut self.users[node.id];
+            // After a restart, a node applies its log only once it has a leader.
+            if is_stalled(node) {
+                continue;
+            }
+            if let Some(lost) = user
+                .held
+                .difference(&holds)
+                .next()
+                .filter(|_| !user.was_reset)
+            {
+                return Err(world.failure(
+                    "H2: no write is undone silently",
+                    format!("{name} has lost #{lost}"),
+                ));
+            }
+            (user.held, user.was_reset) = (holds, false);
+        }
+        Ok(())
+    }
+
+    /// In the end all nodes hold the same, or keep being told that they stay apart.
+    pub(super) fn converged(&self, world: &World) -> Result<(), Failure> {
+        if self
+            .apart_at
+            .is_some_and(|at| world.now() - at < 40 * SECOND)
+        {
+            return Ok(());
+        }
+        let agreement = world.agreement(&crate::finale::members(world), false);
+        agreement.map_err(|facts| world.failure("one history in the end", facts))
+    }
+}
