@@ -336,6 +336,7 @@ fn consensus_message_seeds() -> Vec<Vec<u8>> {
     };
     let hello = consensus::message::Hello {
         sees: vec![member(1)],
+        profile: Some(consensus::Profile::default()),
         ..Default::default()
     };
     let bodies = [
@@ -422,6 +423,7 @@ fn consensus_state_seeds() -> Vec<Vec<u8>> {
         commit: LogIndex(5),
         continued: None,
         place: 6,
+        history: consensus::History::default(),
     };
     vec![
         state.encode().to_vec(),

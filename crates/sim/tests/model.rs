@@ -9,7 +9,7 @@
 //! shows why it is there.
 
 use {
-    stateright::{Checker, Model, Property},
+    stateright::{Checker, HasDiscoveries, Model, Property},
     std::collections::BTreeSet,
 };
 
@@ -83,6 +83,8 @@ struct Node {
     standing: bool,
     votes: Set,
     matched: [usize; 3],
+    /// Whether it may continue the group alone.
+    breaks_ties: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -107,6 +109,16 @@ enum Action {
     Change(Id, Set),
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum TieBreaker {
+    /// The leader of a committed pair, until it votes for another or adds a voter.
+    Sound,
+    /// Keeps the role when it votes for its partner.
+    Fixed,
+    /// Takes the role before the pair is committed.
+    Early,
+}
+
 /// The rules, each of which can be left out.
 #[derive(Clone, Copy)]
 struct Group {
@@ -114,6 +126,7 @@ struct Group {
     votes_once: bool,
     commits_own_term_only: bool,
     changes_after_own_term: bool,
+    tie_breaker: TieBreaker,
     foundings: u8,
     timeouts: u8,
     changes: u8,
@@ -124,10 +137,13 @@ const SOUND: Group = Group {
     votes_once: true,
     commits_own_term_only: true,
     changes_after_own_term: true,
+    tie_breaker: TieBreaker::Sound,
     foundings: 1,
     timeouts: 2,
     changes: 0,
 };
+
+const TIE_BREAKER: &str = "nothing is committed without the tie-breaker";
 
 const ALL: Set = 0b111;
 
@@ -141,10 +157,29 @@ fn is_majority(part: Set, of: Set) -> bool {
 
 impl Node {
     fn members(&self) -> Set {
-        let latest = self.log.iter().rev().find_map(|entry| match entry.kind {
-            Kind::Members(members) => Some(members),
-            Kind::Noop => None,
-        });
+        self.members_at(self.log.len())
+    }
+
+    fn update_tie_breaker(&mut self, rule: TieBreaker) {
+        if self.leading
+            && self.log[..self.commit]
+                .last()
+                .is_some_and(|entry| entry.term == self.term)
+        {
+            let is_committed = self.members_at(self.commit).count_ones() <= 2;
+            self.breaks_ties =
+                self.members().count_ones() == 2 && (is_committed || rule == TieBreaker::Early);
+        }
+    }
+
+    fn members_at(&self, index: usize) -> Set {
+        let latest = self.log[..index]
+            .iter()
+            .rev()
+            .find_map(|entry| match entry.kind {
+                Kind::Members(members) => Some(members),
+                Kind::Noop => None,
+            });
         latest.unwrap_or_default()
     }
 
@@ -333,6 +368,7 @@ impl World {
                 let free = node.vote.is_none_or(|vote| vote == from) || !rules.votes_once;
                 let behind = rules.votes_look_at_logs && last < node.last();
                 if free && !behind && !node.leading && !node.standing {
+                    node.breaks_ties &= rules.tie_breaker == TieBreaker::Fixed;
                     node.vote = Some(from);
                     self.messages.insert(Message::Voted {
                         from: to,
@@ -474,6 +510,9 @@ impl Model for Group {
                 world.advance(id, *self);
             }
         }
+        for node in &mut world.nodes {
+            node.update_tie_breaker(self.tie_breaker);
+        }
         (world != *before).then_some(world)
     }
 
@@ -501,6 +540,18 @@ impl Model for Group {
                             || node.log.get(*index) == Some(entry)
                     })
                 })
+            }),
+            // Continuing alone looks to the others like silence, and messages may be lost at any time.
+            Property::always(TIE_BREAKER, |_, world: &World| {
+                world
+                    .nodes
+                    .iter()
+                    .filter(|node| node.breaks_ties)
+                    .all(|node| {
+                        world.committed.iter().all(|(lineage, index, entry)| {
+                            Some(*lineage) != node.lineage || node.log.get(*index) == Some(entry)
+                        })
+                    })
             }),
             Property::sometimes("a group changes its membership", |_, world: &World| {
                 let members = |(_, index, entry): &(Id, usize, Entry)| {
@@ -542,6 +593,7 @@ fn exhaust(rules: Group) {
         checker.assert_no_discovery(property);
     }
     checker.assert_no_discovery("leaders hold what is committed");
+    checker.assert_no_discovery(TIE_BREAKER);
     if rules.changes > 0 {
         let _found = checker.assert_any_discovery("a group changes its membership");
     }
@@ -577,6 +629,7 @@ fn finds(rules: Group, property: &'static str) {
     let checker = rules
         .checker()
         .threads(2)
+        .finish_when(HasDiscoveries::AnyOf([property].into()))
         .target_state_count(STATES)
         .spawn_bfs()
         .join();
@@ -606,4 +659,19 @@ fn voting_for_old_logs_loses_what_is_committed() {
         },
         "leaders hold what is committed",
     );
+}
+
+#[test]
+fn a_tie_breaker_that_is_fixed_or_early_splits_the_group() {
+    for tie_breaker in [TieBreaker::Fixed, TieBreaker::Early] {
+        finds(
+            Group {
+                tie_breaker,
+                timeouts: 1,
+                changes: 1,
+                ..SOUND
+            },
+            TIE_BREAKER,
+        );
+    }
 }

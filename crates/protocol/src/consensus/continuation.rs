@@ -109,9 +109,16 @@ impl Core {
         let grounds = self
             .grounds()
             .filter(|_| self.is_cut_off() && !self.is_observer());
-        let is_new = self.log.membership().standing(&self.me()).is_none() && !self.is_outlived();
-        let needs_copy =
-            is_new || recovering || grounds.is_some_and(|grounds| grounds != Grounds::TieBreaker);
+        let is_new = self.log.membership().standing(&self.me()).is_none();
+        // A copy in progress passes through memberships that give no grounds.
+        let has_begun = self
+            .leaderless
+            .as_ref()
+            .is_some_and(|state| state.copying.is_some());
+        let needs_copy = is_new
+            || has_begun
+            || recovering
+            || grounds.is_some_and(|grounds| grounds != Grounds::TieBreaker);
         let skips = mutant!("continue-from-own-log") && grounds.is_some();
         if let Some(source) = self.better_copy().filter(|_| needs_copy && !skips) {
             self.copy_from(source, out);

@@ -308,7 +308,7 @@ impl Core {
         self.acknowledge(out);
         self.stopping_tick(out);
         if !matches!(self.role, Role::Stopped) {
-            self.update_survey();
+            self.update_survey(out);
         }
         self.track_leader();
         if self.following.leader.is_some() && self.gathering.is_none() {

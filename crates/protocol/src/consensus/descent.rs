@@ -137,9 +137,12 @@ impl Core {
 
     /// Whether this member can move to a descendant with its state, and lose nothing by it.
     pub(super) fn can_follow(&self, hello: &Hello, kinship: &Kinship) -> bool {
-        let has_no_more = kinship.complete
-            || self.is_observer()
-            || self.log.end().commands <= kinship.shared.commands
+        let is_led = hello
+            .leader
+            .is_some_and(|leader| leader.peer != self.me().peer);
+        // Commands are cut off only where a leader can send those again that were committed.
+        let has_no_more = self.log.end().commands <= kinship.shared.commands
+            || kinship.complete && is_led
             || mutant!("descendant-always-wins");
         // A restore yields to a running group only, never to its leftovers.
         let is_restored = self.storing.hard().history.restored_at != 0;
@@ -147,7 +150,7 @@ impl Core {
             && has_no_more
             && self.commit <= kinship.shared.index
             && self.installing.is_none()
-            && (!is_restored || hello.leader.is_some())
+            && (is_led || !is_restored)
     }
 
     fn follow_descendant(

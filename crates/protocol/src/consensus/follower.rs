@@ -202,7 +202,9 @@ impl Core {
             && self.reads.is_empty()
             && !self.is_leaving()
             && !self.storing.is_busy();
-        self.following.quiet = quiesce && idle && self.config.quiesce;
+        // A silent follower relies on hearing that the link is lost.
+        self.following.quiet =
+            quiesce && idle && self.config.quiesce && self.links.contains(&from.peer);
         let quiesced = self.following.quiet;
         if quiesced {
             self.log.evict(self.emitted, 0);

@@ -93,7 +93,7 @@ impl Core {
             state.hello_at = now + interval;
             self.greet_everyone(out);
         }
-        self.update_survey();
+        self.update_survey(out);
         if self.storing.is_busy() {
             // A new lineage must not be stored before the log that it begins with.
             if let Some(state) = &mut self.leaderless {

@@ -410,7 +410,7 @@ impl Core {
             dropped: if is_kept {
                 0
             } else {
-                commands.distance(shared.commands)
+                limit.distance(shared.commands)
             },
             retry_at: self.now,
         };

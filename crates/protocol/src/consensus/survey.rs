@@ -135,7 +135,7 @@ impl Core {
     }
 
     /// Brings the hard state in line with the hellos and the membership.
-    pub(super) fn update_survey(&mut self) {
+    pub(super) fn update_survey(&mut self, out: &mut Outputs) {
         let index = Some(self.log.membership_index());
         if core::mem::replace(&mut self.survey.noted, index) == index || self.lineage().is_none() {
             return;
@@ -160,6 +160,12 @@ impl Core {
             .retain(|member| fate_in(&volatile, member).is_some());
         if volatile != self.storing.hard().history.volatile {
             self.storing.change().history.volatile = volatile;
+            if self.is_leader() {
+                // A short-lived voter may end before the other members have met it.
+                for peer in self.links.clone() {
+                    self.say_hello(Member::new(peer, 0), false, out);
+                }
+            }
         }
     }
 

@@ -135,6 +135,7 @@ impl Cluster {
             snapshot: node.disk.snapshot.as_ref().map(|(meta, _)| meta.clone()),
             entries: node.disk.entries.values().cloned().collect(),
             place: node.place,
+            backup: 0,
         };
         node.machine = node
             .disk

@@ -25,7 +25,7 @@ fn told_lost(cluster: &Cluster, id: Id) -> bool {
     let events = &cluster.nodes[&id].events;
     events
         .iter()
-        .any(|event| matches!(event, Event::MajorityLost { .. }))
+        .any(|event| matches!(event, Event::Stalled(Some(_))))
 }
 
 fn texts(range: core::ops::RangeInclusive<u32>) -> Vec<String> {

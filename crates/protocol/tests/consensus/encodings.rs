@@ -5,11 +5,13 @@ use {
     bytes::Bytes,
     mosaik_primitives::time::UnixMillis,
     mosaik_protocol::consensus::{
-        Body, Core, Entry, EntryBody, Genesis, GroupKeyId, HardState, Index, Input, Lineage,
-        LogIndex, Member, Membership, Message, OpRun, Origin, Position, Preference, Recovery, Seal,
-        SnapshotMeta, Term,
+        Body, Core, Entry, EntryBody, Genesis, GroupKeyId, HardState, History, Index, Input,
+        Lineage, LogIndex, Member, Membership, Message, OpRun, Origin, Position, Preference,
+        ProcessId, Profile, Recovery, Seal, SnapshotMeta, Term,
+        ancestry::{Ancestry, Branch, Prefix},
         entry::encode_commands,
         message::{Forward, ForwardAnswer, Hello, Resubmit, Strength, Verdict},
+        profile::{Fate, Volatile},
     },
     proptest::prelude::*,
     std::fmt::Write as _,
@@ -92,6 +94,7 @@ fn hello() -> Box<Hello> {
         cut: true,
         sees: vec![member(3), member(4)],
         answer: true,
+        profile: None,
     })
 }
 
@@ -303,6 +306,7 @@ fn hard_state() -> HardState {
         commit: LogIndex(1_000),
         continued: Some((LogIndex(900), Lineage([7; 32]))),
         place: 0,
+        history: History::default(),
     }
 }
 
@@ -324,7 +328,100 @@ fn samples() -> Vec<(String, Bytes)> {
     samples.push(("state/hard".into(), hard_state().encode()));
     samples.push(("state/hard-placed".into(), placed_state().encode()));
     samples.push(("state/snapshot".into(), meta().encode()));
+    for (name, body) in continuation_bodies() {
+        samples.push((format!("message/{name}"), message(body).encode()));
+    }
+    let state = HardState {
+        history: history(),
+        ..placed_state()
+    };
+    samples.push(("state/hard-history".into(), state.encode()));
     samples
+}
+
+fn history() -> History {
+    let branch = Branch {
+        lineage: Lineage([7; 32]),
+        last: position(3, 899),
+        commands: Index(800),
+        committed: Prefix {
+            index: LogIndex(890),
+            commands: Index(791),
+        },
+        complete: true,
+    };
+    let voters = [
+        (member(2), Fate::Open(ProcessId::MAX)),
+        (member(3), Fate::Ended(position(4, 950))),
+    ];
+    History {
+        ancestry: Ancestry {
+            root: Lineage([8; 32]),
+            generation: 1 << 40,
+            branches: vec![branch],
+        },
+        volatile: voters
+            .map(|(member, fate)| Volatile { member, fate })
+            .to_vec(),
+        outvotes: Some(member(2)),
+        backup: 77,
+        restored_at: 78,
+    }
+}
+
+fn continuation_bodies() -> Vec<(&'static str, Body)> {
+    let History {
+        ancestry, volatile, ..
+    } = history();
+    let profile = Some(Profile {
+        process: Some(ProcessId::MIN),
+        trusted: true,
+        cut_off: true,
+        restored: false,
+        commit: LogIndex(1_100),
+        commands: Index(1_050),
+        compacted: Index(20),
+        ancestry,
+        volatile,
+    });
+    let at = position(2, 7);
+    let entries = vec![Entry {
+        index: LogIndex(8),
+        term: Term(2),
+        body: EntryBody::Noop.encode(),
+    }];
+    vec![
+        (
+            "hello-profile",
+            Body::Hello(Box::new(Hello {
+                profile,
+                ..*hello()
+            })),
+        ),
+        ("farewell", Body::Farewell { last: at }),
+        ("copy-request", Body::CopyRequest { after: at }),
+        (
+            "copy",
+            Body::Copy {
+                prev: at,
+                commit: LogIndex(6),
+                entries,
+            },
+        ),
+        ("copy-snapshot", Body::CopySnapshot(Box::default())),
+    ]
+}
+
+#[test]
+fn earlier_versions_are_sent_only_what_they_can_read() {
+    let new = continuation_bodies().into_iter();
+    let sent: Vec<_> = new
+        .filter_map(|(_, body)| message(body).for_legacy_peer())
+        .collect();
+    assert_eq!(sent, [message(Body::Hello(hello()))]);
+    for (_, body) in bodies() {
+        assert_eq!(message(body.clone()).for_legacy_peer(), Some(message(body)));
+    }
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -452,6 +549,43 @@ fn any_entry_body() -> impl Strategy<Value = Bytes> {
     ]
 }
 
+/// A hello that claims a better log, or a continuation of the receiver's lineage at any position.
+fn any_profile() -> impl Strategy<Value = Body> {
+    let lineages: Vec<_> = cores().into_iter().map(|(lineage, _)| lineage).collect();
+    let lineage = proptest::sample::select(lineages);
+    (lineage, any_position(), small(), small(), any::<bool>()).prop_map(
+        |(lineage, last, index, commands, complete)| {
+            let committed = Prefix {
+                index: LogIndex(index),
+                commands: Index(commands),
+            };
+            let branches = vec![Branch {
+                lineage,
+                last,
+                commands: Index(commands),
+                committed,
+                complete,
+            }];
+            let ancestry = Ancestry {
+                root: lineage,
+                generation: index % 2,
+                branches,
+            };
+            let profile = Some(Profile {
+                trusted: true,
+                cut_off: complete,
+                ancestry,
+                ..Profile::default()
+            });
+            Body::Hello(Box::new(Hello {
+                last,
+                profile,
+                ..*hello()
+            }))
+        },
+    )
+}
+
 fn any_body() -> impl Strategy<Value = Body> {
     let entries = proptest::collection::vec((small(), any_entry_body()), 0..4);
     let append = (any_position(), small(), entries).prop_map(|(prev, commit, entries)| {
@@ -486,9 +620,15 @@ fn any_body() -> impl Strategy<Value = Body> {
             ..SnapshotMeta::default()
         }))
     });
-    let samples: Vec<Body> = bodies().into_iter().map(|(_, body)| body).collect();
+    let samples: Vec<Body> = bodies()
+        .into_iter()
+        .chain(continuation_bodies())
+        .map(|(_, body)| body)
+        .collect();
     prop_oneof![
         4 => append,
+        2 => any_position().prop_map(|after| Body::CopyRequest { after }),
+        3 => any_profile(),
         2 => forward,
         1 => snapshot,
         2 => (small(), small(), any::<bool>()).prop_map(|(commit, round, quiesce)| {
@@ -582,6 +722,7 @@ proptest! {
                 let (from, term, to) = (*from, Term(*term), core.me());
                 let message = Message { lineage, from, to, term, body: body.clone() };
                 now += core::time::Duration::from_millis(u64::from(*kind) * 400);
+                core.handle(now, Input::LinkUp(from.peer), &mut out);
                 let before = core.status();
                 core.handle(now, Input::Receive(message), &mut out);
                 let after = core.status();

@@ -131,14 +131,24 @@ fn a_dead_voter_is_replaced_by_a_standby() {
 }
 
 #[test]
-fn two_voters_one_dead_are_unavailable_until_it_returns() {
+fn the_tie_breaker_of_two_voters_continues_alone() {
     let mut cluster = Cluster::formed([1, 2]);
     cluster.execute(1, "a");
     cluster.crash(2);
+    cluster.run(SECOND * 15);
+    assert_eq!(cluster.membership(1).voters().len(), 1);
+    assert_eq!(cluster.execute(1, "b"), committed(2));
+}
+
+#[test]
+fn two_voters_are_unavailable_until_their_tie_breaker_returns() {
+    let mut cluster = Cluster::formed([1, 2]);
+    cluster.execute(1, "a");
+    cluster.crash(1);
     cluster.run(SECOND * 30);
     assert_eq!(cluster.leader(), None);
-    assert_eq!(cluster.membership(1).voters().len(), 2);
-    cluster.start(2);
+    assert_eq!(cluster.membership(2).voters().len(), 2);
+    cluster.start(1);
     cluster.lead();
     assert_eq!(cluster.execute(1, "b"), committed(2));
 }
@@ -490,8 +500,8 @@ pub(crate) const ALL: &[(&str, fn())] = &[
         a_dead_voter_is_replaced_by_a_standby,
     ),
     (
-        "two_voters_one_dead_are_unavailable_until_it_returns",
-        two_voters_one_dead_are_unavailable_until_it_returns,
+        "two_voters_are_unavailable_until_their_tie_breaker_returns",
+        two_voters_are_unavailable_until_their_tie_breaker_returns,
     ),
     (
         "a_member_that_was_removed_while_away_is_taken_back",

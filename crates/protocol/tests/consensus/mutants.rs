@@ -10,7 +10,7 @@ use {
 
 /// Faults that take a whole group's story to show. The simulator has a scenario for each, and fails
 /// where it does not notice every fault there is.
-const SIMULATOR_ONLY: [&str; 7] = [
+const SIMULATOR_ONLY: [&str; 21] = [
     "futile-term-shuts-out",
     "member-believes-those-behind",
     "slow-clock-shuts-out",
@@ -18,6 +18,20 @@ const SIMULATOR_ONLY: [&str; 7] = [
     "copy-ousts-leader",
     "founder-waits-for-the-gone",
     "replaced-by-one-majority",
+    "found-beside-state",
+    "two-tie-breakers",
+    "tie-breaker-of-three",
+    "memory-outvotes-disk",
+    "paused-counts-as-ended",
+    "continue-without-disk",
+    "continue-from-own-log",
+    "stall-untold",
+    "descendant-always-wins",
+    "reader-resubmits",
+    "generations-merge",
+    "restore-catches-up",
+    "pair-keeps-its-votes",
+    "last-voter-runs-off",
 ];
 
 /// What breaks, in the order of its cost.
@@ -51,13 +65,15 @@ fn every_mutant_is_caught() {
         .filter(|(name, _)| only.as_ref().is_none_or(|o| o == name));
     let mut missed = Vec::new();
     for (name, what) in wanted {
-        match caught(name) {
-            Some(by) => println!("{name}: caught by {by}"),
-            None if SIMULATOR_ONLY.contains(name) => println!("{name}: left to the simulator"),
-            None => {
-                println!("{name}: MISSED");
-                missed.push(format!("{name} ({what})"));
-            }
+        if SIMULATOR_ONLY.contains(name) {
+            println!("{name}: left to the simulator");
+            continue;
+        }
+        if let Some(by) = caught(name) {
+            println!("{name}: caught by {by}");
+        } else {
+            println!("{name}: MISSED");
+            missed.push(format!("{name} ({what})"));
         }
     }
     drop(std::panic::take_hook());

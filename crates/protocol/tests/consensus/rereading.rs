@@ -107,6 +107,7 @@ fn what_is_to_be_handed_out_is_asked_for_again_after_a_while() {
         snapshot: None,
         entries: entries.clone(),
         place: 0,
+        backup: 0,
     };
     let (now, mut out) = (cluster.now, Vec::new());
     let mut core = Core::new(config(1), restored, now, &mut out).unwrap();

@@ -41,6 +41,7 @@ fn an_empty_log_behind_an_installed_snapshot_is_moved_to_its_end() {
         snapshot: Some(meta.clone()),
         entries,
         place: 0,
+        backup: 0,
     };
     let stored: Vec<_> = cluster.nodes[&3].disk.entries.values().cloned().collect();
     assert_eq!(stored.last().map(Entry::position), Some(meta.last));
@@ -121,6 +122,7 @@ fn a_log_reaches_back_behind_the_snapshot_after_a_restart() {
             snapshot: Some(meta.clone()),
             entries: entries.to_vec(),
             place: 0,
+            backup: 0,
         };
         let (now, mut out) = (Instant::from_millis(1), Vec::new());
         let core = Core::new(config(1), restored, now, &mut out).unwrap();

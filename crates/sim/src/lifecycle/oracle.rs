@@ -111,13 +111,16 @@ impl Oracle {
             .core
             .as_ref()
             .map(mosaik_protocol::consensus::Core::status);
-        let kept = kept.map(|status| content(world, status.lineage, status.last_command.0));
+        // A backup from before the node joined the group restores nothing of it.
+        let kept = kept
+            .filter(|status| !status.lineage.is_none())
+            .map(|status| content(world, status.lineage, status.last_command.0));
         let lost = world
             .acknowledged
             .keys()
             .filter(|tag| !kept.iter().flatten().any(|kept| kept == *tag));
         self.users[node] = User {
-            taken_back: Some(lost.copied().collect()),
+            taken_back: kept.is_some().then(|| lost.copied().collect()),
             ..User::default()
         };
     }
