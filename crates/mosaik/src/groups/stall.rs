@@ -1,6 +1,11 @@
 //! [`Stall`]: why a group cannot continue.
 
-use {super::key::GroupId, crate::PeerId, core::fmt};
+use {
+    super::key::GroupId,
+    crate::{NetworkId, PeerId},
+    core::fmt,
+    mosaik_primitives::ShortFmtExt,
+};
 
 /// Why a group cannot commit commands. Its `Display` names the missing voters and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,6 +13,8 @@ use {super::key::GroupId, crate::PeerId, core::fmt};
 pub struct Stall {
     /// The group.
     pub group: GroupId,
+    /// The network of the group.
+    pub network: NetworkId,
     /// The voters that this member cannot reach, or that came back without their data. Empty if
     /// this member has not been able to learn who votes.
     pub missing: Vec<PeerId>,
@@ -39,6 +46,11 @@ impl fmt::Display for Stall {
                 ". Start {n} more writers that vote (such as `mosaik map keep`), or"
             )?,
         }
-        f.write_str(" run `mosaik group recover` for a remaining writer")
+        // Groups in different networks can have the same id.
+        let (group, network) = (self.group.short(), self.network.short());
+        write!(
+            f,
+            " run `mosaik group recover {group} -n {network}` on a machine where a voting writer runs"
+        )
     }
 }

@@ -13,10 +13,11 @@ use {
 };
 
 impl Member {
-    pub(super) fn on_stall(&self, stall: Option<&consensus::Stall>) -> Event {
+    pub(super) fn on_stall(&self, stall: Option<&consensus::Stall>, io: &Io) -> Event {
         let group = *self.config.group_id();
         let stall = stall.map(|stall| Stall {
             group,
+            network: *io.links.network_id(),
             missing: stall.missing.iter().filter_map(peer_id).collect(),
             voters: stall.voters,
             writers_needed: stall.writers_needed,

@@ -249,7 +249,7 @@ impl Member {
                 );
                 return;
             }
-            News::Stalled(ref stall) => self.on_stall(stall.as_ref()),
+            News::Stalled(ref stall) => self.on_stall(stall.as_ref(), io),
             News::LastCopy => {
                 tracing::warn!(
                     group = ?self.config.group_id(),
