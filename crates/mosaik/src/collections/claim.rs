@@ -9,6 +9,7 @@ use {
         replicated::Replicated,
         state::{Queue, QueueOperation, timers::millis},
     },
+    crate::groups::Role,
     core::{fmt, future::Future, mem, time::Duration},
     mosaik_primitives::EncodeError,
     std::sync::Once,
@@ -40,6 +41,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// }
     /// # }
     /// ```
+    ///
+    /// If the group continues from a copy that may lack commands, the entries that it had then cannot be
+    /// claimed until `lease` has passed once.
     ///
     /// If this program cannot read the entry, it is given back, and the call fails with
     /// [`Error::Encoding`].
@@ -85,7 +89,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             let token = Token { lock, number };
             let Some(entry) = Self::entry(&shared, 0, &item) else {
                 let tasks = shared.tasks.clone();
-                give_back_aside(&tasks, move || settle(&shared, claim, false));
+                give_back_aside(&tasks, move || settle(&shared, claim, token, false));
                 return Err(Error::Encoding((), EncodeError::SerdeSerCustom));
             };
             return Ok(Some(Claim {
@@ -96,6 +100,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 is_settled: false,
             }));
         }
+    }
+
+    /// Whether there are free entries that claims from before a recovery may still cover.
+    fn is_waiting_out(&self, lease: Duration) -> bool {
+        self.shared.is_waiting_out(lease) && self.shared.store.read().state.has_free()
     }
 
     /// The same as [`PriorityQueue::claim`], and waits until there is an entry that nobody has claimed.
@@ -114,6 +123,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             let updated = self.when().updated();
             match self.claim(lease).await {
                 Ok(Some(claim)) => return Ok(claim),
+                Ok(None) if self.is_waiting_out(lease) => tokio::time::sleep(TRY_AGAIN).await,
                 Ok(None) => updated.await,
                 Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
                     tokio::time::sleep(TRY_AGAIN).await;
@@ -124,11 +134,25 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
+/// The number by which the queue knows a claim, or 0, which names none, if the claim is over. After a
+/// merge or a recovery, the same number may belong to a claim of another entry.
+fn current<P: OrderedKey>(shared: &Replicated<Queue<P>>, claim: u64, token: Token) -> u64 {
+    let item = shared.store.read().state.claimed(claim).cloned();
+    let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == token.lock);
+    if is_same && shared.status().role != Role::Merging {
+        claim
+    } else {
+        0
+    }
+}
+
 fn settle<P: OrderedKey>(
     shared: &Replicated<Queue<P>>,
     claim: u64,
+    token: Token,
     is_done: bool,
 ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
+    let claim = current(shared, claim, token);
     let operation = QueueOperation::Settle { claim, is_done };
     shared.submit((), Ok::<_, Refusal>(operation))
 }
@@ -174,7 +198,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P, K, V>
     {
         let operation = QueueOperation::Renew {
-            claim: self.command,
+            claim: current(&self.shared, self.command, self.token),
             lease: millis(lease),
         };
         self.shared.submit((), Ok::<_, Refusal>(operation))
@@ -194,7 +218,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
 
     async fn settle(mut self, is_done: bool) -> Result<Version, Error<Self>> {
         self.is_settled = true;
-        let settled = settle(&self.shared, self.command, is_done).await;
+        let settled = settle(&self.shared, self.command, self.token, is_done).await;
         settled.map_err(|error| {
             error.map(|()| {
                 self.is_settled = false;
@@ -207,8 +231,10 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
 impl<P: OrderedKey, K: Key, V: Value> Drop for Claim<P, K, V> {
     fn drop(&mut self) {
         if !mem::replace(&mut self.is_settled, true) {
-            let (shared, claim) = (self.shared.clone(), self.command);
-            give_back_aside(&self.shared.tasks, move || settle(&shared, claim, false));
+            let (shared, claim, token) = (self.shared.clone(), self.command, self.token);
+            give_back_aside(&self.shared.tasks, move || {
+                settle(&shared, claim, token, false)
+            });
         }
     }
 }

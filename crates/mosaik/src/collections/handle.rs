@@ -36,6 +36,18 @@ macro_rules! handle {
                 self.shared.mismatch()
             }
 
+            /// The writes that merges could not carry over, oldest first. The collection keeps the
+            /// latest 65,536 of them, up to 24 MiB, and every replica returns them.
+            pub fn displaced(&self) -> std::vec::Vec<$crate::collections::Displaced<$entry>> {
+                self.shared.displaced(Self::entry)
+            }
+
+            /// The number of writes that merges could not carry over, including those that
+            /// `displaced` no longer returns.
+            pub fn displaced_count(&self) -> u64 {
+                self.shared.store.read().reports.total
+            }
+
             /// Watches the collection: tells its content, and then everything that happens to it.
             pub fn changes(&self) -> $crate::collections::Changes<$entry> {
                 $crate::collections::Changes::new(self.shared.clone(), None, Self::entry)

@@ -55,6 +55,8 @@ const TRY_AGAIN: Duration = Duration::from_millis(100);
 /// else gets the lock when the lease is over; [`Guard::lost`] resolves before that. A process that
 /// stands still cannot be told: see [`Token`] for what to do about it.
 ///
+/// If the group continues from a copy that may lack commands, nobody new gets the lock for one lease.
+///
 /// Nodes that wait for the lock get it in no particular order.
 ///
 /// **With the default settings, two nodes that cannot see each other can both have the lock.** Set
@@ -119,6 +121,11 @@ impl Lock {
             if self.shared.len() == 0 || attempt.has_it() {
                 match attempt.acquire().await {
                     Ok(Some(held)) => return Ok(Guard::new(self, attempt, held)),
+                    // Free, but leases from before a recovery are still being waited out.
+                    Ok(None) if self.shared.is_waiting_out(self.lease) => {
+                        tokio::time::sleep(TRY_AGAIN).await;
+                        continue;
+                    }
                     Ok(None) => {}
                     Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
                         tokio::time::sleep(TRY_AGAIN).await;

@@ -4,11 +4,17 @@ use {
     super::{
         SyncConfig,
         metrics::Metrics,
-        state::{Cx, History, Notes, State, Step, TOGETHER, snapshot::Content},
+        state::{
+            Cx, History, Notes, State, Step, TOGETHER,
+            merge::{self, Findings, Journal, Rewriter},
+            snapshot::Content,
+        },
         ticking::Time,
     },
     crate::{
-        groups::{ApplyContext, LeadershipPreference, LogReplaySync, StateMachine},
+        groups::{
+            ApplyContext, Carrier, Handover, LeadershipPreference, LogReplaySync, StateMachine,
+        },
         primitives::{
             Datum, Unreadable,
             encoding::{DecodeError, EncodeError},
@@ -16,12 +22,13 @@ use {
     },
     bytes::Bytes,
     mosaik_primitives::UniqueId,
+    mosaik_protocol::consensus::{EntryBody, Term},
     parking_lot::{Mutex, RwLock, RwLockReadGuard},
     std::{
         io::{self, Read, Write},
         sync::{
             Arc, OnceLock,
-            atomic::{AtomicBool, Ordering},
+            atomic::{AtomicBool, AtomicU64, Ordering},
         },
         time::UNIX_EPOCH,
     },
@@ -60,6 +67,10 @@ pub(crate) struct Store<S> {
     content: RwLock<Content<S>>,
     /// Changes only while the content is locked.
     history: Mutex<History>,
+    /// Locked before the content, and for as long as that changes.
+    journal: Mutex<Journal>,
+    /// The number of displaced writes that were logged.
+    reported: AtomicU64,
     /// Whether there has been a watcher. Set while the content is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
@@ -79,6 +90,8 @@ impl<S: State> Store<S> {
 
     fn of(content: Content<S>) -> Self {
         Self {
+            journal: Mutex::new(Journal::after(content.version)),
+            reported: AtomicU64::new(0),
             content: RwLock::new(content),
             history: Mutex::default(),
             is_watched: AtomicBool::new(false),
@@ -116,21 +129,27 @@ impl<S: State> Store<S> {
 
     /// Another history leads to what there is now.
     fn restart(&self, change: impl FnOnce(&mut Content<S>) -> Option<Content<S>>) {
+        let mut journal = self.journal.lock();
         let mut content = self.content.write();
         let before = change(&mut content);
+        let version = content.version;
         self.history.lock().restart(content.version);
         self.measure_size(content.state.len());
         self.time.see(content.state.timers());
         drop(content);
         // Dropped when nobody waits for the lock any more.
         drop(before);
+        *journal = Journal::after(version);
+        drop(journal);
         self.applied.send_replace(());
     }
 
-    fn apply(&self, command: &[u8], cx: Cx) {
+    /// Applies a command, and adds what it found to `findings`.
+    fn apply(&self, command: &[u8], cx: Cx, findings: &mut Findings) {
         let mut content = self.content.write();
         let is_watched = self.is_watched.load(Ordering::Relaxed);
         let mut notes = Notes::new(is_watched);
+        core::mem::swap(&mut notes.findings, findings);
         let mut before = None;
         if command.len() <= LARGE {
             content.apply(command, cx, &mut notes);
@@ -141,6 +160,7 @@ impl<S: State> Store<S> {
             content = self.content.write();
             before = Some(core::mem::replace(&mut *content, next));
         }
+        core::mem::swap(&mut notes.findings, findings);
         // Somebody may have come while the content was not locked, and has missed this.
         let is_watched = self.is_watched.load(Ordering::Relaxed);
         if is_watched {
@@ -182,6 +202,72 @@ impl<S: State> Store<S> {
     }
 }
 
+impl<S: State> Carrier for Store<S> {
+    fn rewrite(&self, handover: &Handover) -> Option<Vec<Bytes>> {
+        let mut copy = {
+            let journal = self.journal.lock();
+            Rewriter {
+                content: self.read().clone(),
+                journal: journal.clone(),
+            }
+        };
+        let end = handover.first + handover.commands.len() as u64;
+        let mut indices = handover.committed + 1..end;
+        for entry in &handover.uncommitted {
+            let Ok(EntryBody::Commands(commands)) = entry.decode() else {
+                continue;
+            };
+            for (command, index) in commands.iter().zip(&mut indices) {
+                if index == copy.content.version + 1 {
+                    let cx = Cx {
+                        index,
+                        term: entry.term.0,
+                        at: commands.time.0,
+                        ..Cx::default()
+                    };
+                    copy.apply(&command, cx);
+                }
+            }
+        }
+        let can_guard = !handover.has_legacy_peer;
+        (copy.content.version + 1 >= end)
+            .then(|| copy.rewrite(handover.first, &handover.commands, handover.room, can_guard))
+    }
+
+    fn report_displaced(&self) -> u64 {
+        let total = self.read().reports.total;
+        let displaced = total.saturating_sub(self.reported.swap(total, Ordering::Relaxed));
+        if displaced == 0 {
+            return 0;
+        }
+        let metrics = self.metrics.get();
+        if let Some(metrics) = metrics {
+            metrics.displaced.increment(displaced);
+        }
+        tracing::warn!(
+            group = metrics.map(|metrics| metrics.group.as_str()),
+            kind = S::KIND,
+            displaced,
+            total,
+            "a merge displaced writes that conflict with the other side's: the collection's \
+             `displaced()` returns them with their values",
+        );
+        displaced
+    }
+
+    fn forget(&self, upto: u64) {
+        self.journal.lock().forget(upto);
+    }
+
+    fn is_portable_term(&self, term: Term) -> bool {
+        !S::HAS_LEASES || term.epoch() == 0
+    }
+
+    fn is_portable(&self, command: &[u8]) -> bool {
+        merge::is_portable::<S>(command)
+    }
+}
+
 /// A collection as its group sees it.
 pub(crate) struct Machine<S> {
     pub(crate) store: Arc<Store<S>>,
@@ -219,7 +305,7 @@ impl<S: State> StateMachine for Machine<S> {
             };
             (command, cx)
         });
-        let mut next = Vec::new();
+        let (mut next, mut findings) = (Vec::new(), Findings::default());
         loop {
             next.extend(commands.by_ref().take(TOGETHER));
             if next.is_empty() {
@@ -228,8 +314,10 @@ impl<S: State> StateMachine for Machine<S> {
             self.store
                 .read()
                 .touch(next.iter().map(|(command, _)| &**command));
+            let mut journal = self.store.journal.lock();
             for (command, cx) in next.drain(..) {
-                self.store.apply(&command, cx);
+                self.store.apply(&command, cx, &mut findings);
+                journal.add(cx.index, &mut findings);
             }
         }
         self.store.tell();
@@ -238,6 +326,7 @@ impl<S: State> StateMachine for Machine<S> {
     fn query(&self, (): ()) {}
 
     fn start_over(&mut self) -> bool {
+        self.store.reported.store(0, Ordering::Relaxed);
         self.store.restart(|content| {
             content.clear();
             None

@@ -22,15 +22,24 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ),
 ];
 
-pub(crate) const COUNTERS: &[(&str, &str)] = &[(
-    "mosaik.collections.syncs.started",
-    "Times that this node began to get a collection's content from others",
-)];
+pub(crate) const COUNTERS: &[(&str, &str)] = &[
+    (
+        "mosaik.collections.syncs.started",
+        "Times that this node began to get a collection's content from others",
+    ),
+    (
+        "mosaik.collections.writes.displaced",
+        "Writes that a merge could not carry over",
+    ),
+];
 
 /// The metrics of one collection on one node.
 pub(super) struct Metrics {
     pub(super) size: Gauge,
     pub(super) syncs: Counter,
+    pub(super) displaced: Counter,
+    /// The label of the group.
+    pub(super) group: String,
 }
 
 impl core::fmt::Debug for Metrics {
@@ -45,6 +54,11 @@ impl Metrics {
         let (network, group) = (network.short().to_string(), group.short().to_string());
         diagnostics::metrics(|| Self {
             size: metrics::gauge!(size, "network" => network.clone(), "group" => group.clone()),
+            displaced: metrics::counter!(
+                "mosaik.collections.writes.displaced",
+                "network" => network.clone(), "group" => group.clone()
+            ),
+            group: group.clone(),
             syncs: metrics::counter!(
                 "mosaik.collections.syncs.started", "network" => network, "group" => group
             ),

@@ -63,6 +63,11 @@
 //! say which voters are missing and what helps. See also [`Map::recover`], [`Map::leave`] and
 //! [`Map::delete`], which every collection has.
 //!
+//! # Merging
+//! Nodes that cannot see each other can each start the same collection. When they meet, the writes of
+//! one side are carried over to the other. A write that conflicts is not applied: it is logged, and
+//! `displaced()` returns it with its values, see [`Displaced`]. Locks and claims of that side end.
+//!
 //! # Types
 //! Any type that serde can serialise can be stored. A later version of a program can add fields with a
 //! default to a value's struct, and rename the type: values that are there are read by the names of
@@ -74,6 +79,7 @@ mod cell;
 mod claim;
 mod config;
 mod definition;
+mod displaced;
 mod error;
 mod give_back;
 mod handle;
@@ -108,6 +114,7 @@ pub use {
         CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef, ReaderOf,
         WriterDef, WriterOf,
     },
+    displaced::Displaced,
     error::{Error, Mismatch},
     lock::{Guard, Lock},
     map::{Map, MapReader, MapWriter},

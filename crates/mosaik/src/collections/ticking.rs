@@ -7,9 +7,11 @@
 use {
     super::{
         machine::{Machine, Packed, Store},
+        replicated::Replicated,
         state::{
             State, Timers,
             snapshot::{Command, encode},
+            timers::millis,
         },
     },
     crate::{
@@ -69,6 +71,23 @@ impl Time {
     }
 }
 
+impl<S: State> Replicated<S> {
+    /// Whether a lease of this length is refused, because one from an earlier epoch could still run.
+    pub(super) fn is_waiting_out(&self, lease: Duration) -> bool {
+        let content = self.store.read();
+        content
+            .state
+            .timers()
+            .is_some_and(|timers| timers.waiting_since(millis(lease)).is_some())
+    }
+}
+
+/// Whether the leader has yet to start the wait for the leases of an earlier epoch.
+fn begins_epoch<S: State>(store: &Store<S>, term: Term) -> bool {
+    let is_new = |timers: &Timers| timers.is_new_epoch(term.as_u64());
+    S::HAS_LEASES && store.read().state.timers().is_some_and(is_new)
+}
+
 /// Ticks while there are handles that hold it.
 #[derive(Debug)]
 pub(crate) struct Ticker {
@@ -106,11 +125,15 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
         // Fails only where nothing changes any more, and the store is held here.
         let earlier = due.changed();
         match next {
-            None => drop(earlier.await),
+            None if !begins_epoch(&store, group.status().term) => tokio::select! {
+                _ = earlier => {}
+                // It may lead again in another epoch.
+                () = group.when().offline(), if S::HAS_LEASES => group.when().online().await,
+            },
             Some(next) if next.is_later(group.status().term) => {
                 drop(tokio::time::timeout_at(next.at, earlier).await);
             }
-            Some(_) => match group.execute(tick.clone()).await {
+            _ => match group.execute(tick.clone()).await {
                 Ok(_) => {}
                 Err(CommandError::GroupTerminated | CommandError::Halted(..)) => return,
                 Err(error) => {

@@ -15,6 +15,9 @@ use {
 /// one was seen. A collection remembers the latest tokens of the 16,384 locks and jobs whose tokens it has
 /// seen last. Give [`Token::number`] to storage outside of mosaik, and have that refuse numbers that
 /// are smaller than the greatest it has seen.
+///
+/// Tokens keep growing when a group continues from a copy that may lack commands. After a merge, new
+/// tokens exceed those of both sides.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Token {
     pub(super) lock: Digest,

@@ -13,6 +13,7 @@ mod tests;
 
 use {
     super::{
+        carrier::Carrier,
         driver::{Inbox, Question, Reply, Slot},
         error::QueryError,
         index::Index,
@@ -111,6 +112,7 @@ pub(super) struct Applier<M: StateMachine> {
     /// Set when nothing that is begun needs to be finished.
     is_over: AtomicBool,
     tasks: Tasks,
+    carrier: Option<Arc<dyn Carrier>>,
 }
 
 impl<M: StateMachine> Applier<M> {
@@ -129,7 +131,14 @@ impl<M: StateMachine> Applier<M> {
             applied: Mutex::default(),
             is_over: AtomicBool::new(false),
             tasks,
+            carrier: None,
         }
+    }
+
+    /// Sets what rewrites the machine's commands in a merge.
+    pub(super) fn with_carrier(mut self, carrier: Option<Arc<dyn Carrier>>) -> Self {
+        self.carrier = carrier;
+        self
     }
 
     fn push(&self, work: Work<M>) {
@@ -185,6 +194,10 @@ impl<M: StateMachine> Applier<M> {
 impl<M: StateMachine> Machine for Applier<M> {
     fn apply(&self, entries: Vec<CommittedEntry>) {
         self.push(Work::Apply(entries));
+    }
+
+    fn carrier(&self) -> Option<Arc<dyn Carrier>> {
+        self.carrier.clone()
     }
 
     fn start_over(&self) {

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        carrier::Carrier,
         config::GroupConfig,
         consensus::ConsensusConfig,
         handle::Group,
@@ -12,12 +13,12 @@ use {
         replica::Remake,
     },
     crate::tickets::TicketValidator,
-    core::{any::Any, fmt},
+    core::fmt,
     std::sync::Arc,
 };
 
-/// What a running machine shows outside of its task.
-pub(crate) type View = Arc<dyn Any + Send + Sync>;
+/// What a collection shows outside of its task: to its handles, and to the driver in a merge.
+pub(crate) type View = Arc<dyn Carrier>;
 
 /// Configures a group. Settings that members must agree on are part of the group's id, see
 /// [`GroupConfig`].

@@ -14,7 +14,8 @@ use {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MergePolicy {
-    /// Propose the commands that were committed here to the other side, once.
+    /// Propose the commands that were committed here to the other side, once. A collection
+    /// proposes their effects, and reports conflicts as [`Displaced`](crate::collections::Displaced).
     #[default]
     Resubmit,
     /// Drop the commands that were committed here.

@@ -83,8 +83,15 @@ pub enum Event {
         commands: Index,
         /// How many of them were proposed to the other side.
         resubmitted: u64,
-        /// How many of them are lost.
+        /// How many of them are lost. Conflicts in a collection are not known yet, and follow as
+        /// [`Event::Displaced`].
         dropped: u64,
+    },
+    /// A merge could not carry over some writes to a collection, because they conflict with the
+    /// winning side. Members of both sides report this. See [`Displaced`](crate::collections::Displaced).
+    Displaced {
+        /// The number of writes since the last such event.
+        writes: u64,
     },
     /// The group continues in a new lineage, and this member keeps its state. Voters have ended or
     /// were outvoted by the tie-breaker, [`Group::recover`](super::Group::recover) was called, or this

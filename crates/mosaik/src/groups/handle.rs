@@ -110,7 +110,8 @@ impl<M: StateMachine> Group<M> {
     /// What the running machine shows outside of its task: the view that this node has first joined
     /// the group with.
     pub(crate) fn view<V: Send + Sync + 'static>(&self) -> Option<Arc<V>> {
-        self.0.view.clone()?.downcast().ok()
+        let view: Arc<dyn core::any::Any + Send + Sync> = self.0.view.clone()?;
+        view.downcast().ok()
     }
 
     /// What the machine is called that a peer runs with the same key, if it is another one.

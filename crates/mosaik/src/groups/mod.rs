@@ -17,6 +17,7 @@ mod applier;
 mod blocked;
 mod bond;
 mod builder;
+mod carrier;
 mod config;
 mod consensus;
 mod context;
@@ -51,6 +52,7 @@ mod when;
 
 pub(crate) use {
     blocked::Hint,
+    carrier::{Carrier, Handover},
     registry::Overview,
     stored::{Stored, stored},
 };

@@ -314,12 +314,15 @@ impl Groups {
         let local = links.local_id();
         let slot = slots.fetch_add(1, Ordering::AcqRel);
         let shared = Arc::new(Shared::new(Metrics::new(&network, &id)));
-        let applier = Arc::new(Applier::new(
-            slot,
-            Arc::clone(inbox),
-            Arc::clone(&shared),
-            links.tasks().clone(),
-        ));
+        let applier = Arc::new(
+            Applier::new(
+                slot,
+                Arc::clone(inbox),
+                Arc::clone(&shared),
+                links.tasks().clone(),
+            )
+            .with_carrier(view.clone()),
+        );
         let core = core_config(&config, &machine, local);
         let durable = self.0.durable;
         let config = Arc::new(if durable {

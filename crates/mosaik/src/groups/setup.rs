@@ -5,6 +5,7 @@ use {
         admission::Admission,
         blocked::Blocked,
         bond::BondsSender,
+        carrier::Carrier,
         config::GroupConfig,
         driver::{Command, Inbox, Question, Reply, Slot},
         error::Halted,
@@ -77,6 +78,9 @@ pub(crate) trait Machine: Send + Sync {
 
     /// Begin with this state.
     fn restore(&self, state: StoredState);
+
+    /// What rewrites its commands in a merge, if it is a collection.
+    fn carrier(&self) -> Option<Arc<dyn Carrier>>;
 
     /// Nothing follows.
     fn close(&self);

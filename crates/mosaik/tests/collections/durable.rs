@@ -8,7 +8,7 @@ use {
     mosaik::{Digest, Network, collections::Map, discovery},
 };
 
-async fn restart(network: Digest, directories: &[Directory]) -> Vec<Network> {
+pub async fn restart(network: Digest, directories: &[Directory]) -> Vec<Network> {
     let mut nodes: Vec<Network> = Vec::new();
     for directory in directories {
         let mut discovery = discovery::Config::builder();

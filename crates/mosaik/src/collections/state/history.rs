@@ -4,7 +4,7 @@
 //! what is kept starts again from the whole content.
 
 use {
-    super::Item,
+    super::{Item, State, merge::Findings},
     std::{collections::VecDeque, sync::Arc},
 };
 
@@ -40,22 +40,30 @@ impl Noted {
 /// The changes of one command, and its version.
 pub(crate) type Step = (u64, Arc<[Noted]>);
 
-/// Takes down what a command does, if anybody wants to know.
+/// Takes down what a command does.
 #[derive(Debug, Default)]
-pub(crate) struct Notes(Option<Vec<Noted>>);
+pub(crate) struct Notes {
+    /// For watchers, if there are any.
+    changes: Option<Vec<Noted>>,
+    /// For a later merge.
+    pub(crate) findings: Findings,
+}
 
 impl Notes {
     pub(crate) fn new(is_wanted: bool) -> Self {
-        Self(is_wanted.then(Vec::new))
+        Self {
+            changes: is_wanted.then(Vec::new),
+            findings: Findings::default(),
+        }
     }
 
     /// Keeps an item for later, if it is needed then.
     pub(crate) fn keep(&self, item: &Item) -> Option<Item> {
-        self.0.is_some().then(|| item.clone())
+        self.changes.is_some().then(|| item.clone())
     }
 
     pub(crate) fn add(&mut self, noted: impl FnOnce() -> Noted) {
-        if let Some(notes) = &mut self.0 {
+        if let Some(notes) = &mut self.changes {
             notes.push(noted());
         }
     }
@@ -63,11 +71,30 @@ impl Notes {
     /// An item took the place of another one, or a new one; `after` is what was kept of it.
     pub(crate) fn put(&mut self, index: u64, before: Option<Item>, after: Option<Item>) {
         if let Some(after) = after {
-            self.add(|| match before {
+            self.add(|| match before.clone() {
                 Some(before) => Noted::Replaced(index, before, after),
                 None => Noted::Added(index, after),
             });
         }
+        self.findings.found.extend(before);
+    }
+
+    /// An item was removed.
+    pub(crate) fn remove(&mut self, index: u64, item: Item) {
+        self.add(|| Noted::Removed(index, item.clone()));
+        self.findings.found.push(item);
+    }
+
+    /// An item's time to live has ended.
+    pub(crate) fn expire(&mut self, item: Item) {
+        self.add(|| Noted::Expired(0, item.clone()));
+        self.findings.expired.push(item);
+    }
+
+    /// All items of this state are about to be removed.
+    pub(crate) fn clear(&mut self, state: &impl State) {
+        self.add(|| Noted::Cleared);
+        self.findings.extend(state.len(), state.items());
     }
 }
 
@@ -100,8 +127,8 @@ impl History {
         };
     }
 
-    pub(crate) fn add(&mut self, version: u64, Notes(notes): Notes) {
-        let Some(notes) = notes else {
+    pub(crate) fn add(&mut self, version: u64, notes: Notes) {
+        let Some(notes) = notes.changes else {
             self.since = version;
             return;
         };

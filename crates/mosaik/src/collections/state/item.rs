@@ -41,6 +41,19 @@ thread_local! {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item(Arc<[u8]>);
 
+impl Serialize for Item {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Item {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Raw(bytes) = Raw::deserialize(deserializer)?;
+        Self::from_bytes(bytes).ok_or_else(|| serde::de::Error::custom("not an item"))
+    }
+}
+
 impl Item {
     pub(crate) fn new(schema: Fingerprint, key: &[u8], value: &[u8]) -> Self {
         Self::of_parts(schema, key, &[value])

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Cx, Noted, Notes, State,
+        Cx, Notes, State,
         item::{Item, Raw},
         table::{Places, TOGETHER, Table, Tabled},
         timers::{Timer, Timers},
@@ -68,7 +68,7 @@ pub(crate) enum Edit<'a> {
 }
 
 /// A key, and its value if it has one.
-type Pair<'a> = (Raw<'a>, Option<Raw<'a>>);
+pub(super) type Pair<'a> = (Raw<'a>, Option<Raw<'a>>);
 
 /// The type of a number, which says how it is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub(crate) struct Integer {
 
 impl Integer {
     /// The bytes of the sum; `None` where it is none of this type.
-    fn add(self, to: Option<&[u8]>, delta: i64) -> Option<Vec<u8>> {
+    pub(super) fn add(self, to: Option<&[u8]>, delta: i64) -> Option<Vec<u8>> {
         fn add<T>(to: Option<&[u8]>, delta: i64) -> Option<Vec<u8>>
         where
             T: Default + Into<i128> + TryFrom<i128> + Serialize + DeserializeOwned,
@@ -198,7 +198,7 @@ impl<K: Kind> Keyed<K> {
             return false;
         };
         self.timers.remove(key.0);
-        notes.add(|| Noted::Removed(0, removed));
+        notes.remove(0, removed);
         true
     }
 
@@ -219,13 +219,14 @@ impl<K: Kind> State for Keyed<K> {
     const SIZE: &'static str = K::SIZE;
     const IS_ORDERED: bool = false;
     type Operation<'a> = KeyedOperation<'a>;
+    type Merge = Self;
 
     fn apply(&mut self, operation: KeyedOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
         match operation {
             KeyedOperation::Clear => {
+                notes.clear(self);
                 self.table.clear();
                 self.timers.clear();
-                notes.add(|| Noted::Cleared);
                 true
             }
             KeyedOperation::Insert(entry) => self.insert(entry, cx, notes),
@@ -264,11 +265,12 @@ impl<K: Kind> State for Keyed<K> {
                 is_so
             }
             KeyedOperation::SetTtl(key, ttl) => {
-                let is_there = self.table.get(key.0).is_some();
-                if is_there {
-                    self.set_ttl(key, ttl);
-                }
-                is_there
+                let Some(item) = self.table.get(key.0) else {
+                    return false;
+                };
+                notes.findings.found.push(item.clone());
+                self.set_ttl(key, ttl);
+                true
             }
             KeyedOperation::Add { key, delta, of } => {
                 let before = self.table.get(key.0).map(Item::value);
@@ -324,7 +326,7 @@ impl<K: Kind> State for Keyed<K> {
 
     fn end(&mut self, key: &[u8], _: Timer, notes: &mut Notes) {
         if let Some(expired) = self.table.remove(key) {
-            notes.add(|| Noted::Expired(0, expired));
+            notes.expire(expired);
         }
     }
 

@@ -63,7 +63,9 @@ impl State for Lease {
     const KIND: &'static str = "lock";
     const SIZE: &'static str = "mosaik.collections.lock.size";
     const IS_ORDERED: bool = true;
+    const HAS_LEASES: bool = true;
     type Operation<'a> = LeaseOperation<'a>;
+    type Merge = Self;
 
     fn apply(&mut self, operation: LeaseOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
         match operation {
@@ -76,8 +78,10 @@ impl State for Lease {
                     self.timers.set(attempt.0, lease, given);
                     return true;
                 }
-                let is_free =
-                    self.held.is_none() && attempt.0.len() == ATTEMPT && holder.0.len() == HOLDER;
+                let is_free = self.held.is_none()
+                    && self.timers.waiting_since(lease).is_none()
+                    && attempt.0.len() == ATTEMPT
+                    && holder.0.len() == HOLDER;
                 if is_free {
                     self.acquire(attempt.0, holder.0, lease, cx, notes);
                 }

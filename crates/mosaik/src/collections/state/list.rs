@@ -38,7 +38,7 @@ impl List {
     /// Takes out an item that is there.
     fn remove(&mut self, index: usize, notes: &mut Notes) -> bool {
         let removed = self.0.remove(index);
-        notes.add(|| Noted::Removed(index as u64, removed));
+        notes.remove(index as u64, removed);
         true
     }
 
@@ -46,6 +46,8 @@ impl List {
         if one == other {
             return;
         }
+        let found = [one, other].map(|index| self.0[index].clone());
+        notes.findings.found.extend(found);
         self.0.swap(one, other);
         for (index, before) in [(one, other), (other, one)] {
             notes.add(|| {
@@ -66,14 +68,15 @@ impl State for List {
     const SIZE: &'static str = "mosaik.collections.vec.size";
     const IS_ORDERED: bool = true;
     type Operation<'a> = ListOperation<'a>;
+    type Merge = Self;
 
     fn apply(&mut self, operation: ListOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
         let item = |value: Raw<'_>| Item::new(cx.schema, &[], value.0);
         let len = self.0.len();
         match operation {
             ListOperation::Clear => {
+                notes.clear(self);
                 self.0 = Vector::new();
-                notes.add(|| Noted::Cleared);
             }
             ListOperation::PushBack(value) => self.insert(len, item(value), notes),
             ListOperation::PushFront(value) => self.insert(0, item(value), notes),
@@ -106,7 +109,7 @@ impl State for List {
                 };
                 let removed = self.0.split_off(wanted);
                 for (index, item) in (wanted..len).zip(removed).rev() {
-                    notes.add(|| Noted::Removed(index as u64, item));
+                    notes.remove(index as u64, item);
                 }
             }
         }

@@ -14,6 +14,7 @@ mod item;
 mod keyed;
 mod lease;
 mod list;
+pub(crate) mod merge;
 mod pages;
 mod queue;
 mod refused;
@@ -64,8 +65,12 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
     const SIZE: &'static str;
     /// Whether the order of the items means anything.
     const IS_ORDERED: bool;
+    /// Whether it grants leases with fencing tokens.
+    const HAS_LEASES: bool = false;
     /// What can be done to it.
     type Operation<'a>: Serialize + Deserialize<'a>;
+    /// How its operations are carried over in a merge.
+    type Merge: merge::Rules<Self>;
 
     /// Does it, all or nothing, and takes down what changes; says whether anything came of it.
     fn apply(&mut self, operation: Self::Operation<'_>, cx: Cx, notes: &mut Notes) -> bool;

@@ -5,7 +5,7 @@
 use {
     super::{
         super::OrderedKey,
-        Cx, Noted, Notes, State,
+        Cx, Notes, State,
         item::{Fingerprint, Item, Raw},
         table::{Places, Table, Tabled},
         timers::{Timer, Timers},
@@ -93,7 +93,7 @@ pub(crate) type Rank<P> = (P, Since);
 /// What an item of a queue holds besides its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Queued<'a> {
-    since: Since,
+    pub(super) since: Since,
     pub(crate) priority: &'a [u8],
     pub(crate) value: &'a [u8],
 }
@@ -115,7 +115,7 @@ impl<'a> Queued<'a> {
         })
     }
 
-    fn item(&self, schema: Fingerprint, key: &[u8]) -> Item {
+    pub(super) fn item(&self, schema: Fingerprint, key: &[u8]) -> Item {
         let mut head = [0; HEAD];
         head[..8].copy_from_slice(&self.since.0.to_le_bytes());
         head[8..12].copy_from_slice(&self.since.1.to_le_bytes());
@@ -137,6 +137,9 @@ pub(crate) struct Queue<P> {
     timers: Timers,
     capacity: u64,
 }
+
+/// Entries that a claim looks at while it waits out the leases of an earlier epoch.
+const SEARCHED: usize = 1_024;
 
 /// Reads a priority. One that the program does not read is no priority on any member.
 fn read<P: OrderedKey>(bytes: &[u8]) -> Option<P> {
@@ -216,7 +219,16 @@ impl<P: OrderedKey> Queue<P> {
     /// Gives the first entry that is free away until its lease ends.
     fn claim(&mut self, lease: u64, cx: Cx) -> bool {
         let free = self.free.as_ref().unwrap_or(&self.order);
-        let Some((rank, item)) = free.get_min().cloned() else {
+        let first = match self.timers.waiting_since(lease) {
+            None => free.get_min().cloned(),
+            // No lost claim can be for an entry that was pushed in this epoch.
+            Some(start) => free
+                .iter()
+                .take(SEARCHED)
+                .find(|((_, (pushed, _)), _)| *pushed >= start)
+                .map(|(rank, item)| (rank.clone(), item.clone())),
+        };
+        let Some((rank, item)) = first else {
             return false;
         };
         self.timers.set(item.key(), lease, cx.index);
@@ -257,7 +269,7 @@ impl<P: OrderedKey> Queue<P> {
             return false;
         };
         self.forget(&item);
-        notes.add(|| Noted::Removed(0, item));
+        notes.remove(0, item);
         true
     }
 
@@ -373,16 +385,18 @@ impl<P: OrderedKey> State for Queue<P> {
     const KIND: &'static str = "queue";
     const SIZE: &'static str = "mosaik.collections.depq.size";
     const IS_ORDERED: bool = false;
+    const HAS_LEASES: bool = true;
     type Operation<'a> = QueueOperation<'a>;
+    type Merge = Self;
 
     fn apply(&mut self, operation: QueueOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
         match operation {
             QueueOperation::Clear => {
+                notes.clear(self);
                 self.table.clear();
                 self.order = OrdMap::new();
                 self.timers.clear();
                 (self.free, self.claims) = (None, OrdMap::new());
-                notes.add(|| Noted::Cleared);
                 true
             }
             QueueOperation::Insert(entry) => self.extend(&[entry], cx, notes),

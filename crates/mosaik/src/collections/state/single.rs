@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Cx, Noted, Notes, State,
+        Cx, Notes, State,
         item::{Item, Raw},
     },
     core::marker::PhantomData,
@@ -79,6 +79,7 @@ impl<K: Kind> State for Single<K> {
     const SIZE: &'static str = K::SIZE;
     const IS_ORDERED: bool = true;
     type Operation<'a> = SingleOperation<'a>;
+    type Merge = Self;
 
     fn apply(&mut self, operation: SingleOperation<'_>, cx: Cx, notes: &mut Notes) -> bool {
         if K::IS_ONCE && self.item.is_some() {
@@ -99,7 +100,7 @@ impl<K: Kind> State for Single<K> {
         let kept = after.as_ref().and_then(|item| notes.keep(item));
         match (core::mem::replace(&mut self.item, after), &self.item) {
             (before, Some(_)) => notes.put(0, before, kept),
-            (Some(before), None) => notes.add(|| Noted::Removed(0, before)),
+            (Some(before), None) => notes.remove(0, before),
             (None, None) => {}
         }
         true

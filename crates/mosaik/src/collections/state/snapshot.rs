@@ -7,13 +7,13 @@
 use {
     super::{
         Clock, Cx, Declared, Fence, Fences, Fingerprint, Item, Notes, Refused, Schemas, State,
-        Timers,
+        Timers, merge::Reports, timers::Epoch,
     },
     crate::{
         collections::Token,
         primitives::{
             Digest,
-            encoding::{DecodeError, EncodeError, try_serialize},
+            encoding::{EncodeError, try_serialize},
         },
     },
     serde::{Deserialize, Serialize},
@@ -36,6 +36,8 @@ pub(crate) struct Content<S> {
     pub(crate) refused: Refused,
     pub(crate) schemas: Schemas,
     pub(crate) fences: Fences,
+    /// Not part of the digest: a state that came from an older version has none.
+    pub(crate) reports: Reports,
 }
 
 /// A command, as it is in the log.
@@ -49,6 +51,21 @@ pub(crate) enum Command<'a, O> {
     Fenced(Token, Fingerprint, O),
     /// Lets the time go on.
     Tick,
+    /// An operation from the losing side of a merge, whose condition follows the command.
+    Guarded(Fingerprint, O),
+    /// An operation from the losing side of a merge that is only reported.
+    Displaced(Fingerprint, O),
+    /// The losing side of a merge has issued tokens up to this one.
+    RaiseTokens(u64),
+}
+
+/// Follows the head in the same part, unless it is empty. Older versions neither write nor read it.
+#[derive(Serialize, Deserialize)]
+struct Appendix {
+    epoch: Option<Epoch>,
+    displaced: u64,
+    /// They follow the timers.
+    reports: u64,
 }
 
 /// Everything but the items.
@@ -69,6 +86,20 @@ fn damaged(what: impl Into<Box<dyn core::error::Error + Send + Sync>>) -> io::Er
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
+fn read_part(from: &mut dyn Read, buffer: &mut Vec<u8>) -> io::Result<()> {
+    let mut len = [0; 4];
+    from.read_exact(&mut len)?;
+    let len = u32::from_le_bytes(len);
+    if len > MAX_PART {
+        return Err(damaged("a part is larger than any can be"));
+    }
+    buffer.clear();
+    let read = from.take(u64::from(len)).read_to_end(buffer)?;
+    (read == len as usize)
+        .then_some(())
+        .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
 impl<S: State> Content<S> {
     pub(crate) fn new(state: S) -> Self {
         Self {
@@ -77,12 +108,14 @@ impl<S: State> Content<S> {
             refused: Refused::default(),
             schemas: Schemas::default(),
             fences: Fences::default(),
+            reports: Reports::default(),
         }
     }
 
     /// What there was before the first command.
     pub(crate) fn clear(&mut self) {
         self.state.clear();
+        self.reports = Reports::default();
         (self.version, self.refused) = (0, Refused::default());
         (self.schemas, self.fences) = (Schemas::default(), Fences::default());
     }
@@ -98,16 +131,19 @@ impl<S: State> Content<S> {
                 Ok(Command::Operate(_, operation) | Command::Fenced(_, _, operation)) => {
                     Some(operation)
                 }
-                Ok(Command::Declare(_) | Command::Tick) | Err(_) => None,
+                _ => None,
             })
             .collect();
         self.state.touch(&operations);
     }
 
     /// Applies the command that `cx` is about. What is no command of this collection has no effect.
-    pub(crate) fn apply(&mut self, command: &[u8], cx: Cx, notes: &mut Notes) {
-        let command: Result<Command<'_, S::Operation<'_>>, DecodeError> =
-            postcard::from_bytes(command);
+    pub(crate) fn apply(&mut self, bytes: &[u8], cx: Cx, notes: &mut Notes) {
+        let (command, trailer) = match postcard::take_from_bytes(bytes) {
+            Ok((command, trailer)) => (Ok(command), trailer),
+            Err(error) => (Err(error), &[][..]),
+        };
+        let is_carried = !trailer.is_empty() || matches!(command, Ok(Command::Displaced(..)));
         self.pass(cx, notes);
         let has_effect = match command {
             Ok(Command::Declare(schema)) => self.schemas.declare(&schema),
@@ -119,10 +155,22 @@ impl<S: State> Content<S> {
                     && self.state.apply(operation, Cx { schema, ..cx }, notes)
             }
             Ok(Command::Tick) => true,
-            Err(_) => false,
+            Ok(Command::Guarded(schema, operation)) => {
+                self.apply_guarded(operation, trailer, Cx { schema, ..cx }, notes)
+            }
+            Ok(Command::RaiseTokens(token)) => {
+                if let Some(timers) = self.state.timers_mut() {
+                    timers.raise_tokens(token);
+                }
+                true
+            }
+            Ok(Command::Displaced(..)) | Err(_) => false,
         };
         if !has_effect {
             self.refused.add(cx.index);
+            if is_carried {
+                self.report(bytes, cx);
+            }
         }
         self.version = cx.index;
     }
@@ -155,37 +203,36 @@ impl<S: State> Content<S> {
             out.write_all(bytes)
         }
         out.write_all(&[FORMAT])?;
-        part(out, &self.head()?)?;
+        let appendix = Appendix {
+            epoch: self.state.timers().and_then(|timers| timers.epoch),
+            displaced: self.reports.total,
+            reports: self.reports.latest.len() as u64,
+        };
+        let mut head = self.head()?;
+        if appendix.epoch.is_some() || appendix.displaced > 0 {
+            head = postcard::to_extend(&appendix, head).map_err(damaged)?;
+        }
+        part(out, &head)?;
         self.state
             .items()
             .try_for_each(|item| part(out, item.bytes()))?;
         let mut timers = self.state.timers().into_iter().flat_map(Timers::saved);
-        timers.try_for_each(|timer| part(out, &timer))
+        timers.try_for_each(|timer| part(out, &timer))?;
+        let mut reports = self.reports.latest.iter();
+        reports.try_for_each(|report| part(out, &postcard::to_stdvec(&**report).map_err(damaged)?))
     }
 
     /// Reads what [`Content::save`] wrote. `empty` is a state without items.
     pub(crate) fn restore(empty: S, from: &mut dyn Read) -> io::Result<Self> {
-        fn part(from: &mut dyn Read, buffer: &mut Vec<u8>) -> io::Result<()> {
-            let mut len = [0; 4];
-            from.read_exact(&mut len)?;
-            let len = u32::from_le_bytes(len);
-            if len > MAX_PART {
-                return Err(damaged("a part is larger than any can be"));
-            }
-            buffer.clear();
-            let read = from.take(u64::from(len)).read_to_end(buffer)?;
-            (read == len as usize)
-                .then_some(())
-                .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
-        }
         let mut format = [0];
         from.read_exact(&mut format)?;
         if format != [FORMAT] {
             return Err(damaged("the state was saved by a later version"));
         }
         let mut buffer = Vec::new();
-        part(from, &mut buffer)?;
-        let head: Head<'_> = postcard::from_bytes(&buffer).map_err(damaged)?;
+        read_part(from, &mut buffer)?;
+        let (head, appendix) = postcard::take_from_bytes::<Head<'_>>(&buffer).map_err(damaged)?;
+        let appendix = appendix.to_vec();
         let (items, timers) = (head.items, head.timers);
         let mut content = Self::new(empty);
         (content.version, content.refused) = (head.version, head.refused);
@@ -198,19 +245,37 @@ impl<S: State> Content<S> {
             .state
             .reserve(usize::try_from(items).unwrap_or(usize::MAX));
         for _ in 0..items {
-            part(from, &mut buffer)?;
+            read_part(from, &mut buffer)?;
             let item = Item::from_bytes(&buffer);
             if !item.is_some_and(|item| content.state.add(item)) {
                 return Err(damaged("an item is none of this collection"));
             }
         }
         for _ in 0..timers {
-            part(from, &mut buffer)?;
+            read_part(from, &mut buffer)?;
             if !content.restore_timer(&buffer) {
                 return Err(damaged("a timer is none of this collection"));
             }
         }
+        if !appendix.is_empty() {
+            content.restore_appendix(&appendix, from)?;
+        }
         Ok(content)
+    }
+
+    fn restore_appendix(&mut self, appendix: &[u8], from: &mut dyn Read) -> io::Result<()> {
+        let mut buffer = Vec::new();
+        let appendix: Appendix = postcard::from_bytes(appendix).map_err(damaged)?;
+        if let Some(timers) = self.state.timers_mut() {
+            timers.epoch = appendix.epoch;
+        }
+        for _ in 0..appendix.reports {
+            read_part(from, &mut buffer)?;
+            self.reports
+                .add(postcard::from_bytes(&buffer).map_err(damaged)?);
+        }
+        self.reports.total = appendix.displaced;
+        Ok(())
     }
 
     /// The same for all members that have applied the same commands.

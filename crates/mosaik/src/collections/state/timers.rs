@@ -7,11 +7,14 @@
 //! whatever ends next, so that a clock that is set forward takes a bounded part of anybody's time.
 //!
 //! Where nobody writes, the leader's node commits ticks.
+//!
+//! A group that continues from a copy which may lack commands begins a new [`Epoch`].
 
 use {
     super::{Cx, Notes, State, snapshot::Content},
     core::time::Duration,
     imbl::{OrdMap, OrdSet},
+    mosaik_protocol::consensus::Term,
     serde::{Deserialize, Serialize},
     std::sync::Arc,
 };
@@ -26,6 +29,8 @@ const BATCH: usize = 1_000;
 const PAUSE: u64 = 50;
 /// Tokens for each millisecond that a collection is there.
 const TOKENS: u64 = 1 << 10;
+/// A new epoch skips the tokens of at least this many milliseconds, whatever the leader's clock shows.
+const EPOCH_SKIP: u64 = 1 << 10;
 
 /// How long something stays at least that is to stay for so long: one command may take the rest.
 pub(crate) fn surely(time: Duration) -> Duration {
@@ -68,10 +73,22 @@ pub(crate) struct Clock {
     begun: u64,
 }
 
+/// The time since the group continued from a copy that may lack commands. Those may have granted
+/// leases, so new ones wait until they are over, and get higher tokens.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Epoch {
+    /// The index of its first command.
+    start: u64,
+    /// Milliseconds since then, not counting changes of the leader.
+    age: u64,
+}
+
 /// What ends by itself, by its key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timers {
     clock: Clock,
+    /// `None` in epoch 0, and in collections without leases.
+    pub(super) epoch: Option<Epoch>,
     by_key: OrdMap<Arc<[u8]>, Timer>,
     /// The same, by when it ends.
     due: OrdSet<(u64, Arc<[u8]>)>,
@@ -103,6 +120,45 @@ impl Timers {
     pub(crate) const fn token(&self, given: u64) -> u64 {
         let begun = self.clock.begun.saturating_mul(TOKENS);
         begun.saturating_add(given)
+    }
+
+    /// Makes all tokens from now on greater than this one.
+    pub(super) fn raise_tokens(&mut self, token: u64) {
+        self.clock.begun = self.clock.begun.max(token / TOKENS + 1);
+    }
+
+    /// Whether a command of this term would begin a new epoch.
+    pub(crate) const fn is_new_epoch(&self, term: u64) -> bool {
+        Term(term).epoch() > Term(self.clock.term).epoch()
+    }
+
+    /// The first command of this epoch, while a lease of so many milliseconds from before it could
+    /// still be running.
+    pub(crate) fn waiting_since(&self, lease: u64) -> Option<u64> {
+        let epoch = self.epoch.filter(|epoch| epoch.age < lease)?;
+        Some(epoch.start)
+    }
+
+    /// Begins or ages the epoch. Called before the clock moves on to the command.
+    fn pass_epoch(&mut self, cx: Cx) {
+        if self.is_new_epoch(cx.term) {
+            self.epoch = Some(Epoch {
+                start: cx.index,
+                age: 0,
+            });
+            let epochs = Term(cx.term).epoch() - Term(self.clock.term).epoch();
+            self.clock.begun = self
+                .clock
+                .begun
+                .saturating_add(epochs * EPOCH_SKIP)
+                .max(cx.at);
+        } else if let Some(epoch) = &mut self.epoch
+            && cx.term == self.clock.term
+        {
+            epoch.age = epoch
+                .age
+                .saturating_add(cx.at.saturating_sub(self.clock.seen));
+        }
     }
 
     fn put(&mut self, key: Arc<[u8]>, timer: Timer) {
@@ -205,6 +261,9 @@ impl<S: State> Content<S> {
         let Some(timers) = self.state.timers_mut() else {
             return;
         };
+        if S::HAS_LEASES {
+            timers.pass_epoch(cx);
+        }
         timers.pass(cx);
         for _ in 0..BATCH {
             let over = self.state.timers_mut().and_then(Timers::take_due);

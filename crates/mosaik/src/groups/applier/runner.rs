@@ -9,6 +9,7 @@ use {
         super::{
             driver::{Command, Reply},
             error::{Halted, QueryError},
+            event::Event,
             index::Index,
             machine::StateMachine,
             replica::{CaughtUp, Replica},
@@ -197,6 +198,9 @@ impl<M: StateMachine> Runner<M> {
             }
             Work::AskToCut(epoch) => self.ask_to_cut(epoch),
             Work::Cut(upto) => {
+                if let Some(carrier) = &self.applier.carrier {
+                    carrier.forget(upto.as_u64());
+                }
                 let cut = self.replica().cut(upto);
                 self.heed(cut);
             }
@@ -384,14 +388,20 @@ impl<M: StateMachine> Runner<M> {
         });
     }
 
-    /// Tells programs how far the state is.
+    /// Tells programs how far the state is, and which writes a merge has displaced.
     fn show(&mut self) {
         let committed = self.replica().committed().index();
-        self.applier.shared.progress.send_if_modified(|shown| {
+        let has_changed = self.applier.shared.progress.send_if_modified(|shown| {
             let changed = shown.committed != committed;
             shown.committed = committed;
             changed
         });
+        if has_changed
+            && let Some(carrier) = &self.applier.carrier
+            && let writes @ 1.. = carrier.report_displaced()
+        {
+            self.applier.shared.tell(Event::Displaced { writes });
+        }
     }
 
     fn heed(&mut self, result: Result<(), Halted>) {

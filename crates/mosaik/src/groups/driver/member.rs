@@ -3,6 +3,7 @@
 use {
     super::{
         bond::Bond,
+        carrying::Carrying,
         catalog::Listed,
         cutting::Cutting,
         holding::{Batch, Holding},
@@ -103,6 +104,7 @@ pub(super) struct Member {
     /// How often the machine was told to start over.
     pub(super) epoch: u64,
     pub(super) cutting: Cutting,
+    pub(super) carrying: Carrying,
     /// Whether the core was told something in this round.
     touched: bool,
     /// What has happened in it, told once what is shown shows it.
@@ -180,6 +182,7 @@ impl Member {
             applied,
             epoch: 0,
             cutting: Cutting::start(applied, commands.unwrap_or_default(), base),
+            carrying: Carrying::default(),
             touched: true,
             news: Vec::new(),
             timer: None,

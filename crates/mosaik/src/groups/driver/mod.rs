@@ -8,6 +8,7 @@
 //! Not here: typed commands and queries (the applier's), and what consensus is (the core's).
 
 mod bond;
+mod carrying;
 mod catalog;
 mod continuity;
 mod cutting;

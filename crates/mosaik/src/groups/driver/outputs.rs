@@ -33,7 +33,11 @@ impl Member {
     pub(super) fn carry_out(&mut self, outputs: &mut Outputs, io: &mut Io) {
         for output in outputs.drain(..) {
             match output {
-                Output::Send(message) => self.send(message, io.now),
+                Output::Send(mut message) => {
+                    if self.prepare(&mut message, io) {
+                        self.send(message, io.now);
+                    }
+                }
                 Output::Persist { token, writes } => {
                     self.persist(token, writes, io);
                 }
@@ -226,10 +230,7 @@ impl Member {
                 resubmitted,
                 dropped,
             } => {
-                tracing::warn!(
-                    group = ?self.config.group_id(), %from, %into, %commands, resubmitted, dropped,
-                    "merged into the other side of the group",
-                );
+                self.finish_handover((from, into), commands.0, resubmitted, dropped);
                 self.shared.metrics.merges.increment(1);
                 self.start_over();
                 Event::Merged {

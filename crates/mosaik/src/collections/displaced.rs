@@ -1,0 +1,44 @@
+//! [`Displaced`]: a write that a merge could not carry over.
+
+use super::{
+    Version,
+    replicated::Replicated,
+    state::{Item, State},
+};
+
+/// A write that was made on the losing side of a fork and conflicts with the winning side. None of
+/// it was applied. Write it again if it should prevail.
+///
+/// Both lists may be empty if the losing side no longer knew which entries the write affected.
+/// Entries that this program cannot decode are left out. For a vector, each entry has the first
+/// index that the write named, or 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Displaced<T> {
+    /// The version of the merged collection at which the write was refused.
+    pub version: Version,
+    /// The entries that the write had stored, with the values that it gave them.
+    pub written: Vec<T>,
+    /// The entries that the write had removed. Except in a vector, they have the values that the
+    /// winning side kept.
+    pub removed: Vec<T>,
+}
+
+impl<S: State> Replicated<S> {
+    /// The latest displaced writes. `read` decodes an item.
+    pub(super) fn displaced<T>(
+        &self,
+        read: impl Fn(&Self, u64, &Item) -> Option<T>,
+    ) -> Vec<Displaced<T>> {
+        let reports = self.store.read().reports.latest.clone();
+        let displaced = reports.iter().map(|report| {
+            let entry = |item| read(self, report.position, item);
+            Displaced {
+                version: Version::new(report.version.into(), false),
+                written: report.written.iter().filter_map(entry).collect(),
+                removed: report.removed.iter().filter_map(entry).collect(),
+            }
+        });
+        displaced.collect()
+    }
+}

@@ -1,0 +1,125 @@
+//! [`Journal`]: the items that the commands in the log replaced or removed.
+//!
+//! It is local to a node and is not saved. Items move here instead of being dropped, so a write
+//! copies and hashes nothing for it.
+
+use {
+    crate::collections::state::Item,
+    std::collections::{HashMap, VecDeque},
+};
+
+/// Bytes that a journal holds. Beyond that, it forgets the oldest commands.
+const BYTES: usize = 32 << 20;
+/// Bytes that an item takes besides its own.
+const OVERHEAD: usize = 48;
+
+/// What one command found.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(crate) found: Vec<Item>,
+    /// Items whose time to live ended just before the command.
+    pub(crate) expired: Vec<Item>,
+    is_incomplete: bool,
+}
+
+impl Findings {
+    /// Records `len` items that are removed at once, unless no journal could hold them.
+    pub(crate) fn extend<'a>(&mut self, len: usize, items: impl Iterator<Item = &'a Item>) {
+        if len > BYTES / OVERHEAD {
+            self.is_incomplete = true;
+        } else {
+            self.found.extend(items.cloned());
+        }
+    }
+}
+
+/// Items with the index of their command, oldest first.
+type Records = VecDeque<(u64, Item)>;
+
+/// What the latest commands found.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Journal {
+    found: Records,
+    expired: Records,
+    bytes: usize,
+    /// Nothing is known about commands up to this one.
+    forgotten: u64,
+}
+
+impl Journal {
+    /// An empty journal for a state of this version.
+    pub(crate) fn after(version: u64) -> Self {
+        Self {
+            forgotten: version,
+            ..Self::default()
+        }
+    }
+
+    /// Takes the findings of the next command, and leaves them empty for reuse.
+    pub(crate) fn add(&mut self, index: u64, findings: &mut Findings) {
+        for (records, items) in [
+            (&mut self.found, &mut findings.found),
+            (&mut self.expired, &mut findings.expired),
+        ] {
+            for item in items.drain(..) {
+                self.bytes += item.bytes().len() + OVERHEAD;
+                records.push_back((index, item));
+            }
+        }
+        if core::mem::take(&mut findings.is_incomplete) {
+            self.forget(index);
+        }
+        while self.bytes > BYTES {
+            let fronts = self.found.front().into_iter().chain(self.expired.front());
+            self.forget(fronts.map(|(of, _)| *of).min().unwrap_or(index));
+        }
+    }
+
+    /// Forgets the commands up to and including this one.
+    pub(crate) fn forget(&mut self, upto: u64) {
+        self.forgotten = self.forgotten.max(upto);
+        for records in [&mut self.found, &mut self.expired] {
+            while let Some((_, item)) = records.pop_front_if(|(of, _)| *of <= upto) {
+                self.bytes -= item.bytes().len() + OVERHEAD;
+            }
+            if records.len() < records.capacity() / 4 {
+                records.shrink_to(2 * records.len());
+            }
+        }
+    }
+
+    /// What an applied command found, unless it is forgotten.
+    pub(super) fn found(&self, index: u64) -> Option<Vec<Item>> {
+        let first = self.found.partition_point(|(of, _)| *of < index);
+        let records = self.found.range(first..).take_while(|(of, _)| *of == index);
+        (index > self.forgotten).then(|| records.map(|(_, item)| item.clone()).collect())
+    }
+
+    /// The expired items by key, oldest first.
+    pub(super) fn expired(&self) -> HashMap<&[u8], Vec<&(u64, Item)>> {
+        let mut by_key = HashMap::<_, Vec<_>>::new();
+        for record in &self.expired {
+            by_key.entry(record.1.key()).or_default().push(record);
+        }
+        by_key
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_journal_forgets_whole_commands_and_says_so() {
+        let (mut journal, mut findings) = (Journal::default(), Findings::default());
+        let item = Item::new(0, &[], &vec![0; BYTES / 6]);
+        for index in 1..=3 {
+            findings.found = vec![item.clone(); 2];
+            journal.add(index, &mut findings);
+        }
+        let found = [1, 2, 3].map(|index| journal.found(index).map(|found| found.len()));
+        assert_eq!(found, [None, Some(2), Some(2)]);
+        journal.forget(3);
+        assert_eq!(journal.bytes, 0);
+    }
+}

@@ -1,0 +1,25 @@
+//! Merging locks: whoever acquired one on the losing side loses it.
+
+use {
+    super::{Carried, Form, Past, Report, Rules, Trailer},
+    crate::collections::state::{Cx, Lease, LeaseOperation},
+};
+
+impl Rules<Self> for Lease {
+    fn grants(operation: &LeaseOperation<'_>) -> bool {
+        matches!(operation, LeaseOperation::Acquire { .. })
+    }
+
+    /// Renewals and releases name their attempt, so they only affect a holder from before the fork.
+    fn carry<'a>(
+        operation: LeaseOperation<'a>,
+        _: Past<'a>,
+    ) -> Option<Carried<LeaseOperation<'a>>> {
+        Some(Carried::new(Form::Plain, operation))
+    }
+
+    /// The holder learns of the loss from its next renewal.
+    fn report(_: &Self, _: LeaseOperation<'_>, _: &Trailer, _: Cx) -> Option<Report> {
+        None
+    }
+}

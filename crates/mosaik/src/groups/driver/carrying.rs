@@ -1,0 +1,207 @@
+//! Merging by effect, as far as the driver is concerned (ADR 13).
+//!
+//! The core hands a losing side's commands over in batches, and repeats a batch until the winner has
+//! it. For a collection, the first copy of a batch starts a rewrite in another thread, and a later
+//! copy is sent with the result. Operation ids stay the same, so each write still arrives once.
+
+use {
+    super::{io::Io, member::Member},
+    crate::groups::{
+        carrier::{Carrier, Handover},
+        store::{self, Store},
+    },
+    bytes::Bytes,
+    mosaik_protocol::consensus::{
+        Body, Entry, EntryBody, Lineage, Message, OpRun, PeerKey, limits, message::Resubmit,
+    },
+    std::sync::{Arc, OnceLock},
+};
+
+/// Bytes of a batch that a leader accepts.
+const BATCH_BYTES: usize = limits::ENTRY_BYTES / 2;
+/// What each command counts for besides its own bytes.
+const COMMAND_OVERHEAD: usize = 8;
+
+/// The result of a rewrite, once it has ended. `None` means that it has to be repeated.
+type Rewritten = Arc<OnceLock<Option<Vec<Bytes>>>>;
+
+/// What a rewrite is valid for.
+#[derive(PartialEq, Eq)]
+struct Batch {
+    lineage: Lineage,
+    runs: Vec<OpRun>,
+    has_legacy_peer: bool,
+}
+
+/// What a member keeps for merging by effect.
+#[derive(Default)]
+pub(super) struct Carrying {
+    current: Option<(Batch, Rewritten)>,
+    /// The losing lineage of the last merge that was logged as involving a legacy peer.
+    warned_of: Option<Lineage>,
+    /// Legacy peers from which entries are withheld. Only peers with a bond stay listed.
+    withheld: Vec<PeerKey>,
+}
+
+impl Member {
+    /// Adapts an outgoing message of a collection. Returns whether to send it.
+    pub(super) fn prepare(&mut self, message: &mut Message, io: &Io) -> bool {
+        match &mut message.body {
+            Body::Resubmit(batch) if !batch.commands.is_empty() => {
+                let carrier = self.machine.carrier();
+                carrier.is_none_or(|carrier| self.rewrite(carrier, message.lineage, batch, io))
+            }
+            Body::ResubmitAnswer { lineage, .. } => {
+                if self.runs_legacy(&message.to.peer) && self.machine.carrier().is_some() {
+                    self.warn_of_legacy(*lineage);
+                }
+                true
+            }
+            Body::Append { entries, .. } if self.runs_legacy(&message.to.peer) => {
+                self.may_replicate(message.to.peer, entries)
+            }
+            _ => true,
+        }
+    }
+
+    fn runs_legacy(&self, peer: &PeerKey) -> bool {
+        let up = self.bonds.get(peer).and_then(|bond| bond.up.as_ref());
+        up.is_some_and(|up| up.lane.is_legacy())
+    }
+
+    /// Replaces the commands of a batch. Returns `false` while their replacements are not ready.
+    fn rewrite(
+        &mut self,
+        carrier: Arc<dyn Carrier>,
+        lineage: Lineage,
+        resubmit: &mut Resubmit,
+        io: &Io,
+    ) -> bool {
+        let batch = Batch {
+            lineage,
+            runs: resubmit.runs.clone(),
+            has_legacy_peer: self.bonds.keys().any(|peer| self.runs_legacy(peer)),
+        };
+        if let Some((current, rewritten)) = &self.carrying.current {
+            match rewritten.get() {
+                None => return false,
+                Some(Some(commands)) if *current == batch => {
+                    resubmit.commands.clone_from(commands);
+                    return true;
+                }
+                Some(_) => {}
+            }
+        }
+        if batch.has_legacy_peer {
+            self.warn_of_legacy(lineage);
+        }
+        let rewritten = self.start_rewrite(carrier, resubmit, batch.has_legacy_peer, io);
+        self.carrying.current = Some((batch, rewritten));
+        false
+    }
+
+    fn start_rewrite(
+        &self,
+        carrier: Arc<dyn Carrier>,
+        resubmit: &Resubmit,
+        has_legacy_peer: bool,
+        io: &Io,
+    ) -> Rewritten {
+        let status = self.core.status();
+        let commands = resubmit.commands.clone();
+        let bytes = commands
+            .iter()
+            .map(|one| one.len() + COMMAND_OVERHEAD)
+            .sum();
+        let mut handover = Handover {
+            first: resubmit.upto.0 + 1 - commands.len() as u64,
+            commands,
+            committed: status.committed.0,
+            uncommitted: Vec::new(),
+            room: BATCH_BYTES.saturating_sub(bytes),
+            has_legacy_peer,
+        };
+        // Leaders bound what is uncommitted, see `limits::BACKLOG_BYTES`.
+        let tail = (status.commit.next(), status.last.index);
+        let mut stored = None;
+        match (&self.store, &io.disk) {
+            _ if resubmit.upto <= status.committed => {}
+            (Store::Memory(log), _) => handover.uncommitted = log.fetch(tail.0, tail.1, usize::MAX),
+            (Store::Disk(log), Some(disk)) => stored = Some((disk.reader(), log.group())),
+            (Store::Disk(_), None) => unreachable!("a member on disk has a disk"),
+        }
+        let rewritten = Rewritten::default();
+        let result = Arc::clone(&rewritten);
+        io.spawn_blocking(move || {
+            if let Some((mut reader, group)) = stored {
+                match store::fetch(&mut reader, group, tail, usize::MAX) {
+                    Ok(entries) => handover.uncommitted = entries,
+                    Err(error) => {
+                        tracing::warn!(?group, %error, "cannot read the log for a merge; retrying");
+                    }
+                }
+            }
+            result.get_or_init(|| carrier.rewrite(&handover));
+        });
+        rewritten
+    }
+
+    fn warn_of_legacy(&mut self, loser: Lineage) {
+        if self.carrying.warned_of.replace(loser) != Some(loser) {
+            tracing::warn!(
+                group = ?self.config.group_id(), %loser,
+                "a node with an older version of mosaik takes part in this merge: conflicting \
+                 writes may replace each other without being reported",
+            );
+        }
+    }
+
+    /// Whether a legacy member may have these entries. It must fall behind rather than diverge.
+    fn may_replicate(&mut self, peer: PeerKey, entries: &[Entry]) -> bool {
+        let Some(carrier) = self.machine.carrier() else {
+            return true;
+        };
+        let is_portable = entries.iter().all(|entry| {
+            carrier.is_portable_term(entry.term)
+                && match entry.decode() {
+                    Ok(EntryBody::Commands(all)) => all.iter().all(|one| carrier.is_portable(&one)),
+                    _ => true,
+                }
+        });
+        let withheld = &mut self.carrying.withheld;
+        if !is_portable && !withheld.contains(&peer) {
+            withheld.retain(|peer| self.bonds.contains_key(peer));
+            withheld.push(peer);
+            tracing::error!(
+                group = ?self.config.group_id(), ?peer,
+                "a member runs an older version of mosaik that cannot follow this collection's \
+                 merge or recovery: it receives no further writes until it is upgraded",
+            );
+        }
+        is_portable
+    }
+
+    /// Logs the end of a hand-over, and frees what was kept for it.
+    pub(super) fn finish_handover(
+        &mut self,
+        (from, into): (Lineage, Lineage),
+        commands: u64,
+        resubmitted: u64,
+        dropped: u64,
+    ) {
+        self.carrying.current = None;
+        let group = self.config.group_id();
+        if dropped == 0 && self.machine.carrier().is_some() {
+            // Conflicts are only known once the winner's log is applied.
+            tracing::warn!(
+                ?group, %from, %into, commands, resubmitted,
+                "merged into the other side of the group; any conflicts are logged separately",
+            );
+        } else {
+            tracing::warn!(
+                ?group, %from, %into, commands, resubmitted, dropped,
+                "merged into the other side of the group",
+            );
+        }
+    }
+}
