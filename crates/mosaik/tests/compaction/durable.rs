@@ -313,17 +313,22 @@ async fn a_machine_that_does_not_restore_what_it_saved_stops_the_group_on_this_n
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_goes_on_alone_says_so_and_keeps_its_state() {
-    let (network, directories) = (network_id(), [Directory::new(), Directory::new()]);
+    let (network, directories) = (network_id(), [(); 3].map(|()| Directory::new()));
     let first = on_disk(network, &directories[0].0, None).await;
     let second = on_disk(network, &directories[1].0, Some(&first)).await;
+    let third = on_disk(network, &directories[2].0, Some(&first)).await;
     let member = online(&first, true).await;
-    let lost = join_late(&second).await;
+    let lost = [join_late(&second).await, join_late(&third).await];
     member.enter(0..MANY).await;
     member.is_cut().await;
-    until("both vote", || member.group.status().voters().count() == 2).await;
-    // On its disk it keeps its place, and so the group its majority of two.
+    until("all vote", || {
+        lost.iter()
+            .all(|lost| lost.group.status().voters().count() == 3)
+    })
+    .await;
+    // Durable voters keep their votes if there are three, so the group loses its majority.
     drop(lost);
-    second.close().await;
+    tokio::join!(second.close(), third.close());
     let mut events = member.group.events();
     let (from, into) = within("it goes on", async {
         loop {

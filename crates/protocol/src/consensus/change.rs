@@ -186,7 +186,11 @@ impl Leader {
             .peers
             .get(&transfer.to)
             .is_some_and(|p| p.matched == last);
-        if !transfer.told && (ready || mutant!("transfer-without-catch-up")) {
+        // A message that waits for the store could leave after the log has grown.
+        if !transfer.told
+            && cx.storing.hard_stored()
+            && (ready || mutant!("transfer-without-catch-up"))
+        {
             transfer.told = true;
             cx.storing.send(transfer.to, Body::TimeoutNow, out);
         }

@@ -103,12 +103,7 @@ impl Core {
             self.continue_if_allowed(out);
         }
         self.track_leader();
-        let waited = self.leaderless_for();
-        if waited >= self.config.stall_timeout() && self.is_cut_off()
-            || waited >= self.config.stall_timeout() * 2
-        {
-            self.set_stall(Some(self.describe_stall()), out);
-        }
+        self.report_stall(out);
     }
 
     pub(super) fn greet_everyone(&mut self, out: &mut Outputs) {
@@ -117,7 +112,11 @@ impl Core {
         }
     }
 
-    pub(super) fn describe_stall(&self) -> Stall {
+    fn report_stall(&mut self, out: &mut Outputs) {
+        let (waited, timeout) = (self.leaderless_for(), self.config.stall_timeout());
+        if waited < timeout {
+            return;
+        }
         let voters = self.log.membership().voters();
         let missing: Vec<_> = voters
             .iter()
@@ -126,11 +125,17 @@ impl Core {
             .collect();
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
-        Stall {
+        // An election or a continuation that is under way gets more time, and needs no new advice.
+        let is_under_way = !self.is_cut_off() || writers_help && lacking == 0;
+        if is_under_way && (waited < timeout * 2 || self.stall.is_some()) {
+            return;
+        }
+        let stall = Stall {
             missing,
             voters: voters.len(),
             writers_needed: if writers_help { lacking } else { 0 },
-        }
+        };
+        self.set_stall(Some(stall), out);
     }
 
     pub(super) fn set_stall(&mut self, stall: Option<Stall>, out: &mut Outputs) {

@@ -47,7 +47,10 @@ impl Core {
             || mutant!("memory-outvotes-disk")
         {
             self.set_tie_breaker(Some(partner));
-        } else if is_steady && caught_up && report.hello.preference == Preference::Normal {
+        } else if is_steady
+            && caught_up
+            && !matches!(report.hello.preference, Preference::Reluctant { .. })
+        {
             // Writes must not end up only in memory beside a durable voter.
             self.on_transfer(Some(partner));
         }

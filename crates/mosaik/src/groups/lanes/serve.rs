@@ -15,9 +15,11 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// The reply to a greeting: the revision of the group protocol that this node reads. Earlier versions
-/// reply with nothing, and ignore the reply.
+/// The revision of the group protocol that this node reads.
 const REVISION: u8 = 1;
+/// As the resource of a lane, asks the peer to reply with its revision. Earlier versions ignore the
+/// resource, and reply with nothing.
+const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);
 
 /// What a lane is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -69,7 +71,7 @@ pub(crate) async fn open(
         .to_versioned()
         .map_err(|_| LinkError::Malformed)?;
     let opened = links
-        .open(peer, Protocol::Groups, Digest::zero(), greeting)
+        .open(peer, Protocol::Groups, ASK_REVISION, greeting)
         .await?;
     // What is large is not written in the driver's own task.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
@@ -85,7 +87,12 @@ pub(crate) async fn open(
 
 /// Accepts a lane that a peer opened; `None` when the peer has gone.
 pub(crate) async fn serve(incoming: Incoming) -> Option<(Reader, Link)> {
-    let (mut send, recv, link) = incoming.accept(Bytes::from_static(&[REVISION])).await?;
+    let reply: &[u8] = if incoming.resource == ASK_REVISION {
+        &[REVISION]
+    } else {
+        &[]
+    };
+    let (mut send, recv, link) = incoming.accept(Bytes::from_static(reply)).await?;
     // A lane goes one way. Fails only when the peer has gone.
     let _ = send.finish();
     Some((Reader::new(recv), Link::new(link)))
