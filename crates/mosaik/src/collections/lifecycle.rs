@@ -5,8 +5,8 @@ use {
         Error, OrderedKey,
         replicated::Replicated,
         state::{
-            CellKind, Keyed, KeyedOperation, Lease, List, ListOperation, MapKind, OnceKind, Queue,
-            QueueOperation, SetKind, Single, SingleOperation, State,
+            CellKind, Keyed, KeyedOperation, Lease, Leases, List, ListOperation, MapKind, OnceKind,
+            Queue, QueueOperation, SetKind, Single, SingleOperation, State,
         },
     },
     crate::groups::ManageError,
@@ -45,6 +45,7 @@ deletion! {
     [] Single<CellKind> => Deletion::Clear(SingleOperation::Clear),
     [] Single<OnceKind> => Deletion::IfAlone,
     [] Lease => Deletion::IfEmpty,
+    [] Leases => Deletion::IfEmpty,
 }
 
 impl<S: Delete> Replicated<S> {

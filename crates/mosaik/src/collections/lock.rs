@@ -4,11 +4,12 @@ use {
     super::{
         CollectionConfig, Error, StoreId, Token, Version, When,
         config::warn_if_it_can_form_twice,
-        error::Refusal,
+        disposal::Disposal,
         give_back::{give_back, give_back_aside},
         lifecycle::lifecycle,
+        lock_target::Target,
         replicated::{Opening, Replicated, Role},
-        state::{Lease, LeaseOperation, Raw, Schema, timers},
+        state::{Lease, LeaseOperation, Raw, Schema, State, timers},
     },
     crate::{GroupId, Network, PeerId, groups::GroupStatus},
     core::{fmt, future::Future, pin::Pin, time::Duration},
@@ -18,9 +19,9 @@ use {
 };
 
 /// How long a lock stays with a holder that is not heard of.
-const LEASE: Duration = Duration::from_secs(10);
+pub(super) const LEASE: Duration = Duration::from_secs(10);
 /// The shortest lease: several messages have to get through in that time.
-const MIN_LEASE: Duration = Duration::from_secs(1);
+pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
 /// A holder renews its lease so many times before it ends.
 const RENEWALS: u32 = 4;
 /// Before another attempt, after one that nobody took.
@@ -62,8 +63,13 @@ const TRY_AGAIN: Duration = Duration::from_millis(100);
 /// **With the default settings, two nodes that cannot see each other can both have the lock.** Set
 /// `min_voters` to more than half of all nodes that open it, see [`CollectionConfig::with_consensus`].
 /// A group that is restored from a backup may give tokens again that it gave after the backup.
+///
+/// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or user, use
+/// [`Locks`](super::Locks). A node with a data directory erases a free lock when its last handle is
+/// dropped, unless another node has ever joined it or `min_voters` is set. Its tokens keep growing.
 #[derive(Clone)]
 pub struct Lock {
+    disposal: Option<Disposal>,
     shared: Replicated<Lease>,
     local: PeerId,
     lease: Duration,
@@ -95,8 +101,10 @@ impl Lock {
         warn_if_it_can_form_twice(&config.consensus, "two nodes can have the same lock");
         let opening = Opening::new(store_id.into(), config);
         let of = ("one holder".to_owned(), Schema::none());
+        let shared = Replicated::open(network, Role::Writer, opening, of, Lease::default());
         Self {
-            shared: Replicated::open(network, Role::Writer, opening, of, Lease::default()),
+            disposal: Disposal::new(network, &shared),
+            shared,
             local: network.local().id(),
             lease: LEASE,
         }
@@ -112,40 +120,23 @@ impl Lock {
 
     /// Waits until this node has the lock.
     ///
-    /// It goes on waiting while no majority can be reached. Whoever stops waiting does not get the lock.
-    /// Fails if the network closes or the lock has stopped on this node.
+    /// It goes on waiting while no majority can be reached, and logs why; to give up instead, select on
+    /// [`When::stalled`]. Whoever stops waiting does not get the lock. Fails if the network closes, the
+    /// lock has stopped on this node, or this node has no ticket.
     pub async fn acquire(&self) -> Result<Guard, Error<()>> {
-        let mut attempt = Attempt::new(self);
-        loop {
-            let updated = self.when().updated();
-            if self.shared.len() == 0 || attempt.has_it() {
-                match attempt.acquire().await {
-                    Ok(Some(held)) => return Ok(Guard::new(self, attempt, held)),
-                    // Free, but leases from before a recovery are still being waited out.
-                    Ok(None) if self.shared.is_waiting_out(self.lease) => {
-                        tokio::time::sleep(TRY_AGAIN).await;
-                        continue;
-                    }
-                    Ok(None) => {}
-                    Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
-                        tokio::time::sleep(TRY_AGAIN).await;
-                        continue;
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            tokio::select! {
-                () = updated => {}
-                () = self.shared.ended() => return Err(Error::NetworkDown),
-            }
-        }
+        self.shared
+            .wait_for("a lock", self.attempt().wait(&self.shared))
+            .await
     }
 
     /// Takes the lock if nobody has it.
     pub async fn try_acquire(&self) -> Result<Option<Guard>, Error<()>> {
-        let mut attempt = Attempt::new(self);
-        let held = attempt.acquire().await?;
-        Ok(held.map(|held| Guard::new(self, attempt, held)))
+        self.attempt().once().await
+    }
+
+    fn attempt(&self) -> Attempt {
+        let target = Target::Single(self.shared.clone(), self.disposal.clone());
+        Attempt::new(target, self.local, self.lease)
     }
 
     /// The node that has the lock, as far as this one knows. For a lock that stands for leadership,
@@ -177,8 +168,8 @@ impl Lock {
 
 /// One attempt to get a lock. When it is dropped, it does not have it any more, whatever has become of
 /// its messages.
-struct Attempt {
-    shared: Replicated<Lease>,
+pub(super) struct Attempt {
+    target: Target,
     name: Digest,
     holder: PeerId,
     lease: Duration,
@@ -193,23 +184,51 @@ type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>
 type Held = (u64, Instant);
 
 impl Attempt {
-    fn new(lock: &Lock) -> Self {
+    pub(super) fn new(target: Target, holder: PeerId, lease: Duration) -> Self {
         Self {
-            shared: lock.shared.clone(),
+            target,
             name: Digest::random(),
-            holder: lock.local,
-            lease: lock.lease,
+            holder,
+            lease,
             is_on: false,
         }
     }
 
-    fn name(&self) -> Raw<'_> {
-        Raw(&self.name.as_bytes()[..16])
+    /// Tries whenever the lock is free, until it succeeds. `shared` is the target's collection.
+    pub(super) async fn wait<S: State>(
+        mut self,
+        shared: &Replicated<S>,
+    ) -> Result<Guard, Error<()>> {
+        loop {
+            let updated = shared.when.updated();
+            if self.target.is_free() || self.target.token(self.name().0).is_some() {
+                match self.acquire().await {
+                    Ok(Some(held)) => return Ok(Guard::new(self, held)),
+                    // Free, but leases from before a recovery are still being waited out.
+                    Ok(None) if shared.is_waiting_out(self.lease) => {
+                        tokio::time::sleep(TRY_AGAIN).await;
+                        continue;
+                    }
+                    Ok(None) => {}
+                    Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
+                        tokio::time::sleep(TRY_AGAIN).await;
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            updated.await;
+        }
     }
 
-    fn has_it(&self) -> bool {
-        let content = self.shared.store.read();
-        content.state.token(self.name().0).is_some()
+    /// Tries once.
+    pub(super) async fn once(mut self) -> Result<Option<Guard>, Error<()>> {
+        let held = self.acquire().await?;
+        Ok(held.map(|held| Guard::new(self, held)))
+    }
+
+    fn name(&self) -> Raw<'_> {
+        Raw(&self.name.as_bytes()[..16])
     }
 
     /// Until when a lease that was asked for at this moment lasts, though a leader's clock may be set
@@ -218,45 +237,39 @@ impl Attempt {
         asked + timers::surely(self.lease)
     }
 
-    fn submit(
-        &self,
-        operation: LeaseOperation<'_>,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<> {
-        self.shared.submit((), Ok::<_, Refusal>(operation))
-    }
-
     /// Takes the lock if it is free.
     async fn acquire(&mut self) -> Result<Option<Held>, Error<()>> {
+        if let Target::Single(shared, Some(disposal)) = &self.target {
+            disposal.lift(shared).await?;
+        }
         let asked = Instant::now();
         self.is_on = true;
-        let acquired = self.submit(LeaseOperation::Acquire {
+        let acquired = self.target.submit(LeaseOperation::Acquire {
             attempt: self.name(),
             holder: Raw(self.holder.as_bytes()),
             lease: timers::millis(self.lease),
         });
         acquired.await?;
         // Its lease may be over already.
-        let token = self.shared.store.read().state.token(self.name().0);
+        let token = self.target.token(self.name().0);
         self.is_on = token.is_some();
+        if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
+            disposal.cover(token).await;
+        }
         Ok(token.map(|token| (token, self.until(asked))))
     }
 
     /// What gives the lock back, each time that it is called.
     fn release(&self) -> impl Fn() -> Released + Send + 'static {
-        let (shared, name) = (self.shared.clone(), self.name);
+        let (target, name) = (self.target.clone(), self.name);
         move || {
             let operation = LeaseOperation::Release(Raw(&name.as_bytes()[..16]));
-            Box::pin(shared.submit((), Ok::<_, Refusal>(operation))) as Released
+            Box::pin(target.submit(operation)) as Released
         }
     }
 
     /// Renews the lease until that is not possible any more.
-    async fn keep(
-        shared: Replicated<Lease>,
-        name: Digest,
-        lease: Duration,
-        held: watch::Sender<Instant>,
-    ) {
+    async fn keep(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
         let attempt = &name.as_bytes()[..16];
         loop {
             let until = *held.borrow();
@@ -267,7 +280,7 @@ impl Attempt {
                 return;
             }
             let operation = LeaseOperation::Renew(Raw(attempt), timers::millis(lease));
-            let renewed = shared.submit((), Ok::<_, Refusal>(operation));
+            let renewed = target.submit(operation);
             match tokio::time::timeout_at(until, renewed).await {
                 Ok(Ok(version)) if version.applied() => {
                     held.send_replace(asked + timers::surely(lease));
@@ -275,7 +288,7 @@ impl Attempt {
                 // Somebody may have it already, or nobody can be asked in time.
                 Ok(Ok(_)) | Err(_) => return,
                 // It may have been renewed, and may still be.
-                Ok(Err(error)) => tracing::debug!(lock = %shared.group, %error, "not renewed"),
+                Ok(Err(error)) => tracing::debug!(lock = ?target.id(), %error, "not renewed"),
             }
         }
     }
@@ -285,7 +298,7 @@ impl Drop for Attempt {
     fn drop(&mut self) {
         if self.is_on {
             // It is on its way, behind whatever was asked for before.
-            give_back_aside(&self.shared.tasks, self.release());
+            give_back_aside(self.target.tasks(), self.release());
         }
     }
 }
@@ -301,11 +314,11 @@ pub struct Guard {
 }
 
 impl Guard {
-    fn new(lock: &Lock, attempt: Attempt, (number, until): Held) -> Self {
+    fn new(attempt: Attempt, (number, until): Held) -> Self {
         let (keeps, held) = watch::channel(until);
-        let keeping = Attempt::keep(lock.shared.clone(), attempt.name, attempt.lease, keeps);
-        let keeping = lock.shared.tasks.spawn_owned(keeping);
-        let lock = *lock.group_id();
+        let keeping = Attempt::keep(attempt.target.clone(), attempt.name, attempt.lease, keeps);
+        let keeping = attempt.target.tasks().spawn_owned(keeping);
+        let lock = attempt.target.id();
         Self {
             attempt,
             token: Token { lock, number },

@@ -15,7 +15,7 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
         "mosaik.collections.once.size",
         "Whether a value was written",
     ),
-    ("mosaik.collections.lock.size", "Whether a lock is held"),
+    ("mosaik.collections.lock.size", "Locks that are held"),
     (
         "mosaik.collections.depq.size",
         "Entries of a priority queue",

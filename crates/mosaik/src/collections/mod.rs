@@ -52,7 +52,8 @@
 //! - [`Map::update`] changes a value that others may change at the same time, [`Map::add`] a number, and
 //!   [`Map::transaction`] several entries at once.
 //! - [`Map::insert_with_ttl`] and [`Set::insert_with_ttl`] add what goes away by itself.
-//! - A [`Lock`] is held by one process at a time, and goes to another one if that dies.
+//! - A [`Lock`] is held by one process at a time, and goes to another one if that dies. [`Locks`]
+//!   has one for each name.
 //! - [`PriorityQueue::claim`] gives a job to one worker at a time.
 //! - What the holder of a lock or a job writes can carry its [`Token`]: it then has no effect once
 //!   somebody else has taken over. Every writer has `fenced(token)` for that.
@@ -80,11 +81,14 @@ mod claim;
 mod config;
 mod definition;
 mod displaced;
+mod disposal;
 mod error;
 mod give_back;
 mod handle;
 mod lifecycle;
 mod lock;
+mod lock_target;
+mod locks;
 mod machine;
 mod map;
 pub(crate) mod metrics;
@@ -117,6 +121,7 @@ pub use {
     displaced::Displaced,
     error::{Error, Mismatch},
     lock::{Guard, Lock},
+    locks::Locks,
     map::{Map, MapReader, MapWriter},
     once::{Once, OnceReader, OnceWriter},
     queue::{

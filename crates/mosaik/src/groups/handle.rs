@@ -114,6 +114,12 @@ impl<M: StateMachine> Group<M> {
         view.downcast().ok()
     }
 
+    /// Erases the stored group when it stops, if this node was always its only member and `is_spent`
+    /// says that the state after the given last command is not worth keeping.
+    pub(crate) fn dispose_if(&self, is_spent: impl Fn(Index) -> bool + Send + Sync + 'static) {
+        self.0.shared.is_spent.get_or_init(|| Box::new(is_spent));
+    }
+
     /// What the machine is called that a peer runs with the same key, if it is another one.
     pub(crate) fn other_machine(&self) -> Option<String> {
         self.0.shared.other_machine.lock().clone()

@@ -47,6 +47,7 @@ mod status;
 mod store;
 mod stored;
 mod sync;
+mod token_floor;
 mod watcher;
 mod when;
 
@@ -55,6 +56,7 @@ pub(crate) use {
     carrier::{Carrier, Handover},
     registry::Overview,
     stored::{Stored, stored},
+    token_floor::TokenFloor,
 };
 
 pub use {

@@ -18,6 +18,7 @@ use {
         replica::{Outlet, Remake, Replica},
         setup::{Driven, Join, Shared},
         sync::LogReplaySync,
+        token_floor::TokenFloor,
         when::When,
     },
     crate::{
@@ -33,6 +34,7 @@ use {
     parking_lot::Mutex,
     std::{
         collections::HashMap,
+        path::Path,
         sync::{
             Arc, Weak,
             atomic::{AtomicU32, Ordering},
@@ -108,6 +110,7 @@ struct Inner {
     departure_window: Duration,
     /// Whether the node has a store.
     durable: bool,
+    token_floor: Option<Arc<TokenFloor>>,
     /// The handles there are, so that joining twice gives the same group.
     joined: Mutex<HashMap<GroupId, Joined>>,
     /// See [`Groups::joins`].
@@ -174,6 +177,7 @@ impl Groups {
         config: Config,
         departure_window: Duration,
         store: Option<DiskStore>,
+        data_dir: Option<&Path>,
     ) -> Self {
         let durable = store.is_some();
         let inbox = Arc::<Inbox>::default();
@@ -198,6 +202,7 @@ impl Groups {
             slots,
             departure_window,
             durable,
+            token_floor: data_dir.and_then(TokenFloor::open).map(Arc::new),
             joined: Mutex::default(),
             joins: watch::Sender::new(false),
         }))
@@ -227,6 +232,11 @@ impl Groups {
             })
         });
         there.collect()
+    }
+
+    /// `None` without a data directory.
+    pub(crate) fn token_floor(&self) -> Option<Arc<TokenFloor>> {
+        self.0.token_floor.clone()
     }
 
     /// Leaves every group, within the departure window.

@@ -168,6 +168,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     /// What a holder of the key calls its machine that is another one, if it gave it a name.
     pub(crate) other_machine: Mutex<Option<String>>,
+    /// See `Group::dispose_if`.
+    pub(crate) is_spent: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
     /// Set when the group has ended on this node.
     pub(crate) ended: watch::Sender<bool>,
 }
@@ -183,6 +185,7 @@ impl Shared {
             status: Mutex::default(),
             metrics,
             other_machine: Mutex::default(),
+            is_spent: OnceLock::new(),
             ended: watch::Sender::new(false),
         }
     }

@@ -155,7 +155,14 @@ impl Network {
         let streams = Streams::start(&links, &discovery, streams_config);
         let functions = Functions::start(&links, &discovery, functions_config);
         let store = opened.as_ref().map(|opened| opened.store.clone());
-        let groups = Groups::start(&links, &discovery, groups_config, departure_window, store);
+        let groups = Groups::start(
+            &links,
+            &discovery,
+            groups_config,
+            departure_window,
+            store,
+            config.data_dir.as_deref(),
+        );
         let set_aside = opened.as_ref().and_then(|opened| opened.set_aside.clone());
         super::control::start(&links, &groups, opened);
         let running = Running {

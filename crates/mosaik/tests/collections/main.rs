@@ -11,6 +11,7 @@ mod kinds;
 mod lifecycle;
 mod linearizable;
 mod locks;
+mod named_locks;
 #[path = "../support/namespace.rs"]
 mod namespace;
 mod outcomes;

@@ -10,9 +10,9 @@ use {
 };
 
 /// Bytes that tell one attempt to get the lock from others.
-const ATTEMPT: usize = 16;
+pub(super) const ATTEMPT: usize = 16;
 /// Bytes of a node's id.
-const HOLDER: usize = 32;
+pub(super) const HOLDER: usize = 32;
 
 /// What can be done to a lock. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,6 +13,7 @@ mod history;
 mod item;
 mod keyed;
 mod lease;
+mod leases;
 mod list;
 pub(crate) mod merge;
 mod pages;
@@ -35,6 +36,7 @@ pub(crate) use {
     item::{Fingerprint, Item, Raw},
     keyed::{Edit, Entry, Integer, Keyed, KeyedOperation, MapKind, SetKind},
     lease::{Lease, LeaseOperation},
+    leases::Leases,
     list::{List, ListOperation},
     queue::{Pushed, Queue, QueueOperation, Queued},
     refused::Refused,

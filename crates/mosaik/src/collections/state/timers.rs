@@ -28,7 +28,7 @@ const BATCH: usize = 1_000;
 /// Milliseconds between two ticks, unless there is more to end already.
 const PAUSE: u64 = 50;
 /// Tokens for each millisecond that a collection is there.
-const TOKENS: u64 = 1 << 10;
+pub(crate) const TOKENS: u64 = 1 << 10;
 /// A new epoch skips the tokens of at least this many milliseconds, whatever the leader's clock shows.
 const EPOCH_SKIP: u64 = 1 << 10;
 

@@ -578,7 +578,8 @@ impl Member {
         let keeps_place = self
             .leaving
             .as_ref()
-            .is_none_or(|leaving| leaving.keeps_place);
+            .is_none_or(|leaving| leaving.keeps_place)
+            && !self.is_disposable();
         if let Over::Halted(why) = over {
             // Before those who wait are told: they say why.
             self.shared.status.lock().halted = Some(why.clone());

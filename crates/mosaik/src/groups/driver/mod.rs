@@ -12,6 +12,7 @@ mod carrying;
 mod catalog;
 mod continuity;
 mod cutting;
+mod disposal;
 mod handshake;
 mod holding;
 mod inbox;

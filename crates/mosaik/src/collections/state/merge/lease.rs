@@ -2,7 +2,7 @@
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
-    crate::collections::state::{Cx, Lease, LeaseOperation},
+    crate::collections::state::{Cx, Lease, LeaseOperation, Leases, State, leases::Name},
 };
 
 impl Rules<Self> for Lease {
@@ -20,6 +20,24 @@ impl Rules<Self> for Lease {
 
     /// The holder learns of the loss from its next renewal.
     fn report(_: &Self, _: LeaseOperation<'_>, _: &Trailer, _: Cx) -> Option<Report> {
+        None
+    }
+}
+
+/// Each name merges like a single lock.
+impl Rules<Self> for Leases {
+    fn grants((_, operation): &(Name, LeaseOperation<'_>)) -> bool {
+        Lease::grants(operation)
+    }
+
+    fn carry<'a>(
+        operation: <Self as State>::Operation<'a>,
+        _: Past<'a>,
+    ) -> Option<Carried<<Self as State>::Operation<'a>>> {
+        Some(Carried::new(Form::Plain, operation))
+    }
+
+    fn report(_: &Self, _: (Name, LeaseOperation<'_>), _: &Trailer, _: Cx) -> Option<Report> {
         None
     }
 }

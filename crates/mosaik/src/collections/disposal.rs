@@ -1,0 +1,83 @@
+//! [`Disposal`]: lets a durable node forget a lock without its fencing tokens going backwards.
+
+use {
+    super::{
+        Error,
+        machine::Packed,
+        replicated::Replicated,
+        state::{
+            State,
+            snapshot::{Command, Content, encode},
+            timers::{TOKENS, millis},
+        },
+    },
+    crate::{Network, groups::TokenFloor},
+    std::{io, sync::Arc, time::UNIX_EPOCH},
+};
+
+/// Tokens that one write of the floor covers in advance.
+const RESERVED: u64 = 1 << 10;
+
+/// A lock's use of its node's [`TokenFloor`].
+#[derive(Clone)]
+pub(super) struct Disposal {
+    floor: Arc<TokenFloor>,
+    /// The floor when the lock was opened, which covers its erased predecessors.
+    inherited: u64,
+}
+
+/// No token that was issued so far is greater.
+fn latest_token<S: State>(content: &Content<S>) -> u64 {
+    let timers = content.state.timers();
+    timers.map_or(0, |timers| timers.token(content.version))
+}
+
+impl Disposal {
+    /// Allows the group to be erased if it stops while nothing is held. `None` without a data
+    /// directory.
+    pub(super) fn new<S: State>(network: &Network, shared: &Replicated<S>) -> Option<Self> {
+        let floor = network.groups().token_floor()?;
+        // With more, the stored state is what keeps the group from forming twice.
+        if shared.group.config().consensus().min_voters == 1 {
+            let (store, floor) = (Arc::clone(&shared.store), Arc::clone(&floor));
+            shared.group.dispose_if(move |last| {
+                let content = store.read();
+                content.version == last.as_u64()
+                    && content.state.len() == 0
+                    && latest_token(&content) <= floor.get()
+            });
+        }
+        let inherited = floor.get();
+        Some(Self { floor, inherited })
+    }
+
+    /// Before acquiring: lifts the tokens above the floor, if the clock is too far back to do so.
+    pub(super) async fn lift<S: State>(&self, shared: &Replicated<S>) -> Result<(), Error<()>> {
+        let now = UNIX_EPOCH.elapsed().map_or(0, millis);
+        if now > self.inherited / TOKENS || latest_token(&shared.store.read()) > self.inherited {
+            return Ok(());
+        }
+        let command = encode::<()>(&Command::RaiseTokens(self.inherited));
+        let command = command.map_err(|error| Error::Encoding((), error))?;
+        let raised = shared.group.execute(Packed(command.into())).await;
+        raised
+            .map(drop)
+            .map_err(|error| Error::of_command(error, ()))
+    }
+
+    /// After acquiring: makes the floor cover the token and the commands that will follow it.
+    pub(super) async fn cover(&self, token: u64) {
+        if self.floor.get() >= token.saturating_add(RESERVED / 2) {
+            return;
+        }
+        let floor = Arc::clone(&self.floor);
+        let raised =
+            tokio::task::spawn_blocking(move || floor.raise(token.saturating_add(RESERVED)));
+        if let Err(error) = raised
+            .await
+            .unwrap_or_else(|error| Err(io::Error::other(error)))
+        {
+            tracing::warn!(%error, "cannot store the token floor, so the lock stays on disk");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! [`Target`]: the lock that an attempt or a guard refers to.
+
+use {
+    super::{
+        Error, Version,
+        disposal::Disposal,
+        replicated::Replicated,
+        state::{Lease, LeaseOperation, Leases},
+    },
+    crate::network::tasks::Tasks,
+    futures::future::Either,
+    mosaik_primitives::Digest,
+};
+
+#[derive(Clone)]
+pub(super) enum Target {
+    /// A lock with a group of its own.
+    Single(Replicated<Lease>, Option<Disposal>),
+    /// One of many in a group, by its id.
+    Named(Replicated<Leases>, Digest),
+}
+
+impl Target {
+    /// Identifies the lock in its tokens.
+    pub(super) fn id(&self) -> Digest {
+        match self {
+            Self::Single(shared, _) => *shared.id(),
+            Self::Named(_, id) => *id,
+        }
+    }
+
+    pub(super) const fn tasks(&self) -> &Tasks {
+        match self {
+            Self::Single(shared, _) => &shared.tasks,
+            Self::Named(shared, _) => &shared.tasks,
+        }
+    }
+
+    pub(super) fn is_free(&self) -> bool {
+        match self {
+            Self::Single(shared, _) => shared.len() == 0,
+            Self::Named(shared, id) => shared.store.read().state.holder(id.as_bytes()).is_none(),
+        }
+    }
+
+    /// The token of this attempt, if it holds the lock.
+    pub(super) fn token(&self, attempt: &[u8]) -> Option<u64> {
+        match self {
+            Self::Single(shared, _) => shared.store.read().state.token(attempt),
+            Self::Named(shared, id) => shared.store.read().state.token(id.as_bytes(), attempt),
+        }
+    }
+
+    pub(super) fn submit(
+        &self,
+        operation: LeaseOperation<'_>,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<> {
+        match self {
+            Self::Single(shared, _) => Either::Left(shared.submit((), Ok(operation))),
+            Self::Named(shared, id) => {
+                Either::Right(shared.submit((), Ok((*id.as_bytes(), operation))))
+            }
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! Decides whether a group's stored data can be erased when this node stops using it.
+
+use super::member::Member;
+
+impl Member {
+    /// Whether the state is not worth keeping and no other node has ever been a member. A former
+    /// member could come back and wait for this node's vote.
+    pub(super) fn is_disposable(&self) -> bool {
+        let Some(is_spent) = self.shared.is_spent.get() else {
+            return false;
+        };
+        let status = self.core.status();
+        let is_sole_founder = status.membership_index.0 <= 1 && status.membership.len() <= 1;
+        is_sole_founder && is_spent(status.last_command.into())
+    }
+}

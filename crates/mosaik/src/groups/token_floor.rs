@@ -1,0 +1,77 @@
+//! [`TokenFloor`]: all that a data directory remembers of the locks that it no longer stores.
+//!
+//! A new lock derives its fencing tokens from the clock. The floor keeps them above those of an
+//! erased lock with the same name even if the clock has been set back.
+
+use {
+    core::sync::atomic::{AtomicU64, Ordering},
+    parking_lot::Mutex,
+    std::{
+        fs::{self, File},
+        io::{self, Write},
+        path::{Path, PathBuf},
+    },
+};
+
+/// Holds the floor as a decimal number.
+const FILE: &str = "token-floor";
+
+/// A durable number that only grows.
+#[derive(Debug)]
+pub(crate) struct TokenFloor {
+    directory: PathBuf,
+    stored: AtomicU64,
+    /// The highest value asked for, so that concurrent callers share one write.
+    wanted: AtomicU64,
+    writing: Mutex<()>,
+}
+
+impl TokenFloor {
+    /// Reads the floor of a data directory. Logs an error and returns `None` if it is unreadable.
+    pub(crate) fn open(directory: &Path) -> Option<Self> {
+        let path = directory.join(FILE);
+        let stored = match fs::read_to_string(&path) {
+            Ok(text) => text.trim().parse().map_err(io::Error::other),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            Err(error) => Err(error),
+        };
+        let stored = stored.inspect_err(|error| {
+            tracing::error!(
+                file = %path.display(), %error,
+                "unreadable, so unused locks stay on disk: check the clock, then delete the file",
+            );
+        });
+        Some(Self {
+            directory: directory.to_owned(),
+            stored: AtomicU64::new(stored.ok()?),
+            wanted: AtomicU64::new(0),
+            writing: Mutex::default(),
+        })
+    }
+
+    /// The value on disk.
+    pub(crate) fn get(&self) -> u64 {
+        self.stored.load(Ordering::Acquire)
+    }
+
+    /// Raises the floor to at least `token`. Blocks until that is durable.
+    pub(crate) fn raise(&self, token: u64) -> io::Result<()> {
+        self.wanted.fetch_max(token, Ordering::AcqRel);
+        let _writing = self.writing.lock();
+        if self.get() >= token {
+            return Ok(());
+        }
+        let wanted = self.wanted.load(Ordering::Acquire);
+        let path = self.directory.join(FILE);
+        let staged = path.with_extension("new");
+        let mut file = File::create(&staged)?;
+        writeln!(file, "{wanted}")?;
+        file.sync_all()?;
+        fs::rename(staged, path)?;
+        if cfg!(unix) {
+            File::open(&self.directory)?.sync_all()?;
+        }
+        self.stored.store(wanted, Ordering::Release);
+        Ok(())
+    }
+}
