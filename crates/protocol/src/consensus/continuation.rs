@@ -134,11 +134,22 @@ impl Core {
                 .in_reach()
                 .filter(|report| report.lineage.is_none() || report.lineage == self.lineage());
             let peers = peers.map(|report| report.member.peer).collect();
-            let has_all = matches!(self.log.membership().voters(), [only] if self.fate(only) == Some(Fate::Ended(self.log.last())));
-            self.go_on_alone(grounds == Grounds::TieBreaker || has_all, out);
+            self.go_on_alone(
+                grounds == Grounds::TieBreaker || self.holds_final_log(),
+                out,
+            );
             let until = self.now + self.config.election_timeout;
             self.gathering = Some(Gathering { peers, until });
         }
+    }
+
+    /// Whether the only voter has said farewell, with exactly this member's log.
+    fn holds_final_log(&self) -> bool {
+        let last = self.log.last();
+        // Before the branch point, the membership is still that of the parent lineage.
+        let parent = self.storing.hard().history.ancestry.branches.first();
+        parent.is_none_or(|parent| parent.last.index < last.index)
+            && matches!(self.log.membership().voters(), [only] if self.fate(only) == Some(Fate::Ended(last)))
     }
 
     fn hears_of_a_leader(&self) -> bool {

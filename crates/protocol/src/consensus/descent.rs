@@ -161,9 +161,11 @@ impl Core {
         out: &mut Outputs,
     ) {
         let from = self.lineage();
-        let complete = ancestry
-            .branch_of(from)
-            .is_some_and(|branch| branch.complete);
+        let mut unbroken = ancestry
+            .branches
+            .iter()
+            .take_while(|branch| branch.complete);
+        let complete = unbroken.any(|branch| branch.lineage == from);
         // The log still names the old voters. As a new member, this one cannot form their quorum.
         let hard = self.storing.change();
         hard.member.incarnation += 1;

@@ -125,9 +125,10 @@ impl Core {
             .collect();
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
-        // An election or a continuation that is under way gets more time, and needs no new advice.
-        let is_under_way = !self.is_cut_off() || writers_help && lacking == 0;
-        if is_under_way && (waited < timeout * 2 || self.stall.is_some()) {
+        let is_electing = !self.is_cut_off();
+        // An election or a continuation that is under way needs no new advice.
+        let is_under_way = is_electing || writers_help && lacking == 0;
+        if is_electing && waited < timeout * 2 || is_under_way && self.stall.is_some() {
             return;
         }
         let stall = Stall {
