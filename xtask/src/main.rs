@@ -1,6 +1,7 @@
 //! The project's own chores: `cargo xtask tidy` checks the tree, `cargo xtask examples` lists what
 //! the continuous integration runs, `cargo xtask outside` compiles the README's programs as users would;
-//! `image` starts a guest in emulation; `soak`, `faults` and `fuzz` are the long runs outside of it.
+//! `image` starts a guest in emulation; `soak`, `faults`, `lifecycles`, `upgrade` and `fuzz` are the
+//! long runs outside of it.
 //!
 //! Absent on purpose: anything a compiler or clippy checks already.
 
@@ -9,6 +10,7 @@ mod examples;
 mod faults;
 mod fuzz;
 mod image;
+mod lifecycles;
 mod outside;
 mod soak;
 mod tidy;
@@ -19,10 +21,13 @@ use std::{
 };
 
 const USAGE: &str = "usage: cargo xtask \
-     <tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS]>";
+     <tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
+     | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL>";
 /// What the long runs do when nothing else is asked for.
 const SOAK_RUNS: u32 = 20;
 const FAULTS_MINUTES: f64 = 30.0;
+const LIFECYCLE_RUNS: u32 = 20;
+const LIFECYCLE_HISTORIES: u32 = 200;
 const FUZZ_SECONDS: u32 = 60;
 /// How often `image` starts the guest.
 const STARTS: u32 = 1;
@@ -49,6 +54,17 @@ fn main() -> ExitCode {
             Ok(minutes) => ended("faults", faults::run(&root, minutes)),
             Err(_) => misused(),
         },
+        ["lifecycles"] => ended(
+            "lifecycles",
+            lifecycles::run(&root, LIFECYCLE_RUNS, LIFECYCLE_HISTORIES),
+        ),
+        ["lifecycles", runs, histories] => match (runs.parse(), histories.parse()) {
+            (Ok(runs), Ok(histories)) => {
+                ended("lifecycles", lifecycles::run(&root, runs, histories))
+            }
+            _ => misused(),
+        },
+        ["upgrade", old] => ended("upgrade", lifecycles::upgrade(&root, Path::new(old))),
         ["image"] => ended("image", image::run(&root, STARTS)),
         ["image", starts] => match starts.parse() {
             Ok(starts) => ended("image", image::run(&root, starts)),

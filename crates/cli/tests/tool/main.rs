@@ -7,6 +7,7 @@ mod finding;
 mod functions;
 mod groups;
 mod lan;
+mod lifecycles;
 mod map;
 #[path = "../../../mosaik/tests/support/namespace.rs"]
 mod namespace;

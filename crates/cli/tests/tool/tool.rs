@@ -177,6 +177,12 @@ impl Tool {
         self.err.lines.lock().expect("lines").clone()
     }
 
+    /// Returns a function that reads standard error, even after the process is dropped.
+    pub(crate) fn log(&self) -> impl Fn() -> Vec<String> + use<> {
+        let text = self.err.clone();
+        move || text.lines.lock().expect("lines").clone()
+    }
+
     /// The lines on standard output.
     pub(crate) fn lines(&self) -> Vec<String> {
         self.output().lines.lock().expect("lines").clone()

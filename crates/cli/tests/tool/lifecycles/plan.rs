@@ -1,0 +1,131 @@
+//! Generates the steps of a history from a seed.
+
+use {
+    super::{
+        client::Exit,
+        world::{DESK, Layout},
+    },
+    std::time::Duration,
+};
+
+const STEPS: usize = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Role {
+    pub(super) votes: bool,
+    pub(super) is_durable: bool,
+}
+
+/// Members are named by the number of their machine.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Action {
+    Start(usize),
+    End(usize, Exit),
+    Restart(usize, Exit),
+    Pause(usize),
+    Resume(usize),
+    /// Separates the machines whose bit is set from the others. Zero heals the network.
+    Partition(usize),
+    /// A short program that writes and exits.
+    Script {
+        votes: bool,
+        exit: Exit,
+    },
+    /// Backs this member up, writes, discards all writers and restores the backup.
+    Restore(usize),
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) layout: Layout,
+    pub(super) roles: Vec<Role>,
+    /// Each action, and the least time until the next one. With `None`, the next one follows before
+    /// the group has reacted.
+    pub(super) steps: Vec<(Action, Option<Duration>)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum State {
+    #[default]
+    Down,
+    Running,
+    Paused,
+}
+
+/// The `SplitMix64` generator.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
+    }
+}
+
+impl Plan {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut random = Random(seed);
+        let layout = [Layout::OneMachine, Layout::Lan][(seed % 2) as usize];
+        // None, about half or all of the members have a data directory.
+        let durable = random.below(3);
+        let roles: Vec<_> = (0..random.pick(&[1, 2, 2, 3, 3, 3, 4, DESK]))
+            .map(|member| Role {
+                votes: member == 0 || random.below(3) > 0,
+                is_durable: random.below(2) < durable,
+            })
+            .collect();
+        let mut states = vec![State::Down; roles.len()];
+        let mut steps = Vec::new();
+        for (member, state) in states.iter_mut().enumerate() {
+            if member == 0 || random.below(4) > 0 {
+                *state = State::Running;
+                steps.push((Action::Start(member), Some(Duration::ZERO)));
+            }
+        }
+        let mut sides = 0;
+        for _ in 0..STEPS {
+            let member = random.below(roles.len());
+            let exit = random.pick(&[Exit::Close, Exit::Return, Exit::Kill, Exit::Kill]);
+            let can_restore = roles[member].votes
+                && roles[member].is_durable
+                && sides == 0
+                && !states.contains(&State::Paused);
+            let (action, state) = match (random.below(12), states[member]) {
+                (0 | 1, state) => {
+                    let votes = random.below(3) > 0;
+                    (Action::Script { votes, exit }, state)
+                }
+                (2..=4, state) if layout == Layout::Lan => {
+                    sides = if sides == 0 {
+                        random.below(1 << roles.len()) | (1 << member)
+                    } else {
+                        0
+                    };
+                    (Action::Partition(sides), state)
+                }
+                (_, State::Down) => (Action::Start(member), State::Running),
+                (5, State::Paused) => (Action::End(member, Exit::Kill), State::Down),
+                (_, State::Paused) => (Action::Resume(member), State::Running),
+                (5 | 6, _) => (Action::Pause(member), State::Paused),
+                (7, state) if can_restore => (Action::Restore(member), state),
+                (2 | 8 | 9, state) => (Action::Restart(member, exit), state),
+                _ => (Action::End(member, exit), State::Down),
+            };
+            states[member] = state;
+            // Below the election timeout, above it, and above the death timeout.
+            let seconds = random.pick(&[None, Some(0), Some(0), Some(3), Some(7)]);
+            steps.push((action, seconds.map(Duration::from_secs)));
+        }
+        Self {
+            layout,
+            roles,
+            steps,
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Upgrades from a released version: its directories open, and its nodes share a group with ours.
+//!
+//! `fixtures/maps-bc0eff1.tgz` was written by the tool of commit `bc0eff1`, with
+//! `fixtures/write-maps.sh`.
+
+use {
+    super::{
+        client::Client,
+        program::{Kind, Request},
+        runner::run_all,
+        world::{DESK, Layout, NETWORK, STORE, TOOL, World, is_ready, until},
+    },
+    crate::tool::{Tool, patience},
+    std::{collections::BTreeSet, process::Command},
+};
+
+const ARCHIVE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/fixtures/maps-bc0eff1.tgz"
+);
+
+#[test]
+fn maps_and_backups_of_a_released_version_open_whole() {
+    let jobs = [&["single"][..], &["first", "second"], &["restored"]].map(|names| {
+        let job = move |world: &World| opens_whole(world, names);
+        (names.join(" and "), Layout::OneMachine, job)
+    });
+    run_all(jobs.into());
+}
+
+fn opens_whole(world: &World, directories: &[&str]) {
+    let unpacked = Command::new("tar")
+        .args(["xzf", ARCHIVE, "-C", &world.path("")])
+        .status();
+    assert!(unpacked.expect("tar runs").success());
+    world.group(
+        0,
+        &["restore", &world.path("backup"), &world.path("restored")],
+    );
+    // Twice: what this version makes of the directories must open as well.
+    for (price, next) in [("45", "46"), ("46", "47")] {
+        let keep = |name: &&str| world.map(0, "keep", &["--data-dir", &world.path(name)]);
+        let keepers: Vec<_> = directories.iter().map(keep).collect();
+        until("the keepers are online", || keepers.iter().all(is_ready));
+        let apple = format!("apple\t{price}");
+        assert_eq!(world.shell("ls", &[]), [&apple, "pear\t{\"stock\":[1,2]}"]);
+        world.shell("set", &["apple", next]);
+        for keeper in keepers {
+            world.end(keeper, "TERM");
+        }
+    }
+}
+
+/// `MOSAIK_OLD_TOOL` names the version to upgrade from. Without it, this is a rolling restart.
+#[test]
+fn three_keepers_are_upgraded_one_at_a_time_under_writes() {
+    let old = &std::env::var("MOSAIK_OLD_TOOL").unwrap_or_else(|_| TOOL.to_owned());
+    // Keeper 0 founds the group, so the leader goes either first or last.
+    let variants = [
+        (true, [0, 1, 2]),
+        (true, [2, 1, 0]),
+        (false, [0, 1, 2]),
+        (false, [2, 1, 0]),
+    ];
+    let count = if old == TOOL { 1 } else { variants.len() };
+    let jobs = variants.into_iter().take(count).map(|(is_durable, order)| {
+        let job = move |world: &World| upgrade(world, old, is_durable, order);
+        (
+            format!("upgrade {order:?}, durable: {is_durable}"),
+            Layout::OneMachine,
+            job,
+        )
+    });
+    run_all(jobs.collect());
+}
+
+fn map(world: &World, tool: &str, verb: &str, rest: &[&str]) -> Tool {
+    let mut command = world.command(DESK, tool);
+    command.args(["map", verb, "-n", NETWORK, STORE]).args(rest);
+    world.spawn(format!("{tool} map {verb} {rest:?}"), &mut command)
+}
+
+/// Keeps one `mosaik map set` of each version in flight.
+struct Load<'w> {
+    world: &'w World,
+    tools: [&'w str; 2],
+    started: usize,
+    /// The acknowledged entries, as `mosaik map ls` prints them.
+    acknowledged: BTreeSet<String>,
+}
+
+impl Load<'_> {
+    /// Runs `work` while both versions write. Also returns whether both writes succeeded.
+    fn during<T>(&mut self, work: impl FnOnce() -> T) -> (T, bool) {
+        let writes = self.tools.map(|tool| {
+            self.started += 1;
+            let key = self.started.to_string();
+            (map(self.world, tool, "set", &[&key, &key]), key)
+        });
+        let outcome = work();
+        let written = writes.map(|(mut write, key)| {
+            write.wait(patience(60.0)).success()
+                && self.acknowledged.insert(format!("{key}\t{key}"))
+        });
+        (outcome, written == [true; 2])
+    }
+
+    fn until(&mut self, what: &str, condition: impl Fn() -> bool) {
+        until(what, || self.during(&condition) == (true, true));
+    }
+
+    fn assert_nothing_is_lost(&self) {
+        for tool in self.tools {
+            let mut list = map(self.world, tool, "ls", &[]);
+            list.succeed(patience(60.0));
+            let listed = BTreeSet::from_iter(list.lines());
+            let lost: Vec<_> = self.acknowledged.difference(&listed).collect();
+            assert!(lost.is_empty(), "{tool} lacks {lost:?}");
+        }
+    }
+}
+
+fn upgrade(world: &World, old: &str, is_durable: bool, order: [usize; 3]) {
+    let keep = |tool: &str, member: usize| {
+        let options = ["--data-dir", &world.path(&member.to_string())];
+        map(world, tool, "keep", if is_durable { &options } else { &[] })
+    };
+    let mut keepers = [0, 1, 2].map(|member| {
+        let keeper = keep(old, member);
+        until("the old keeper is online", || is_ready(&keeper));
+        keeper
+    });
+    let mut steady = Client::online(world, DESK, &Kind::WriterWithoutVote, None);
+    steady.wait_voters(3);
+    let lineage = steady.status().lineage;
+    steady.get::<()>(&Request::StartCounting);
+    let mut load = Load {
+        world,
+        tools: [old, TOOL],
+        started: 0,
+        acknowledged: BTreeSet::new(),
+    };
+    for member in order {
+        load.during(|| keepers[member].terminate());
+        keepers[member].succeed(patience(60.0));
+        load.until("two keepers accept writes", || true);
+        keepers[member] = keep(TOOL, member);
+        load.until("the new keeper is online", || is_ready(&keepers[member]));
+        steady.wait_voters(3);
+        load.assert_nothing_is_lost();
+    }
+    let counted: Vec<u64> = steady.get(&Request::StopCounting);
+    assert!(!counted.is_empty(), "no background write succeeded");
+    load.acknowledged
+        .extend(counted.iter().map(|n| format!("n{n}\t{n}")));
+    load.assert_nothing_is_lost();
+    assert_eq!(
+        steady.status().lineage,
+        lineage,
+        "the group was founded again"
+    );
+    assert!(!world.logged().concat().contains("violated the protocol"));
+    world.remark(format_args!(
+        "{} acknowledged writes",
+        load.acknowledged.len()
+    ));
+}

@@ -1,0 +1,271 @@
+//! The machines on which a case runs, and the transcript that is printed if it fails.
+
+use {
+    crate::{
+        namespace::Namespace,
+        tool::{Place, Tool, patience, piped},
+    },
+    std::{
+        cell::{OnceCell, RefCell},
+        ffi::OsStr,
+        fmt::Display,
+        process::Command,
+        thread,
+        time::{Duration, Instant, SystemTime},
+    },
+};
+
+pub(super) const TOOL: &str = env!("CARGO_BIN_EXE_mosaik");
+/// Worlds share no runtime directory and no link, so they can all use the same names.
+pub(super) const NETWORK: &str = "lifecycles";
+pub(super) const STORE: &str = "prices";
+/// The command that a stalled group must name.
+pub(super) const ADVICE: &str = "mosaik group recover";
+/// The machine for scripts and short commands. Long-lived processes use the ones below it.
+pub(super) const DESK: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// All processes share loopback and a runtime directory.
+    OneMachine,
+    /// Each machine is a network namespace with its own runtime directory, attached to a bridge.
+    Lan,
+}
+
+type Log = Box<dyn Fn() -> Vec<String>>;
+
+pub(super) struct World {
+    place: Place,
+    machines: [OnceCell<(Namespace, Place)>; DESK + 1],
+    switch: Option<Namespace>,
+    started: Instant,
+    story: RefCell<Vec<String>>,
+    remarks: RefCell<Vec<String>>,
+    logs: RefCell<Vec<(String, Log)>>,
+}
+
+impl World {
+    /// Fails if the layout needs namespaces and the kernel does not permit them.
+    pub(super) fn new(layout: Layout) -> Result<Self, String> {
+        let switch = (layout == Layout::Lan).then(Namespace::hub).transpose()?;
+        if let Some(switch) = &switch {
+            let bridges = "link add side0 up type bridge mcast_snooping 0\n\
+                           link add side1 up type bridge mcast_snooping 0\n";
+            switch.run(&["ip", "-batch", "-"], bridges)?;
+        }
+        Ok(Self {
+            place: Place::new(),
+            machines: Default::default(),
+            switch,
+            started: Instant::now(),
+            story: RefCell::default(),
+            remarks: RefCell::default(),
+            logs: RefCell::default(),
+        })
+    }
+
+    pub(super) fn is_lan(&self) -> bool {
+        self.switch.is_some()
+    }
+
+    /// The path for a data directory or a backup.
+    pub(super) fn path(&self, name: &str) -> String {
+        self.place.file(name).to_string_lossy().into_owned()
+    }
+
+    fn machine(&self, switch: &Namespace, number: usize) -> &(Namespace, Place) {
+        self.machines[number].get_or_init(|| {
+            let host = switch.inner().expect("a namespace");
+            let cable = format!(
+                "link add port{number} type veth peer name eth0 netns {}\n\
+                 link set port{number} master side0 up\n",
+                host.id()
+            );
+            let address = format!(
+                "link set lo up\n\
+                 addr add 10.79.0.1{number}/24 dev eth0\n\
+                 link set eth0 addrgenmode none\n\
+                 link set eth0 up\n\
+                 route add default dev eth0\n"
+            );
+            switch.run(&["ip", "-batch", "-"], &cable).expect("a cable");
+            host.run(&["ip", "-batch", "-"], &address)
+                .expect("an address");
+            (host, Place::new())
+        })
+    }
+
+    /// Moves a machine to side 0 or 1 of a partition. All machines start on side 0.
+    pub(super) fn move_to(&self, machine: usize, side: usize) {
+        let switch = self.switch.as_ref().expect("only a LAN can be partitioned");
+        self.machine(switch, machine);
+        let order = format!("link set port{machine} master side{side}\n");
+        switch.run(&["ip", "-batch", "-"], &order).expect("a port");
+    }
+
+    /// A command that runs `program` on a machine.
+    pub(super) fn command(&self, machine: usize, program: impl AsRef<OsStr>) -> Command {
+        let (mut command, place, preset) = if let Some(switch) = &self.switch {
+            let (host, place) = self.machine(switch, machine);
+            let mut command = host.enter();
+            command.arg(program);
+            (command, place, "lan")
+        } else {
+            (Command::new(program), &self.place, "local")
+        };
+        let filter = std::env::var("TEST_TRACE").unwrap_or_default();
+        piped(&mut command)
+            .env("MOSAIK_RUNTIME_DIR", place.file("run"))
+            .env("MOSAIK_PRESET", preset)
+            .env("RUST_LOG", format!("warn,iroh_gossip=error,{filter}"));
+        command
+    }
+
+    /// Starts a process whose log becomes part of the transcript.
+    pub(super) fn spawn(&self, name: String, command: &mut Command) -> Tool {
+        self.note(format_args!("start {name}"));
+        let tool = Tool::start(command);
+        self.logs.borrow_mut().push((name, Box::new(tool.log())));
+        tool
+    }
+
+    /// Starts the command-line tool.
+    pub(super) fn tool(&self, machine: usize, args: &[&str]) -> Tool {
+        let name = format!("#{machine} {}", args.join(" "));
+        self.spawn(name, self.command(machine, TOOL).args(args))
+    }
+
+    /// Starts a subcommand of `mosaik map`.
+    pub(super) fn map(&self, machine: usize, verb: &str, rest: &[&str]) -> Tool {
+        self.tool(
+            machine,
+            &[&["map", verb, "-n", NETWORK, STORE], rest].concat(),
+        )
+    }
+
+    /// Starts `mosaik map keep` and waits until the map can be used.
+    pub(super) fn keeper(&self, machine: usize, options: &[&str]) -> Tool {
+        let keeper = self.map(machine, "keep", options);
+        until("the keeper is online", || is_ready(&keeper));
+        keeper
+    }
+
+    /// Runs a subcommand of `mosaik map` that must succeed, and returns its output.
+    pub(super) fn shell(&self, verb: &str, rest: &[&str]) -> Vec<String> {
+        let mut tool = self.map(DESK, verb, rest);
+        tool.succeed(patience(60.0));
+        tool.lines()
+    }
+
+    /// Runs a subcommand of `mosaik group` that must succeed, and returns its output.
+    pub(super) fn group(&self, machine: usize, args: &[&str]) -> Vec<String> {
+        let mut tool = self.tool(machine, &[&["group"], args].concat());
+        tool.succeed(patience(60.0));
+        tool.lines()
+    }
+
+    /// Does what a stalled group advises, for the writer on `machine`.
+    pub(super) fn recover(&self, machine: usize) {
+        let nodes = self.group(machine, &["status", "--json"]);
+        let node: serde_json::Value = serde_json::from_str(&nodes[0]).expect("a status");
+        let group = node["groups"][0]["id"].as_str().expect("a group");
+        self.group(machine, &["recover", "--yes", group]);
+        self.remark("recovered by command");
+    }
+
+    /// Sends a signal and waits for the process to end, successfully unless it was killed.
+    pub(super) fn end(&self, mut tool: Tool, signal: &str) {
+        self.note(format_args!("send SIG{signal}"));
+        tool.signal(signal);
+        let status = tool.wait(patience(60.0));
+        assert!(
+            status.success() || signal == "KILL",
+            "SIG{signal}: {status}"
+        );
+    }
+
+    /// Everything that any process has logged.
+    pub(super) fn logged(&self) -> Vec<String> {
+        self.logs
+            .borrow()
+            .iter()
+            .flat_map(|(_, log)| log())
+            .collect()
+    }
+
+    /// Adds a line to the transcript, with the minute and second as logs show them.
+    pub(super) fn note(&self, what: impl Display) {
+        let now = SystemTime::UNIX_EPOCH.elapsed().expect("the clock is set");
+        let (minute, second) = (now.as_secs() / 60 % 60, now.as_secs_f64() % 60.0);
+        let line = format!("{minute:02}:{second:06.3} {what}");
+        self.story.borrow_mut().push(line);
+    }
+
+    /// Adds to the line that is printed if the case passes.
+    pub(super) fn remark(&self, what: impl Display) {
+        self.note(&what);
+        self.remarks.borrow_mut().push(format!("; {what}"));
+    }
+
+    pub(super) fn summary(&self) -> String {
+        format!(
+            "{:.0?}{}",
+            self.started.elapsed(),
+            self.remarks.borrow().concat()
+        )
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            let mut lines = self.story.take();
+            for (name, log) in self.logs.take() {
+                lines.push(format!("-- log of {name}"));
+                lines.extend(log());
+            }
+            let thread = thread::current();
+            let name = thread.name().unwrap_or_default();
+            println!("FAILED {name}\n  {}\n", lines.join("\n  "));
+        }
+    }
+}
+
+pub(super) fn has_said(tool: &Tool, text: &str) -> bool {
+    tool.said().iter().any(|line| line.contains(text))
+}
+
+/// Whether `mosaik map keep` has been online.
+pub(super) fn is_ready(keeper: &Tool) -> bool {
+    has_said(keeper, "the map can be used")
+}
+
+/// Whether a log line has a field of this name that is greater than zero.
+pub(super) fn counts(line: &str, field: &str) -> bool {
+    let mut fields = line.split(' ').filter_map(|word| word.split_once('='));
+    fields.any(|(name, value)| name == field && value.parse().is_ok_and(|count: u64| count > 0))
+}
+
+/// The deadline for something promised within `seconds`, with five more for observing it.
+pub(super) fn promised(seconds: f64) -> Duration {
+    patience(seconds + 5.0)
+}
+
+/// Polls `condition`, and returns whether it came true in time.
+pub(super) fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let deadline = Instant::now() + limit;
+    loop {
+        let is_last = Instant::now() >= deadline;
+        let holds = condition();
+        if holds || is_last {
+            return holds;
+        }
+        thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// Waits for something that has no promised time.
+#[track_caller]
+pub(super) fn until(what: &str, condition: impl FnMut() -> bool) {
+    assert!(holds_within(patience(60.0), condition), "timed out: {what}");
+}

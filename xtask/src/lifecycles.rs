@@ -1,0 +1,54 @@
+//! `cargo xtask lifecycles` and `cargo xtask upgrade`: the long forms of the tests in
+//! `crates/cli/tests/tool/lifecycles`.
+
+use {
+    crate::cargo,
+    std::{
+        io::{Error, Result},
+        path::Path,
+        process::Command,
+    },
+};
+
+/// Runs each case `runs` times on one machine and on several, and as many random `histories`.
+pub(crate) fn run(root: &Path, runs: u32, histories: u32) -> Result<()> {
+    let jobs = std::env::var("MOSAIK_LIFECYCLE_JOBS").unwrap_or_else(|_| "32".into());
+    check(
+        tests(root)
+            .args(["keep_one_history", "--test-threads=1"])
+            .env("MOSAIK_LIFECYCLE_JOBS", jobs)
+            .env("MOSAIK_LIFECYCLE_RUNS", runs.to_string())
+            .env("MOSAIK_LIFECYCLE_HISTORIES", histories.to_string()),
+    )
+}
+
+/// Upgrades groups of three from the command-line tool at `old` to the current one.
+pub(crate) fn upgrade(root: &Path, old: &Path) -> Result<()> {
+    // The test runs in another directory.
+    let old = old
+        .canonicalize()
+        .map_err(|error| Error::other(format!("{}: {error}", old.display())))?;
+    check(
+        tests(root)
+            .arg("lifecycles::released")
+            .env("MOSAIK_OLD_TOOL", old),
+    )
+}
+
+fn tests(root: &Path) -> Command {
+    let mut command = cargo::fresh();
+    // Selecting one package would rebuild the dependencies with other features.
+    command
+        .args(["test", "--workspace", "--test", "tool", "--locked"])
+        .args(["--", "--nocapture"])
+        .current_dir(root);
+    command
+}
+
+fn check(command: &mut Command) -> Result<()> {
+    if command.status()?.success() {
+        Ok(())
+    } else {
+        Err(Error::other("a test failed"))
+    }
+}
