@@ -135,15 +135,37 @@ async fn tell_events(map: &JsonMap) -> Infallible {
     let mut events = map.events();
     let current = || map.status().stall.map(Event::Stalled);
     let mut event = current();
+    let mut told = 0;
     loop {
         if let Some(text) = event.as_ref().and_then(describe) {
             say!("{text}");
+        }
+        match event {
+            Some(Event::Displaced { .. }) => tell_displaced(map, &mut told),
+            Some(Event::Merged { .. }) => told = 0,
+            _ => {}
         }
         event = match events.recv().await {
             Ok(event) => Some(event),
             Err(RecvError::Lagged(_)) => current(),
             Err(RecvError::Closed) => std::future::pending().await,
         };
+    }
+}
+
+/// Lists the displaced writes after version `told`, so that they can be repeated.
+fn tell_displaced(map: &JsonMap, told: &mut u64) {
+    for write in map.displaced() {
+        if write.version.as_u64() <= *told {
+            continue;
+        }
+        *told = write.version.as_u64();
+        for (key, value) in &write.written {
+            say!("not applied: set {key:?} {value}");
+        }
+        for (key, _) in &write.removed {
+            say!("not applied: rm {key:?}");
+        }
     }
 }
 
@@ -159,13 +181,12 @@ fn describe(event: &Event) -> Option<String> {
         } => format!(
             "the map was reset to the content of other keepers; commands dropped here: {dropped}"
         ),
-        Event::Merged {
-            resubmitted,
-            dropped,
-            ..
-        } => format!(
-            "the map existed twice and was merged; commands handed over: {resubmitted}, dropped: {dropped}"
-        ),
+        Event::Merged { resubmitted, .. } => {
+            format!("the map existed twice and was merged; commands handed over: {resubmitted}")
+        }
+        Event::Displaced { writes } => {
+            format!("writes that conflicted in a merge and were not applied: {writes}")
+        }
         Event::Apart(_) => {
             "the map exists twice, and the two sides stay apart. Stop the keepers of the \
                             side that you do not want, and start them with empty data directories"
