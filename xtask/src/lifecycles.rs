@@ -12,11 +12,10 @@ use {
 
 /// Runs each case `runs` times on one machine and on several, and as many random `histories`.
 pub(crate) fn run(root: &Path, runs: u32, histories: u32) -> Result<()> {
-    let jobs = std::env::var("MOSAIK_LIFECYCLE_JOBS").unwrap_or_else(|_| "32".into());
+    // Unoptimised nodes would make processor time the limit.
     check(
-        tests(root)
-            .args(["keep_one_history", "--test-threads=1"])
-            .env("MOSAIK_LIFECYCLE_JOBS", jobs)
+        tests(root, "release")
+            .args(["keep_one_history", "--test-threads=3"])
             .env("MOSAIK_LIFECYCLE_RUNS", runs.to_string())
             .env("MOSAIK_LIFECYCLE_HISTORIES", histories.to_string()),
     )
@@ -29,18 +28,18 @@ pub(crate) fn upgrade(root: &Path, old: &Path) -> Result<()> {
         .canonicalize()
         .map_err(|error| Error::other(format!("{}: {error}", old.display())))?;
     check(
-        tests(root)
+        tests(root, "test")
             .arg("lifecycles::released")
             .env("MOSAIK_OLD_TOOL", old),
     )
 }
 
-fn tests(root: &Path) -> Command {
+fn tests(root: &Path, profile: &str) -> Command {
     let mut command = cargo::fresh();
     // Selecting one package would rebuild the dependencies with other features.
     command
         .args(["test", "--workspace", "--test", "tool", "--locked"])
-        .args(["--", "--nocapture"])
+        .args(["--profile", profile, "--", "--nocapture"])
         .current_dir(root);
     command
 }

@@ -356,7 +356,7 @@ fn a_merge_keeps_transactions_and_reports_conflicts(world: &World) {
             .process
             .said()
             .iter()
-            .any(|line| counts(line, "dropped"))
+            .any(|line| counts(line, "displaced"))
     });
 }
 

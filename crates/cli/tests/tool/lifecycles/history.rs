@@ -240,7 +240,9 @@ impl<'w> History<'w> {
             return false;
         };
         let logged = self.world.logged();
-        let reports = logged.iter().filter(|line| counts(line, "dropped"));
+        let reports = logged
+            .iter()
+            .filter(|line| counts(line, "dropped") || counts(line, "displaced"));
         self.oracle.agreed(&members, content, reports.count());
         is_written && members == self.running()
     }

@@ -2,11 +2,21 @@
 
 use {
     super::world::{Layout, World},
-    std::{str::FromStr, sync::Mutex, thread, time::Duration},
+    std::{
+        str::FromStr,
+        sync::{
+            Mutex,
+            atomic::{AtomicUsize, Ordering},
+        },
+        thread,
+        time::Duration,
+    },
 };
 
-/// Starting processes is the expensive part of a run, so workers do not all begin at once.
-const STAGGER: Duration = Duration::from_millis(400);
+/// How many jobs may run however busy the machine is.
+const MIN_JOBS: usize = 5;
+/// The jobs of all tests in this process.
+static RUNNING: AtomicUsize = AtomicUsize::new(0);
 
 /// Reads the environment variable `MOSAIK_LIFECYCLE_<name>`.
 pub(super) fn setting<T: FromStr>(name: &str) -> Option<T> {
@@ -20,21 +30,19 @@ pub(super) fn setting<T: FromStr>(name: &str) -> Option<T> {
 pub(super) fn run_all<F: FnOnce(&World) + Send>(jobs: Vec<(String, Layout, F)>) {
     assert!(!jobs.is_empty(), "the settings select nothing to run");
     let total = jobs.len();
-    let jobs = Mutex::new(jobs.into_iter());
+    let limit = setting("JOBS").unwrap_or(64).max(1);
     let failed = Mutex::new(Vec::new());
-    let next = || jobs.lock().expect("the jobs").next();
-    let work = || {
-        while let Some((name, layout, job)) = next() {
-            let name = format!("{name} ({layout:?})");
-            if !passes(&name, layout, job) {
-                failed.lock().expect("the failures").push(name);
-            }
-        }
-    };
     thread::scope(|scope| {
-        for _ in 0..setting("JOBS").unwrap_or(12).clamp(1, total) {
-            scope.spawn(work);
-            thread::sleep(STAGGER);
+        for (name, layout, job) in jobs {
+            admit(limit);
+            let failed = &failed;
+            scope.spawn(move || {
+                let name = format!("{name} ({layout:?})");
+                if !passes(&name, layout, job) {
+                    failed.lock().expect("the failures").push(name);
+                }
+                RUNNING.fetch_sub(1, Ordering::Relaxed);
+            });
         }
     });
     let failed = failed.into_inner().expect("the failures");
@@ -56,4 +64,36 @@ fn passes(name: &str, layout: Layout, job: impl FnOnce(&World) + Send) -> bool {
         let thread = thread.spawn_scoped(scope, run).expect("a thread");
         thread.join().is_ok()
     })
+}
+
+/// Waits until there is room for another job. The nodes use default timeouts, which `TIME_FACTOR`
+/// does not extend, so the tests must not overload the machine.
+fn admit(limit: usize) {
+    static TURN: Mutex<()> = Mutex::new(());
+    loop {
+        let is_busy = is_busy();
+        let _turn = TURN.lock().expect("the turn");
+        let running = RUNNING.load(Ordering::Relaxed);
+        if running < limit && (running < MIN_JOBS || !is_busy) {
+            RUNNING.fetch_add(1, Ordering::Relaxed);
+            // A job needs most of its processor time only after its group has formed.
+            thread::sleep(Duration::from_millis(400));
+            return;
+        }
+    }
+}
+
+/// Samples the run queue for a moment. Returns `true` if the system does not show it.
+fn is_busy() -> bool {
+    const SAMPLES: usize = 10;
+    let runnable = (0..SAMPLES).map(|_| {
+        thread::sleep(Duration::from_millis(30));
+        let load = std::fs::read_to_string("/proc/loadavg").ok()?;
+        load.split([' ', '/']).nth(3)?.parse::<usize>().ok()
+    });
+    let processors = thread::available_parallelism().map_or(1, usize::from);
+    // The sampling thread counts too.
+    runnable
+        .sum::<Option<usize>>()
+        .is_none_or(|sum| sum > SAMPLES * (3 * processors + 1))
 }

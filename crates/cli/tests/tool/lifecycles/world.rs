@@ -169,8 +169,16 @@ impl World {
         let nodes = self.group(machine, &["status", "--json"]);
         let node: serde_json::Value = serde_json::from_str(&nodes[0]).expect("a status");
         let group = node["groups"][0]["id"].as_str().expect("a group");
-        self.group(machine, &["recover", "--yes", group]);
-        self.remark("recovered by command");
+        let mut tool = self.tool(machine, &["group", "recover", "--yes", group]);
+        if tool.wait(patience(60.0)).success() {
+            self.remark("recovered by command");
+        } else {
+            // The group may have continued by itself in the meantime.
+            assert!(
+                has_said(&tool, "the group has a leader"),
+                "the advice does not help"
+            );
+        }
     }
 
     /// Sends a signal and waits for the process to end, successfully unless it was killed.
