@@ -395,6 +395,7 @@ fn readers_are_told_that_the_keepers_are_gone(world: &World, signal: &str) {
     let keeper = world.keeper(0, &[]);
     world.shell("set", &["k", "1"]);
     let mut reader = Client::online(world, 1, &Kind::Reader, None);
+    let mut script = Client::online(world, 4, &Kind::WriterWithoutVote, None);
     let watcher = world.map(2, "watch", &[]);
     let timeout = patience(10.0).as_secs().to_string();
     let mut impatient = world.map(3, "watch", &["--timeout", &timeout]);
@@ -404,6 +405,7 @@ fn readers_are_told_that_the_keepers_are_gone(world: &World, signal: &str) {
     let ended = Instant::now();
     let are_told = holds_within(promised(10.0), || {
         reader.status().stall.is_some()
+            && script.status().stall.is_some()
             && has_said(&reader.process, ADVICE)
             && has_said(&watcher, ADVICE)
     });
@@ -412,7 +414,15 @@ fn readers_are_told_that_the_keepers_are_gone(world: &World, signal: &str) {
     let error = reader
         .ask::<Content>(&Request::ReadStrong)
         .expect_err("no keeper runs");
-    assert!(error.text.contains(ADVICE), "{error:?}");
+    let rejected = script
+        .ask::<bool>(&insert("k", 2))
+        .expect_err("no keeper runs");
+    for text in [error.text, rejected.text] {
+        assert!(
+            text.contains("1 of 1 voters missing") && text.contains(ADVICE),
+            "{text}"
+        );
+    }
     assert_eq!(reader.get::<Content>(&Request::Read), content(&[("k", 1)]));
     assert_eq!(impatient.wait(patience(60.0)).code(), Some(124));
 }

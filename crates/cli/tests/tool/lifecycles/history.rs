@@ -223,6 +223,14 @@ impl<'w> History<'w> {
     /// whether all writes succeeded and all running members agree.
     fn exercise(&mut self) -> bool {
         let online: Vec<_> = self.settle().into_keys().collect();
+        // A stalled writer tries too: if its write is rejected, it must never appear.
+        if let Some(stalled) = self
+            .running_voters()
+            .into_iter()
+            .find(|at| !online.contains(at))
+        {
+            self.write(stalled, &format!("w{}", self.writes + 1));
+        }
         let mut is_written = true;
         for &member in &online {
             if self.roles[&member].votes || member == DESK {
