@@ -259,6 +259,10 @@ impl<S: State> Carrier for Store<S> {
         self.journal.lock().forget(upto);
     }
 
+    fn has_leases(&self) -> bool {
+        S::HAS_LEASES
+    }
+
     fn is_portable_term(&self, term: Term) -> bool {
         !S::HAS_LEASES || term.epoch() == 0
     }

@@ -33,6 +33,9 @@ pub(crate) trait Carrier: Any + Send + Sync {
     /// The commands up to this one were compacted, and will never be handed over.
     fn forget(&self, upto: u64);
 
+    /// Whether commands name leases by numbers, which mean something else after a merge.
+    fn has_leases(&self) -> bool;
+
     /// Whether a legacy member applies the commands of this term as this version does.
     fn is_portable_term(&self, term: Term) -> bool;
 

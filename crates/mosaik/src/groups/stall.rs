@@ -39,7 +39,7 @@ impl fmt::Display for Stall {
         match self.writers_needed {
             0 => f.write_str(". Start or reconnect them. If they are gone for good,")?,
             1 => {
-                f.write_str(". Start one more writer that votes (such as `mosaik map keep`), or")?
+                f.write_str(". Start one more writer that votes (such as `mosaik map keep`), or")?;
             }
             n => write!(
                 f,

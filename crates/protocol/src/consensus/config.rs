@@ -102,6 +102,9 @@ pub struct Config {
     pub max_voters: u32,
     /// What to do when another lineage of the group wins. Resubmit.
     pub merge: MergePolicy,
+    /// Whether commands that still wait for a leader fail when the state is replaced by a merge,
+    /// because they may refer to the old state. No.
+    pub merge_fails_proposals: bool,
     /// Whether an idle group goes silent and leans on the driver to tell when a link is lost.
     pub quiesce: bool,
     /// Bytes of commands the core puts into one entry at most, unless one proposal alone is
@@ -145,6 +148,7 @@ impl Config {
             min_voters: 1,
             max_voters: 5,
             merge: MergePolicy::Resubmit,
+            merge_fails_proposals: false,
             quiesce: true,
             batch_bytes: 256 << 10,
             proposal_bytes: 16 << 20,
@@ -172,13 +176,6 @@ impl Config {
     /// How long a member is without a majority before it reports a stall.
     pub(super) fn stall_timeout(&self) -> Duration {
         self.election_timeout + self.heartbeat_interval * 2
-    }
-
-    /// How long a member waits for peers before it begins a lineage. A peer that discovery shows but
-    /// that has not been heard gets more time, though not enough for a stranger to block the group.
-    pub(super) fn look_around(&self, heard_everyone: bool) -> Duration {
-        self.bootstrap_delay
-            .saturating_mul(if heard_everyone { 1 } else { 2 })
     }
 
     /// What is wrong with this configuration, if anything is.

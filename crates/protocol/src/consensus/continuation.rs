@@ -12,6 +12,7 @@ use {
         membership::Standing,
         mutants::mutant,
         profile::Fate,
+        survey::Report,
     },
     mosaik_primitives::time::Instant,
 };
@@ -123,8 +124,16 @@ impl Core {
         if let Some(source) = self.better_copy().filter(|_| needs_copy && !skips) {
             self.copy_from(source, out);
         } else if self.log.last_index().is_zero() {
-            // The members that had the state went away before they had sent any of it.
-            if self.leaderless_for() >= self.config.death_timeout() {
+            // The members with the state went away before they had sent any of it. A durable member that
+            // a leader has written to may be a voter without knowing it, and stays until it is told.
+            let may_forget = recovering
+                || has_begun
+                || self.config.process.is_some()
+                || self.storing.hard().term.is_zero();
+            if may_forget
+                && !self.fellows().any(Report::has_state)
+                && self.leaderless_for() >= self.config.death_timeout()
+            {
                 self.forget_lineage(out);
             }
         } else if recovering {
@@ -164,7 +173,7 @@ impl Core {
         let waited = self.leaderless_for();
         // A peer that is still connecting may hold a better copy, or may have continued already.
         let heard_all = self.has_heard_everyone();
-        let looked_around = waited >= self.config.look_around(heard_all);
+        let looked_around = waited >= self.look_around();
         match grounds {
             Grounds::TieBreaker => {
                 let partner = self.storing.hard().history.outvotes;
@@ -218,7 +227,7 @@ impl Core {
         let writers_needed = (self.config.min_voters as usize).saturating_sub(voters);
         if writers_needed == 0 && (is_late || gathering.peers.iter().all(has_joined)) {
             self.gathering = None;
-        } else if is_late {
+        } else if is_late && self.log.membership().learners().len() < writers_needed {
             self.set_stall(
                 Some(Stall {
                     missing: Vec::new(),

@@ -231,6 +231,7 @@ impl Core {
     ///
     /// `now` should never go back; it is taken as standing still when it does.
     pub fn handle(&mut self, now: Instant, input: Input, out: &mut Outputs) {
+        self.discount_pause(now);
         self.now = self.now.max(now);
         if matches!(self.role, Role::Stopped) {
             refuse(input, out);
@@ -271,6 +272,7 @@ impl Core {
             Input::Transfer(to) => self.on_transfer(to),
             Input::Vote(preference) => self.take_part(preference),
             Input::Leave => self.begin_to_stop(Intent::Leave),
+            Input::Connecting(connecting) => self.survey.connecting = connecting,
             Input::Stop => self.on_stop(),
             Input::Process { member, running } => self.on_process(member, running, out),
             Input::SetAside => self.on_set_aside(),

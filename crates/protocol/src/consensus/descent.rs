@@ -186,7 +186,7 @@ impl Core {
         self.foreign.clear();
         self.later.clear();
         self.fetches.give_up(|_| true);
-        self.reads.requeue();
+        self.reads.change_lineage();
         self.proposals.change_lineage(out);
         out.push(Output::Event(Event::Followed {
             from,
@@ -239,6 +239,10 @@ impl Core {
         out: &mut Outputs,
     ) {
         let (from, commands) = (self.lineage(), self.committed_commands());
+        if self.config.merge_fails_proposals {
+            self.proposals
+                .expire(mosaik_primitives::time::Instant::FAR_FUTURE, out);
+        }
         self.leave_lineage(out);
         out.push(Output::Event(Event::Merged {
             from,

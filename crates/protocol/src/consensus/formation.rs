@@ -244,7 +244,7 @@ impl Core {
     }
 
     fn found_if_due(&mut self, me: Member, out: &mut Outputs) {
-        let delay = self.config.look_around(self.has_heard_everyone());
+        let delay = self.look_around();
         let now = self.now;
         let Role::Fresh(fresh) = &mut self.role else {
             return;

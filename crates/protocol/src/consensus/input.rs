@@ -107,6 +107,9 @@ pub enum Input {
     Remove(Member),
     /// Whether a proven member of the group refuses this node. A refused node does not found.
     Refused(bool),
+    /// Whether a peer that discovery shows in the group is certainly alive, and not known to be a
+    /// stranger. Until it is heard, this member waits longer before it begins a lineage.
+    Connecting(bool),
     /// The process is about to end. A member in memory leaves. A durable one keeps its data, and its
     /// vote unless it is one of two durable voters. Ends with [`Event::Left`].
     Stop,

@@ -449,7 +449,7 @@ impl Core {
             return true;
         }
         let grace = retired.grace;
-        if waited > self.config.stall_timeout() * 2 {
+        if waited > self.config.stall_timeout() {
             self.set_stall(Some(super::Stall::default()), out);
         }
         if self.is_sealed() && waited > grace && !self.is_observer() {
@@ -495,7 +495,7 @@ impl Core {
         self.foreign.clear();
         self.later.clear();
         self.following = super::election::Following::default();
-        self.reads.requeue();
+        self.reads.change_lineage();
         self.proposals.change_lineage(out);
     }
 }

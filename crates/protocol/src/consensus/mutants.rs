@@ -216,6 +216,10 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "last-voter-runs-off",
         "the last voter stops before its readers have its log",
     ),
+    (
+        "read-outlives-lineage",
+        "a strong read is answered at an index of the lineage that was left",
+    ),
 ];
 
 #[cfg(feature = "mutants")]

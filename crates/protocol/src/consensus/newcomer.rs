@@ -16,6 +16,17 @@ impl Core {
         reports.filter(|report| report.has_state() && !is_orphan(report))
     }
 
+    /// Time in which the process did not run is no time spent looking for peers. A member without a
+    /// lineage is ticked at least every heartbeat, so a much longer gap is a pause.
+    pub(super) fn discount_pause(&mut self, now: mosaik_primitives::time::Instant) {
+        if let Role::Fresh(fresh) = &mut self.role
+            && let gap = now.since(self.now)
+            && gap > self.config.heartbeat_interval * 2
+        {
+            fresh.since += gap.saturating_sub(self.config.heartbeat_interval);
+        }
+    }
+
     pub(super) fn must_not_found(&self) -> bool {
         let is_told_to = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
         self.refused

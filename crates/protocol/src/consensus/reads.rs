@@ -103,6 +103,16 @@ impl Reads {
         }
     }
 
+    /// A read index means nothing in another lineage, so even allowed reads have to ask again.
+    pub(super) fn change_lineage(&mut self) {
+        self.requeue();
+        if mutant!("read-outlives-lineage") {
+            return;
+        }
+        let ready = self.ready.drain(..).map(|(_, waiting)| waiting).collect();
+        self.take_back(ready);
+    }
+
     pub(super) fn take_back(&mut self, reads: Vec<Waiting>) {
         for waiting in reads.into_iter().rev() {
             self.queue.push_front(waiting);

@@ -84,6 +84,7 @@ impl Core {
         self.leaderless = None;
         self.gathering = None;
         self.installing = None;
+        self.reads.change_lineage();
         out.push(Output::Event(Event::Continued {
             from: parent,
             into: lineage,

@@ -53,6 +53,8 @@ pub(super) struct Survey {
     /// The membership for which the hard state lists the volatile voters.
     noted: Option<LogIndex>,
     ask_at: Instant,
+    /// See [`Input::Connecting`](super::Input::Connecting).
+    pub(super) connecting: bool,
 }
 
 impl Core {
@@ -104,6 +106,11 @@ impl Core {
             })
     }
 
+    /// Whether a hello has come over the current link to this peer.
+    pub fn has_heard(&self, peer: &PeerKey) -> bool {
+        self.survey.reports.contains_key(peer)
+    }
+
     /// The peers in reach that belong to this member's lineage.
     pub(super) fn fellows(&self) -> impl Iterator<Item = &Report> {
         self.in_reach()
@@ -123,6 +130,19 @@ impl Core {
             .map(|member| member.peer)
             .collect();
         self.links.is_subset(&known) && self.discovered.is_subset(&known)
+    }
+
+    /// How long to wait for peers before beginning a lineage. An unheard peer gets more time, and
+    /// much more if it is certainly alive. The wait is bounded, so strangers cannot block a group.
+    pub(super) fn look_around(&self) -> core::time::Duration {
+        let factor = if self.has_heard_everyone() {
+            1
+        } else if self.survey.connecting {
+            10
+        } else {
+            2
+        };
+        self.config.bootstrap_delay.saturating_mul(factor)
     }
 
     /// `None` unless the voter is known to keep its state in memory.

@@ -23,6 +23,7 @@ mod limits;
 mod merging;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod newcomers;
 mod rereading;
 mod restoring;
 mod time;

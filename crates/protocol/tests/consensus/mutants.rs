@@ -10,7 +10,7 @@ use {
 
 /// Faults that take a whole group's story to show. The simulator has a scenario for each, and fails
 /// where it does not notice every fault there is.
-const SIMULATOR_ONLY: [&str; 21] = [
+const SIMULATOR_ONLY: [&str; 22] = [
     "futile-term-shuts-out",
     "member-believes-those-behind",
     "slow-clock-shuts-out",
@@ -32,6 +32,7 @@ const SIMULATOR_ONLY: [&str; 21] = [
     "restore-catches-up",
     "pair-keeps-its-votes",
     "last-voter-runs-off",
+    "read-outlives-lineage",
 ];
 
 /// What breaks, in the order of its cost.

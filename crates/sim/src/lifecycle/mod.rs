@@ -150,7 +150,7 @@ impl History {
             }
             (5, _) => self.world.pause(node, None),
             (6 | 7, _) if can_restore && self.world.nodes[node].copies.is_empty() => {
-                self.world.copy(node)
+                self.world.copy(node);
             }
             (6 | 7, _) if can_restore => {
                 self.world.restore(node);

@@ -198,6 +198,9 @@ impl Member {
                         code: code_of(&reason),
                     },
                 );
+                if let Some(bond) = self.bonds.get_mut(&peer_key(&peer)) {
+                    bond.evidence.is_stranger = code_of(&reason) != close::UnknownPeer::REASON.code;
+                }
                 return self.refused(peer, reason, Side::Local);
             }
         };

@@ -148,6 +148,8 @@ impl Member {
         } else {
             join.core.process = Some(io.process());
         }
+        let carrier = join.machine.carrier();
+        join.core.merge_fails_proposals = carrier.is_some_and(|carrier| carrier.has_leases());
         let observes = join.core.preference == consensus::Preference::Observer;
         let mut outputs = Outputs::new();
         let core = match Core::new(join.core.clone(), restored, io.now, &mut outputs) {
@@ -350,7 +352,17 @@ impl Member {
     /// The core's deadline has come.
     pub(super) fn on_core_timer(&mut self, io: &mut Io) {
         self.timer = None;
-        self.handle(Input::Tick, io);
+        if self.core.is_leader() {
+            return self.handle(Input::Tick, io);
+        }
+        // Every input is also a tick.
+        let mut bonds = self.bonds.values();
+        let connecting = bonds.any(|bond| {
+            !bond.evidence.is_stranger
+                && !self.core.has_heard(&peer_key(&bond.peer))
+                && io.links.path(&bond.peer).is_some()
+        });
+        self.handle(Input::Connecting(connecting), io);
     }
 
     /// The end of a round: proposes what has come together, confirms what is stored, and shows

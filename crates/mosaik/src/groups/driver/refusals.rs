@@ -17,6 +17,8 @@ pub(super) struct Evidence {
     pub(super) is_proven: bool,
     /// Its latest answer was `NotAllowed`.
     pub(super) refuses_us: bool,
+    /// We refused its proof or its tickets.
+    pub(super) is_stranger: bool,
     /// The nonce of its latest attempt that we refused and sent our own proof for.
     pub(super) answered: u64,
 }

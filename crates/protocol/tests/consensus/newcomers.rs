@@ -1,0 +1,31 @@
+//! How long a newcomer looks for members before it founds.
+
+use {
+    crate::cluster::peer,
+    mosaik_primitives::time::Instant,
+    mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, Restored, Token},
+};
+
+/// Seconds after which a newcomer that hears nobody founds. Its process stands still at first.
+fn founds_after(inputs: Vec<Input>, pause_ms: u64) -> u64 {
+    let config = Config::new(GroupKeyId([9; 32]), peer(1), 1, 1);
+    let mut out = Vec::new();
+    let mut core = Core::new(config, Restored::default(), Instant::ZERO, &mut out).unwrap();
+    for input in inputs.into_iter().chain([Input::Persisted(Token(1))]) {
+        core.handle(Instant::ZERO, input, &mut out);
+    }
+    let founded = (pause_ms..60_000).step_by(100).find(|ms| {
+        core.handle(Instant::from_millis(*ms), Input::Tick, &mut out);
+        !core.status().lineage.is_none()
+    });
+    founded.expect("nobody can block founding") / 1_000
+}
+
+#[test]
+fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
+    let listed = || Input::Discovered(vec![peer(2)]);
+    assert_eq!(founds_after(vec![], 0), 3);
+    assert_eq!(founds_after(vec![], 9_500), 12);
+    assert_eq!(founds_after(vec![listed()], 0), 6);
+    assert_eq!(founds_after(vec![listed(), Input::Connecting(true)], 0), 30);
+}
