@@ -243,6 +243,17 @@ impl Attempt {
             disposal.lift(shared).await?;
         }
         let asked = Instant::now();
+        let held = self.request().await?;
+        // The lease counts from the request, which may have spent most of it waiting for a leader.
+        // Asking again renews it.
+        if held.is_some() && asked.elapsed() > self.lease / RENEWALS {
+            return self.request().await;
+        }
+        Ok(held)
+    }
+
+    async fn request(&mut self) -> Result<Option<Held>, Error<()>> {
+        let asked = Instant::now();
         self.is_on = true;
         let acquired = self.target.submit(LeaseOperation::Acquire {
             attempt: self.name(),

@@ -271,3 +271,19 @@ async fn numbers_and_updates_of_many_at_once_all_count() {
     assert_eq!(removed.expect("it is written"), None);
     assert!(!maps[0].contains_key(&2));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiting_for_a_leader_does_not_use_up_the_lease() {
+    let node = node(network_id()).await;
+    let consensus = mosaik::groups::ConsensusConfig::builder()
+        .with_bootstrap_delay(LEASE)
+        .with_forward_timeout(LEASE * 10)
+        .build()
+        .expect("it is valid");
+    let config = mosaik::collections::CollectionConfig::default().with_consensus(consensus);
+    let lock = Lock::new_with_config(&node, "lock", config).with_lease(LEASE);
+    let guard = within("the lock", lock.acquire())
+        .await
+        .expect("it is granted");
+    assert!(guard.is_held());
+}
