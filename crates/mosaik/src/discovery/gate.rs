@@ -130,7 +130,7 @@ impl Gate {
         let expel = |peer: &PeerId| {
             tracing::debug!(peer = %peer.fmt_short(), "takes no part in discovery any more");
             state.remove(peer);
-            gossip.part(peer);
+            gossip.part();
         };
         loop {
             tokio::select! {

@@ -70,6 +70,7 @@ pub(super) struct Gossip {
     layer: Arc<Mutex<Layer>>,
     commands: mpsc::Sender<Command>,
     state: Arc<State>,
+    #[cfg(test)]
     talking: Talking,
 }
 
@@ -149,6 +150,7 @@ impl Gossip {
                 layer: shared_layer,
                 commands,
                 state,
+                #[cfg(test)]
                 talking,
             },
             news,
@@ -168,11 +170,10 @@ impl Gossip {
         }
     }
 
-    /// Has a peer hear nothing more.
-    pub(super) fn part(&self, peer: &PeerId) {
-        if self.talking.lock().contains(peer) {
-            self.command(Command::Part);
-        }
+    /// Makes the overlay forget a peer that has lost its admission. This is needed even if the peer
+    /// is no neighbour: the overlay also keeps spare peers, and dials them without asking the gate.
+    pub(super) fn part(&self) {
+        self.command(Command::Part);
     }
 
     /// Has the subscription lag, `unnoticed` having been a neighbour that went meanwhile.
