@@ -133,7 +133,8 @@ async fn survivor(args: &RecoverArgs) -> Result<Member, Failure> {
         let best = best.expect("a group is found through a member");
         // A stall names this command a few seconds before its missing voters count as lost.
         let group = &best.group;
-        let is_early = is_stalled && !works(group) && can_lead(group) && group.not_alone.is_some();
+        let is_early =
+            is_stalled && group.leader.is_none() && can_lead(group) && group.not_alone.is_some();
         if !is_early || started.elapsed() > SETTLING {
             return Ok(best);
         }
@@ -174,7 +175,7 @@ async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
     let after = target.recover(group.id).await?;
     say!(
         "group {id} continues from this node, with {} commands. Other members join it when they are \
-         started",
+         started. If this node runs from a backup, start them one at a time",
         units::count(after.last.unwrap_or(0))
     );
     Ok(())

@@ -87,7 +87,7 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     };
     let outcome = tokio::select! {
         outcome = work => outcome,
-        never = tell_events(&map) => match never {},
+        never = tell_events(&map, runs_on) => match never {},
         () = output::reader_left() => Ok(()),
         () = interrupted() => if runs_on { Ok(()) } else { Err(Failure::interrupted()) },
     };
@@ -130,13 +130,23 @@ async fn tell_other_settings(directory: &Path, name: &str, min_keepers: u32) {
     }
 }
 
-/// Reports on standard error what happens to the map as a whole.
-async fn tell_events(map: &JsonMap) -> Infallible {
+/// Reports on standard error what happens to the map as a whole. Conflicts are optional, because
+/// every process that joins learns of all earlier ones.
+async fn tell_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
     let mut events = map.events();
     let current = || map.status().stall.map(Event::Stalled);
     let mut event = current();
     let mut told = 0;
+    let mut apart_from = None;
     loop {
+        event.take_if(|event| match event {
+            Event::Displaced { .. } => !with_conflicts,
+            // A stall has the better advice.
+            Event::Apart(other) => {
+                current().is_some() || apart_from.replace(*other) == Some(*other)
+            }
+            _ => false,
+        });
         if let Some(text) = event.as_ref().and_then(describe) {
             say!("{text}");
         }
@@ -189,7 +199,8 @@ fn describe(event: &Event) -> Option<String> {
         }
         Event::Apart(_) => {
             "the map exists twice, and the two sides stay apart. Stop the keepers of the \
-                            side that you do not want, and start them with empty data directories"
+                            side that you do not want, keep their data directories as a backup, and \
+                            restart them with new ones"
                 .to_owned()
         }
         _ => return None,

@@ -47,10 +47,12 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     if draws && is_terminal {
         return;
     }
-    // Gossip warns of each peer that closed before it did, which is how every process ends.
+    // Gossip and QUIC warn whenever a peer exits. `mosaik map` reports stalls and conflicts itself.
+    let muted = "iroh_gossip=error,noq_proto=error,mosaik::groups::stall=error,\
+                 mosaik::collections::displaced=error";
     let default = if quiet { "error" } else { "warn" };
-    let filter = std::env::var(EnvFilter::DEFAULT_ENV)
-        .unwrap_or_else(|_| format!("{default},iroh_gossip=error"));
+    let filter =
+        std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_else(|_| format!("{default},{muted}"));
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::builder().parse_lossy(filter))
         .with_writer(|| Unfailing(std::io::stderr()))

@@ -245,6 +245,7 @@ impl<S: State> Carrier for Store<S> {
             metrics.displaced.increment(displaced);
         }
         tracing::warn!(
+            target: "mosaik::collections::displaced",
             group = metrics.map(|metrics| metrics.group.as_str()),
             kind = S::KIND,
             displaced,

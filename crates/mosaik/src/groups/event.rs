@@ -106,6 +106,8 @@ pub enum Event {
     /// or both sides have compacted their logs and can no longer hand over their commands. To
     /// resolve this, let the nodes of one side join with
     /// [`MergePolicy::Discard`](super::MergePolicy::Discard).
+    ///
+    /// Also reported if one side was restored from a backup, see [`Stall::restore_conflict`].
     Apart(Digest),
     /// The group cannot continue. Reported again if the cause changes.
     Stalled(Stall),

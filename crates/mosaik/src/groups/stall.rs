@@ -23,11 +23,30 @@ pub struct Stall {
     /// How many more voting writers must start for the group to continue by itself. Zero if new
     /// writers do not help.
     pub writers_needed: usize,
+    /// How many of the missing voters are running, but lost their vote because they started from a
+    /// backup or without their data.
+    pub restarted: usize,
+    /// Set if no voters are missing, but the group runs both from a restored backup and from the
+    /// data that the backup was to replace. Holds the leaders of the two sides, in that order.
+    pub restore_conflict: Option<(PeerId, PeerId)>,
 }
 
 impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the group cannot continue: ")?;
+        // Groups in different networks can have the same id.
+        let (group, network) = (self.group.short(), self.network.short());
+        if let Some((restored, earlier)) = self.restore_conflict {
+            let (restored, earlier) = (restored.fmt_short(), earlier.fmt_short());
+            return write!(
+                f,
+                "it runs twice, from a restored backup (leader {restored}) and from the data before \
+                 that restore (leader {earlier}). The sides stay apart, and both refuse writes. Stop \
+                 every node of one side; `mosaik group status -n {network}` lists them. Keep their data \
+                 directories, which may hold writes that the other side lacks, and restart them with \
+                 new ones"
+            );
+        }
         if self.missing.is_empty() {
             f.write_str("too few voters are reachable")?;
         } else {
@@ -35,6 +54,12 @@ impl fmt::Display for Stall {
             let names = names.collect::<Vec<_>>().join(", ");
             let (missing, voters) = (self.missing.len(), self.voters);
             write!(f, "{missing} of {voters} voters missing ({names})")?;
+        }
+        if let restarted @ 1.. = self.restarted {
+            write!(
+                f,
+                ", including {restarted} that restarted from a backup or without data"
+            )?;
         }
         match self.writers_needed {
             0 => f.write_str(". Start or reconnect them. If they are gone for good,")?,
@@ -46,8 +71,6 @@ impl fmt::Display for Stall {
                 ". Start {n} more writers that vote (such as `mosaik map keep`), or"
             )?,
         }
-        // Groups in different networks can have the same id.
-        let (group, network) = (self.group.short(), self.network.short());
         write!(
             f,
             " run `mosaik group recover {group} -n {network}` on a machine where a voting writer runs"

@@ -79,20 +79,12 @@ impl Core {
         {
             return Some(Grounds::Ended);
         }
-        let is_copy = |voter: &Member| {
-            let mut members = self
-                .fellows()
-                .map(|report| report.member)
-                .chain([self.me()]);
-            members.any(|now| now.peer == voter.peer && now.incarnation > voter.incarnation)
-        };
         // An explicit restore overrules voters that hold their state only in memory.
         let is_overruled = |voter: &Member| history.restored_at != 0 && self.fate(voter).is_some();
         if membership.voters().len() >= self.config.min_voters as usize
-            && membership
-                .voters()
-                .iter()
-                .all(|voter| is_copy(voter) || self.has_ended(voter) || is_overruled(voter))
+            && membership.voters().iter().all(|voter| {
+                self.has_restarted(voter) || self.has_ended(voter) || is_overruled(voter)
+            })
         {
             return Some(Grounds::Copies);
         }
@@ -230,9 +222,9 @@ impl Core {
         } else if is_late && self.log.membership().learners().len() < writers_needed {
             self.set_stall(
                 Some(Stall {
-                    missing: Vec::new(),
                     voters,
                     writers_needed,
+                    ..Stall::default()
                 }),
                 out,
             );

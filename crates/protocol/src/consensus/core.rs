@@ -22,6 +22,7 @@ use {
         proposals::Proposals,
         reads::Reads,
         resubmit::Retired,
+        rival::Rival,
         state::{HardState, SnapshotMeta},
         stopping::{Intent, Stopping},
         storing::Storing,
@@ -113,6 +114,7 @@ pub struct Core {
     pub(super) survey: Survey,
     pub(super) leaderless: Option<Box<Leaderless>>,
     pub(super) gathering: Option<Gathering>,
+    pub(super) rival: Option<Box<Rival>>,
     /// The stall that was reported last.
     pub(super) stall: Option<Stall>,
     /// See [`Input::Refused`].
@@ -203,6 +205,7 @@ impl Core {
             survey: Survey::default(),
             leaderless: None,
             gathering: None,
+            rival: None,
             stall: None,
             refused: false,
             storing: Storing::new(hard, log.last_index()),
@@ -294,6 +297,7 @@ impl Core {
         }
         self.leaderless_tick(out);
         self.survey_tick(out);
+        self.rival_tick(out);
         self.fetches.again_at.take_if(|at| *at <= self.now);
 
         self.ask_to_vote(out);
@@ -313,8 +317,10 @@ impl Core {
             self.update_survey(out);
         }
         self.track_leader();
-        if self.following.leader.is_some() && self.gathering.is_none() {
-            self.set_stall(None, out);
+        if let Some(leader) = self.following.leader
+            && self.gathering.is_none()
+        {
+            self.report_rival(leader, out);
         }
         self.storing.flush(out);
     }
@@ -338,6 +344,7 @@ impl Core {
             asking,
             gathering.filter(|until| *until > self.now),
             self.leaderless.as_ref().map(|state| state.look_at),
+            self.rival.as_ref().map(|rival| rival.probe_at),
             self.fetches.again_at,
             self.proposals.deadline(),
             self.reads.deadline(can_ask),

@@ -349,6 +349,7 @@ impl Core {
     pub(super) fn enter_lineage(&mut self, out: &mut Outputs) {
         self.leaderless = None;
         self.gathering = None;
+        self.rival = None;
         self.learn_ancestry();
         self.role = Role::Follower;
         self.following = super::election::Following {

@@ -46,11 +46,16 @@ impl Core {
         }
     }
 
+    /// See [`Status::suspended`](super::Status::suspended).
+    pub(super) const fn is_suspended(&self) -> bool {
+        self.gathering.is_some() || self.rival.is_some()
+    }
+
     /// Whether little enough is in the log and not committed, so that one more entry of commands
     /// may be. What others forward may be more than what this member's own proposals are, which
     /// wait here to be coalesced.
     pub(super) fn has_room(&self, entries: usize) -> bool {
-        self.gathering.is_none()
+        !self.is_suspended()
             && self.log.last_index().distance(self.commit) < entries as u64
             && self.log.bytes_after(self.commit) < limits::BACKLOG_BYTES
     }

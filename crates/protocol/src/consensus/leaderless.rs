@@ -7,6 +7,7 @@ use {
         ids::Member,
         input::{Event, Output, Outputs},
         mutants::mutant,
+        rival::Generations,
     },
     core::time::Duration,
     mosaik_primitives::time::Instant,
@@ -21,6 +22,10 @@ pub struct Stall {
     pub voters: usize,
     /// How many more writers let the group continue by itself; 0 if new writers do not help.
     pub writers_needed: usize,
+    /// How many of the missing voters run again as new members, from a copy or an empty store.
+    pub restarted: usize,
+    /// Set if the cause is another generation of the group, not missing voters.
+    pub generations: Option<Generations>,
 }
 
 #[derive(Debug)]
@@ -67,6 +72,15 @@ impl Core {
         }
         self.fellows()
             .any(|report| report.member == *voter && report.votes())
+    }
+
+    /// Whether the voter's node is this one or in reach, as a later member of this lineage.
+    pub(super) fn has_restarted(&self, voter: &Member) -> bool {
+        let mut members = self
+            .fellows()
+            .map(|report| report.member)
+            .chain([self.me()]);
+        members.any(|now| now.peer == voter.peer && now.incarnation > voter.incarnation)
     }
 
     /// Whether there is no leader, and too few voters have answered to elect one.
@@ -132,6 +146,11 @@ impl Core {
             return;
         }
         let stall = Stall {
+            restarted: missing
+                .iter()
+                .filter(|voter| self.has_restarted(voter))
+                .count(),
+            generations: None,
             missing,
             voters: voters.len(),
             writers_needed: if writers_help { lacking } else { 0 },

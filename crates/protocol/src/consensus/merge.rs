@@ -154,6 +154,7 @@ impl Core {
         if matches!(self.role, Role::Fresh(_) | Role::Stopped) || !decides {
             return;
         }
+        self.note_rival(member, lineage, hello);
         if let Some(leader) = self.following.leader
             && matches!(self.role, Role::Follower)
         {
@@ -191,11 +192,8 @@ impl Core {
             ..
         } = kinship;
         let leads = self.is_leader();
-        if generation.is_lt() || generation.is_gt() && leads {
-            // A merge would undo the restore.
-            return out.push(Output::Event(Event::Apart(lineage)));
-        }
-        if hello.sealed || generation.is_gt() || !leads && self.can_follow(hello, &kinship) {
+        // A merge of two generations would undo the restore.
+        if hello.sealed || generation.is_ne() || !leads && self.can_follow(hello, &kinship) {
             return;
         }
         let silence = self.now.since(self.following.heard);

@@ -47,6 +47,7 @@ mod receive;
 mod recovery;
 mod replicate;
 mod resubmit;
+mod rival;
 mod snapshots;
 pub mod state;
 pub mod status;
@@ -72,6 +73,7 @@ pub use {
     membership::{Membership, Preference, Replacement, Standing},
     message::{Body, Message, Strength},
     profile::{ProcessId, Profile},
+    rival::Generations,
     state::{HardState, History, SnapshotMeta},
     status::{RoleName, Status},
     wire::WireError,

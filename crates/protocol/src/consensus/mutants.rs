@@ -201,6 +201,10 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "a reader hands its lineage's commands over",
     ),
     (
+        "generations-both-write",
+        "two generations that hear each other both accept commands",
+    ),
+    (
         "generations-merge",
         "commands from before a restore are merged back in",
     ),

@@ -65,8 +65,9 @@ pub struct Status {
     pub membership_index: LogIndex,
     /// Whether the log ends in a seal.
     pub sealed: bool,
-    /// Whether this member has continued the group, and takes no commands until the others have joined.
-    pub gathering: bool,
+    /// Whether commands must wait although there may be a leader: until the other members have
+    /// joined a continuation, or while another generation has a leader.
+    pub suspended: bool,
     /// Whether the group has fallen silent, as far as this member is concerned.
     pub quiet: bool,
     /// What the leader makes of its voters. `None` while there is no leader, or none that has said it
@@ -123,7 +124,7 @@ impl Core {
             membership: self.log.membership().clone(),
             membership_index: self.log.membership_index(),
             sealed: self.seal_in_log().is_some(),
-            gathering: self.gathering.is_some(),
+            suspended: self.is_suspended(),
             quiet: match &self.role {
                 Role::Leader(leader) => leader.quiet,
                 _ => self.following.quiet,

@@ -496,3 +496,38 @@ fn a_side_that_lost_a_voter_does_not_give_way_to_one_that_was_told_of_it() {
     assert!(!greet(&mut cluster, 3));
     assert!(greet(&mut cluster, 5));
 }
+
+#[test]
+fn a_sealed_lineage_that_loses_the_winner_reports_a_stall() {
+    let mut cluster = sealed();
+    cluster.partition(&[1, 2]);
+    let waited = cluster.until("both members report a stall", |c| {
+        [1, 2]
+            .iter()
+            .all(|id| c.nodes[id].core.as_ref().unwrap().stall().is_some())
+    });
+    assert!(waited < SECOND * 10);
+}
+
+#[test]
+fn a_waiting_command_crosses_a_merge_unless_it_may_refer_to_the_old_state() {
+    for must_fail in [false, true] {
+        let mut cluster = sealed();
+        cluster.crash(2);
+        cluster
+            .nodes
+            .get_mut(&2)
+            .unwrap()
+            .config
+            .merge_fails_proposals = must_fail;
+        cluster.start(2);
+        cluster.until("it hands over again", |c| {
+            all_of(c, &[2], RoleName::Retired)
+        });
+        let proposal = cluster.propose(2, "late");
+        cluster.filter = None;
+        assert_eq!(cluster.outcome(2, proposal) == committed(16), !must_fail);
+        cluster.run(SECOND * 10);
+        assert_eq!(cluster.texts(3).contains(&"late".to_owned()), !must_fail);
+    }
+}

@@ -10,7 +10,8 @@ use {
 
 /// Faults that take a whole group's story to show. The simulator has a scenario for each, and fails
 /// where it does not notice every fault there is.
-const SIMULATOR_ONLY: [&str; 22] = [
+const SIMULATOR_ONLY: [&str; 23] = [
+    "generations-both-write",
     "futile-term-shuts-out",
     "member-believes-those-behind",
     "slow-clock-shuts-out",

@@ -1,7 +1,7 @@
 //! How long a newcomer looks for members before it founds.
 
 use {
-    crate::cluster::peer,
+    crate::cluster::{Cluster, config, peer},
     mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, Restored, Token},
 };
@@ -28,4 +28,21 @@ fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
     assert_eq!(founds_after(vec![], 9_500), 12);
     assert_eq!(founds_after(vec![listed()], 0), 6);
     assert_eq!(founds_after(vec![listed(), Input::Connecting(true)], 0), 30);
+}
+
+/// The leader may count the member already, and would wait for its vote after a restart.
+#[test]
+fn a_durable_member_that_was_admitted_keeps_its_lineage_without_any_entries() {
+    let mut cluster = Cluster::formed([1]);
+    let lineage = cluster.nodes[&1].status().lineage;
+    cluster.add(config(2));
+    cluster.until("it is admitted", |c| {
+        c.nodes[&2].status().lineage == lineage
+    });
+    cluster.filter = Some(Box::new(|_| false));
+    cluster.crash(1);
+    cluster.run(core::time::Duration::from_secs(30));
+    let status = cluster.nodes[&2].status();
+    assert!(status.last.index.is_zero());
+    assert_eq!(status.lineage, lineage);
 }

@@ -193,17 +193,46 @@ impl History {
         self.oracle.settled(&self.world)
     }
 
+    /// Where two generations block each other, restarts one of the sides with empty stores.
+    fn discard_rivals(&mut self) -> Result<(), Failure> {
+        let count = self.world.nodes.len();
+        for _ in 0..count {
+            let mut nodes = self.world.nodes.iter();
+            let Some(sides) = nodes.find_map(|node| node.core.as_ref()?.stall()?.generations)
+            else {
+                break;
+            };
+            let leader = if self.rng.chance(500) {
+                sides.restored
+            } else {
+                sides.earlier
+            };
+            let lineage = self.world.nodes[Node::of_key(leader.peer)].view.lineage;
+            for node in 0..count {
+                if self.world.nodes[node].view.lineage == lineage {
+                    self.world.wipe(node);
+                    self.oracle.wiped(node);
+                }
+            }
+            self.world.mend()?;
+            self.pass(SETTLE)?;
+        }
+        Ok(())
+    }
+
     /// Everything runs again, and an operator follows the advice of stalled writers.
     fn finish(&mut self) -> Result<(), Failure> {
         self.world.start(self.world.nodes.len() - 1)?;
         self.world.mend()?;
         self.pass(SETTLE)?;
         for node in self.writers() {
+            self.discard_rivals()?;
             if oracle::is_stalled(&self.world.nodes[node]) {
                 self.world.input(node, Input::Recover)?;
                 self.pass(SETTLE)?;
             }
         }
+        self.discard_rivals()?;
         for node in self.writers() {
             if !self.write(node)? {
                 return Err(self

@@ -125,6 +125,10 @@ impl Oracle {
         };
     }
 
+    pub(super) fn wiped(&mut self, node: usize) {
+        self.users[node] = User::default();
+    }
+
     /// Looks at everything that has happened since the last call.
     pub(super) fn watch(&mut self, world: &mut World) -> Result<(), Failure> {
         let told = core::mem::take(&mut world.told);

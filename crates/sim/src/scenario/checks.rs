@@ -91,9 +91,9 @@ pub(super) const CHECKS: &[Check] = &[
             .map(|node| stage.world.nodes[*node].core.as_ref());
         let told = cores.all(|core| {
             core.and_then(|core| core.stall())
-                .is_some_and(|stall| !stall.missing.is_empty())
+                .is_some_and(|stall| !stall.missing.is_empty() || stall.generations.is_some())
         });
-        require(told, || "no missing voter is named".to_owned())
+        require(told, || "no cause is named".to_owned())
     }),
     ("nobody leads", |stage, _| {
         require(leaders(stage).is_empty(), || tell_leaders(stage))

@@ -111,6 +111,7 @@ pub const ALL: &[(&str, &str)] = scripts![
     "three_lineages_merge",
     "too_few_do_not_found",
     "two_changes_at_once_never_happen",
+    "two_generations_accept_no_writes",
     "two_lineages_merge",
     "two_lives_of_one_member_have_one_vote",
     "two_voters_and_one_dies",

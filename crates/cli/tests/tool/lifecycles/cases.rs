@@ -28,6 +28,7 @@ macro_rules! cases {
 
 /// The slowest cases come first.
 const CASES: &[Case] = cases![
+    old_keepers_return_after_a_restore(),
     a_lock_is_taken_over_from_a_dead_holder(),
     a_server_reads_what_the_last_script_wrote(Exit::Return),
     a_server_reads_what_the_last_script_wrote(Exit::Close),
@@ -223,6 +224,40 @@ fn a_watcher_does_not_undo_a_restore(world: &World) {
     wait_shows(&watcher, &[("k", 1)]);
     assert_continued(world, &[]);
     wait_shows(&watcher, &[("k", 2)]);
+}
+
+fn old_keepers_return_after_a_restore(world: &World) {
+    let keep = |machine, name| world.map(machine, "keep", &["--data-dir", &world.path(name)]);
+    let keepers = [0, 1, 2].map(|machine| durable_keeper(world, machine));
+    world.shell("set", &["k", "1"]);
+    world.shell("get", &["k"]);
+    world.group(0, &["backup", &world.path("0"), &world.path("backup")]);
+    world.shell("set", &["k", "9"]);
+    drop(keepers);
+    world.group(
+        0,
+        &["restore", &world.path("backup"), &world.path("restored")],
+    );
+    let restored = keep(0, "restored");
+    until("the restored keeper asks for help", || {
+        has_said(&restored, "including 1 that restarted")
+    });
+    world.recover(0);
+    until("the restored keeper is online", || is_ready(&restored));
+    // An old keeper that met the restored one first would follow it.
+    restored.signal("STOP");
+    let old = [keep(1, "1"), keep(2, "2")];
+    until("the old keepers are online", || old.iter().all(is_ready));
+    restored.signal("CONT");
+    let is_told = |tool: &Tool| has_said(tool, "both refuse writes");
+    until("every keeper reports the conflict", || {
+        is_told(&restored) && old.iter().all(is_told)
+    });
+    let set = world.map(DESK, "set", &["lost", "1"]);
+    until("a new client is told", || is_told(&set));
+    drop((set, old));
+    let _replacement = world.keeper(1, &["--data-dir", &world.path("new")]);
+    assert_continued(world, &[]);
 }
 
 fn a_lock_is_taken_over_from_a_dead_holder(world: &World) {

@@ -21,13 +21,17 @@ impl Member {
             missing: stall.missing.iter().filter_map(peer_id).collect(),
             voters: stall.voters,
             writers_needed: stall.writers_needed,
+            restarted: stall.restarted,
+            restore_conflict: stall
+                .generations
+                .and_then(|sides| peer_id(&sides.restored).zip(peer_id(&sides.earlier))),
         });
         self.shared.status.lock().stall.clone_from(&stall);
         let Some(stall) = stall else {
             tracing::info!(?group, "the group works again");
             return Event::Resumed;
         };
-        tracing::warn!(?group, "{stall}");
+        tracing::warn!(target: "mosaik::groups::stall", ?group, "{stall}");
         Event::Stalled(stall)
     }
 

@@ -681,7 +681,7 @@ fn is_online(status: &Status) -> bool {
     let works = matches!(status.role, RoleName::Leader | RoleName::Follower);
     works
         && status.leader.is_some()
-        && !status.gathering
+        && !status.suspended
         && status.membership.standing(&status.me).is_some()
         && !status.commit.is_zero()
         && status.emitted == status.commit

@@ -215,7 +215,13 @@ impl GroupOverview {
         let death = consensus
             .heartbeat_interval
             .saturating_mul(consensus.max_missed_heartbeats);
-        shown.not_alone = shown.objection(death);
+        let conflict = status
+            .stall
+            .as_ref()
+            .filter(|stall| stall.restore_conflict.is_some());
+        shown.not_alone = conflict
+            .map(ToString::to_string)
+            .or_else(|| shown.objection(death));
         shown
     }
 
