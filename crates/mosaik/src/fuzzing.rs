@@ -4,11 +4,12 @@
 
 use {
     crate::{
-        discovery::{SignedPeerEntry, fuzzing as discovery},
+        discovery::fuzzing as discovery,
         functions::fuzzing as functions,
         groups::fuzzing as groups,
-        network::links::header::{Answer, Header},
+        peer::SignedPeerEntry,
         streams::fuzzing as streams,
+        transport::links::header::{Answer, Header},
     },
     bytes::Bytes,
     mosaik_primitives::{Limits, codec::decode_bounded},

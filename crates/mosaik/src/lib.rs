@@ -38,21 +38,23 @@
 //! ```
 
 pub mod collections;
-mod conditions;
 pub mod declare;
-mod diagnostics;
 pub mod discovery;
+mod ext;
 pub mod functions;
 #[cfg(fuzzing)]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod groups;
 pub mod network;
+mod peer;
 pub mod primitives;
 pub mod streams;
 #[cfg(feature = "tee")]
 pub mod tee;
 pub mod tickets;
+mod transport;
+mod util;
 
 #[cfg(feature = "tdx")]
 pub use tee::tdx::{self, NetworkTdxExt};

@@ -23,7 +23,7 @@ pub mod encoding {
 
 /// Makes a backoff of its own for each use.
 pub type BackoffFactory = Arc<
-    dyn Fn() -> Box<dyn crate::streams::backoff::Backoff + Send + Sync + 'static>
+    dyn Fn() -> Box<dyn crate::util::backoff::Backoff + Send + Sync + 'static>
         + Send
         + Sync
         + 'static,

@@ -3,6 +3,7 @@
 
 mod deps;
 mod guarantees;
+mod layers;
 mod lexer;
 mod licence;
 mod source;
@@ -43,11 +44,14 @@ pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
     let mut violations = Vec::new();
     let mut files = Vec::new();
     rust_files(root, &mut files).map_err(|error| format!("{}: {error}", root.display()))?;
+    let mut sources = Vec::new();
     for file in &files {
         let text = read(file)?;
         let name = relative(root, file);
         violations.extend(source::check(&name, &text));
+        sources.push((name, text));
     }
+    violations.extend(layers::check(&sources));
     let promises = root.join("docs/guarantees.md");
     let test_source = |path: &str| fs::read_to_string(root.join(path)).ok();
     violations.extend(guarantees::check(&read(&promises)?, test_source));

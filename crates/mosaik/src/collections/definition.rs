@@ -2,7 +2,7 @@
 
 use {
     super::{CollectionConfig, StoreId},
-    crate::Network,
+    crate::network::Network,
     core::{fmt, future::Future, marker::PhantomData},
 };
 

@@ -11,7 +11,7 @@ use {
             timers::{TOKENS, millis},
         },
     },
-    crate::{Network, groups::TokenFloor},
+    crate::{groups::TokenFloor, network::Network},
     std::{io, sync::Arc, time::UNIX_EPOCH},
 };
 

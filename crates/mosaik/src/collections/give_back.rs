@@ -2,7 +2,7 @@
 
 use {
     super::{Error, Version},
-    crate::network::tasks::Tasks,
+    crate::transport::tasks::Tasks,
     core::{future::Future, time::Duration},
     tokio::time::Instant,
 };

@@ -17,7 +17,7 @@ macro_rules! handle {
             }
 
             /// The id of the group that replicates the collection.
-            pub fn group_id(&self) -> &$crate::GroupId {
+            pub fn group_id(&self) -> &$crate::util::GroupId {
                 self.shared.id()
             }
 
@@ -178,7 +178,7 @@ macro_rules! single {
             ) -> Self {
                 $kind::tell(role, &config);
                 let opening = Opening::new(store, config);
-                let of = (types::rough::<T>(), Schema::of::<T>());
+                let of = (type_names::rough::<T>(), Schema::of::<T>());
                 Self {
                     shared: Replicated::open(network, role, opening, of, Single::default()),
                     types: PhantomData,

@@ -151,7 +151,7 @@ macro_rules! lifecycle {
         /// [`Group::remove_member`]($crate::groups::Group::remove_member).
         pub async fn remove_member(
             &self,
-            peer: $crate::PeerId,
+            peer: $crate::util::PeerId,
         ) -> Result<(), $crate::groups::ManageError> {
             self.shared.group.remove_member(peer).await
         }

@@ -7,7 +7,7 @@ use {
         replicated::Replicated,
         state::{Lease, LeaseOperation, Leases},
     },
-    crate::network::tasks::Tasks,
+    crate::transport::tasks::Tasks,
     futures::future::Either,
     mosaik_primitives::Digest,
 };

@@ -1,12 +1,12 @@
 //! The collections' metrics.
 
 use {
-    crate::diagnostics,
+    crate::util,
     metrics::{Counter, Gauge},
     mosaik_primitives::{Digest, ShortFmtExt},
 };
 
-pub(crate) const GAUGES: &[(&str, &str)] = &[
+const GAUGES: &[(&str, &str)] = &[
     ("mosaik.collections.map.size", "Entries of a map"),
     ("mosaik.collections.vec.size", "Values in a vector"),
     ("mosaik.collections.set.size", "Values in a set"),
@@ -22,7 +22,7 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ),
 ];
 
-pub(crate) const COUNTERS: &[(&str, &str)] = &[
+const COUNTERS: &[(&str, &str)] = &[
     (
         "mosaik.collections.syncs.started",
         "Times that this node began to get a collection's content from others",
@@ -32,6 +32,15 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
         "Writes that a merge could not carry over",
     ),
 ];
+
+fn describe() {
+    for (name, text) in COUNTERS {
+        metrics::describe_counter!(*name, metrics::Unit::Count, *text);
+    }
+    for (name, text) in GAUGES {
+        metrics::describe_gauge!(*name, *text);
+    }
+}
 
 /// The metrics of one collection on one node.
 pub(super) struct Metrics {
@@ -52,7 +61,8 @@ impl Metrics {
     /// Of the collection that this group replicates; `size` is the name of its size.
     pub(super) fn new(size: &'static str, network: &Digest, group: &Digest) -> Self {
         let (network, group) = (network.short().to_string(), group.short().to_string());
-        diagnostics::metrics(|| Self {
+        util::late::describe_with("collections", describe);
+        util::metrics(|| Self {
             size: metrics::gauge!(size, "network" => network.clone(), "group" => group.clone()),
             displaced: metrics::counter!(
                 "mosaik.collections.writes.displaced",

@@ -76,7 +76,6 @@
 //! If the types of two programs do not match, [`Error::OtherType`] names both. A value may take up to
 //! [`MAX_VALUE_BYTES`] and a key up to [`MAX_KEY_BYTES`], encoded.
 
-mod cell;
 mod claim;
 mod config;
 mod definition;
@@ -86,32 +85,25 @@ mod error;
 mod give_back;
 mod handle;
 mod lifecycle;
-mod lock;
 mod lock_target;
-mod locks;
 mod machine;
-mod map;
-pub(crate) mod metrics;
-mod once;
+mod metrics;
 mod ordered;
 mod permit;
-mod queue;
 mod reading;
 mod replicated;
-mod set;
 mod state;
 mod ticking;
 mod token;
 mod transaction;
+mod type_names;
 mod types;
 mod value;
-mod vec;
 mod version;
 mod watch;
 mod when;
 
 pub use {
-    cell::{Cell, CellReader, CellWriter},
     claim::Claim,
     config::{CollectionConfig, SyncConfig},
     definition::{
@@ -120,26 +112,29 @@ pub use {
     },
     displaced::Displaced,
     error::{Error, Mismatch},
-    lock::{Guard, Lock},
-    locks::Locks,
-    map::{Map, MapReader, MapWriter},
-    once::{Once, OnceReader, OnceWriter},
-    queue::{
-        BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter,
-        UnboundedPriorityQueue,
-    },
-    set::{Set, SetReader, SetWriter},
     token::Token,
     transaction::Transaction,
+    types::{
+        cell::{Cell, CellReader, CellWriter},
+        lock::{Guard, Lock},
+        locks::Locks,
+        map::{Map, MapReader, MapWriter},
+        once::{Once, OnceReader, OnceWriter},
+        queue::{
+            BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter,
+            UnboundedPriorityQueue,
+        },
+        set::{Set, SetReader, SetWriter},
+        vec::{Vec, VecReader, VecWriter},
+    },
     value::{Integer, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, OrderedKey, Value},
-    vec::{Vec, VecReader, VecWriter},
     version::Version,
     watch::{Change, Changes, Update},
     when::When,
 };
 
 /// The id of a collection. Text is hashed.
-pub type StoreId = crate::UniqueId;
+pub type StoreId = crate::primitives::UniqueId;
 
 /// Marks handles that can write.
 pub const WRITER: bool = true;

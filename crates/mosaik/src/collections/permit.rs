@@ -5,8 +5,8 @@
 
 use {
     crate::{
-        Network,
         discovery::Discovery,
+        network::Network,
         tickets::{Policy, TicketValidator},
     },
     core::time::Duration,

@@ -15,12 +15,12 @@ use {
         ticking::Ticker,
     },
     crate::{
-        Network,
         groups::{
             Consistency, Group, GroupBuilder, GroupKey, GroupStatus, Index, LeadershipPreference,
         },
-        network::tasks::Tasks,
+        network::Network,
         tickets::TicketValidator,
+        transport::tasks::Tasks,
     },
     core::{fmt, future::Future, time::Duration},
     mosaik_primitives::{Digest, UniqueId},

@@ -15,8 +15,8 @@ use {
         },
     },
     crate::{
-        Network,
         groups::{CommandError, Group, Term},
+        network::Network,
     },
     core::time::Duration,
     parking_lot::Mutex,

@@ -3,8 +3,8 @@
 use {
     super::Version,
     crate::{
-        PeerId,
         groups::{self, Index, Stall},
+        util::PeerId,
     },
     core::{fmt, future::Future, pin::Pin, time::Duration},
     std::sync::Arc,

@@ -1,8 +1,11 @@
 //! [`Keys`]: what the pure catalog does not know, keys and the form of entries.
 
 use {
-    super::{PeerEntry, SignedPeerEntry, gate::Gate, life::Life},
-    crate::network::{NetworkId, PeerId},
+    super::gate::Gate,
+    crate::{
+        peer::{Life, PeerEntry, SignedPeerEntry},
+        util::{NetworkId, PeerId},
+    },
     iroh::{SecretKey, Signature as IrohSignature},
     mosaik_primitives::{Digest, codec, time::UnixMillis},
     mosaik_protocol::catalog::{Authority, EntryFault, Head, NodeKey, Signature, Topic},

@@ -1,10 +1,9 @@
 //! [`Catalog`]: a snapshot of the known peers.
 
 use {
-    super::{PeerEntry, PeerInfo, SignedPeerEntry},
     crate::{
-        network::{NetworkId, PeerId},
-        streams::StreamId,
+        peer::{PeerEntry, PeerInfo, SignedPeerEntry},
+        util::{NetworkId, PeerId, StreamId},
     },
     std::{collections::BTreeMap, sync::Arc, time::Duration},
 };

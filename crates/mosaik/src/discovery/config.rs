@@ -1,8 +1,8 @@
 //! [`Config`]: the settings of discovery, with their defaults and limits.
 
 use {
-    super::{DhtAccess, dht},
-    crate::{network::PeerId, primitives::IntoIterOrSingle, tickets::TicketValidator},
+    super::{DhtAccess, bootstrap::dht},
+    crate::{primitives::IntoIterOrSingle, tickets::TicketValidator, util::PeerId},
     core::fmt,
     iroh::EndpointAddr,
     mosaik_primitives::{Tag, UniqueId},

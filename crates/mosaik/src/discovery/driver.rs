@@ -3,11 +3,13 @@
 use {
     super::{
         authority::node_key,
-        gossip::{Gossip, Neighbor},
+        io::{
+            gossip::{Gossip, Neighbor},
+            transport::{Arrived, Transport},
+        },
         state::{Action, State},
-        transport::{Arrived, Transport},
     },
-    crate::{PeerId, network::links::LinkEvent},
+    crate::{transport::links::LinkEvent, util::PeerId},
     bytes::Bytes,
     futures::StreamExt,
     iroh::{EndpointAddr, Watcher},

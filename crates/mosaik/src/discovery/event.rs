@@ -1,8 +1,11 @@
 //! The events that discovery reports.
 
 use {
-    super::{PeerEntry, PeerEntryVersion, SignedPeerEntry},
-    crate::network::PeerId,
+    crate::{
+        peer::{PeerEntry, PeerEntryVersion, SignedPeerEntry},
+        util::{PeerId, show_short},
+    },
+    mosaik_primitives::Short,
 };
 
 /// A change to the local catalog, including changes that the program made.
@@ -29,4 +32,12 @@ pub enum AnnounceEvent {
     PeerEntryReceived(SignedPeerEntry),
     /// A peer announced that it is leaving. Contains the last version of its entry.
     PeerDeparted(PeerId, PeerEntryVersion),
+}
+
+show_short! {
+    Event: |event, f| match event {
+        Event::PeerDiscovered(entry) => write!(f, "PeerDiscovered({})", Short(entry)),
+        Event::PeerUpdated(entry) => write!(f, "PeerUpdated({})", Short(entry)),
+        Event::PeerDeparted(peer) => write!(f, "PeerDeparted({})", Short(peer)),
+    };
 }

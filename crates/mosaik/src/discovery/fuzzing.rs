@@ -1,7 +1,7 @@
 //! Discovery's decoders, for `crate::fuzzing`.
 
 use {
-    super::wire::{Datagram, Greeting},
+    super::io::wire::{Datagram, Greeting},
     bytes::Bytes,
 };
 
@@ -24,13 +24,13 @@ pub(crate) fn datagram(bytes: &[u8]) -> bool {
 
 /// What is in a slot of the DHT.
 pub(crate) fn record(bytes: &[u8]) -> bool {
-    super::dht::fuzz_record(bytes)
+    super::bootstrap::dht::fuzz_record(bytes)
 }
 
 /// What lies in the rendezvous directory.
 #[cfg(unix)]
 pub(crate) fn note(bytes: &[u8]) -> bool {
-    super::rendezvous::fuzz_note(bytes)
+    super::bootstrap::rendezvous::fuzz_note(bytes)
 }
 
 #[cfg(not(unix))]

@@ -6,10 +6,11 @@
 //! then on.
 
 use {
-    super::{PeerInfo, SignedPeerEntry, gossip::Gossip, state::State},
+    super::{io::gossip::Gossip, state::State},
     crate::{
-        NetworkId, PeerId,
+        peer::{PeerInfo, SignedPeerEntry},
         tickets::{Denial, LOOK_AGAIN, Policy, TicketValidator},
+        util::{NetworkId, PeerId},
     },
     core::time::Duration,
     parking_lot::Mutex,

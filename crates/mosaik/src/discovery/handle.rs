@@ -2,32 +2,31 @@
 
 use {
     super::{
-        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, Membership,
-        PeerEntry, PeerInfo, Place, SharedKey, SignedPeerEntry,
+        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, Place,
+        SharedKey,
         authority::node_key,
-        dht,
+        bootstrap::{dht, introduce::Introducer, mdns, rendezvous, settling::Settling},
         driver::Driver,
+        duplicate::twin::Caller,
         gate::Gate,
-        gossip::Gossip,
-        introduce::Introducer,
-        lookup::{CatalogLookup, Hints},
-        mdns, rendezvous,
-        settling::Settling,
+        io::{
+            gossip::Gossip,
+            lookup::{CatalogLookup, Hints},
+            transport::Transport,
+            wire::Greeting,
+        },
         state::{Sought, State},
-        transport::Transport,
-        twin::Caller,
-        wire::Greeting,
     },
     crate::{
-        NetworkId, PeerId,
-        network::{
+        peer::{Membership, PeerEntry, PeerInfo, SignedPeerEntry, Ticket, TicketClass},
+        primitives::IntoIterOrSingle,
+        tickets::TicketValidator,
+        transport::{
             Preset,
             links::{LinkError, Links, Protocol},
             tasks::Tasks,
         },
-        primitives::IntoIterOrSingle,
-        streams::StreamId,
-        tickets::{Ticket, TicketClass, TicketValidator},
+        util::{NetworkId, PeerId, StreamId},
     },
     core::fmt,
     iroh::EndpointAddr,
@@ -532,7 +531,7 @@ impl fmt::Debug for Discovery {
 mod tests {
     use {
         super::*,
-        crate::discovery::{state::Action, twin::Twin},
+        crate::discovery::{duplicate::twin::Twin, state::Action},
         iroh::SecretKey,
         mosaik_primitives::{Digest, Limits},
         mosaik_protocol::catalog::LinkLoss,

@@ -2,7 +2,7 @@
 //! signed.
 
 use {
-    super::{PeerEntry, PeerEntryVersion, SignedPeerEntry, version::unix_micros},
+    crate::peer::{PeerEntry, PeerEntryVersion, SignedPeerEntry, version::unix_micros},
     iroh::SecretKey,
     std::{
         sync::Arc,

@@ -1,11 +1,8 @@
 //! The counters and gauges of discovery.
 
 use {
-    crate::{
-        diagnostics::{self, ByReason},
-        network::NetworkId,
-    },
-    metrics::{Counter, Gauge, counter, gauge},
+    crate::util::{self, ByReason, NetworkId},
+    metrics::{Counter, Gauge, Unit, counter, gauge},
     mosaik_primitives::ShortFmtExt,
     mosaik_protocol::catalog::{EntryFault, Refusal},
 };
@@ -23,7 +20,7 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn new(network: &NetworkId) -> Self {
-        diagnostics::metrics(|| Self::look_up(network))
+        util::metrics(|| Self::look_up(network))
     }
 
     fn look_up(network: &NetworkId) -> Self {
@@ -71,3 +68,42 @@ impl Metrics {
         self.refused.count("protocol-violation");
     }
 }
+
+pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[
+    (
+        "mosaik.discovery.refused",
+        Unit::Count,
+        "What peers sent to discovery and was turned away, by reason",
+    ),
+    (
+        "mosaik.discovery.catalog.syncs",
+        Unit::Count,
+        "Catalog synchronisations completed",
+    ),
+    (
+        "mosaik.discovery.peers.discovered",
+        Unit::Count,
+        "Peers that entered the catalog",
+    ),
+    (
+        "mosaik.discovery.peers.updated",
+        Unit::Count,
+        "Entries replaced by newer ones",
+    ),
+    (
+        "mosaik.discovery.peers.departed",
+        Unit::Count,
+        "Peers that left the catalog",
+    ),
+];
+
+pub(crate) const GAUGES: &[(&str, &str)] = &[
+    (
+        "mosaik.discovery.catalog.size",
+        "Peers in the catalog, this node included",
+    ),
+    (
+        "mosaik.discovery.gossip.neighbors",
+        "Direct gossip neighbours",
+    ),
+];

@@ -5,71 +5,58 @@
 //! a stream, function, group or tag with it, and of a few others. Changes spread by gossip. Nodes find missed changes by comparing catalogs, and
 //! silent peers by probing them. The protocol itself is the pure state machine
 //! `mosaik_protocol::catalog`. This module adds the keys (`authority`), the storage (`state`), the
-//! I/O (`driver`, `transport`, `gossip`) and the ways to find the first peers (`introduce`,
-//! `rendezvous`, `mdns`, `dht`).
+//! I/O (`driver`, `io`), the ways to find the first peers (`bootstrap`) and the detection of
+//! processes that share a key (`duplicate`).
 //!
 //! Everybody who knows the network's name takes part, unless that takes a ticket (`gate`). Discovery does
 //! not decide what a peer may do besides: whoever admits a peer checks its tickets. It does not guarantee that two nodes see the same peers at the same moment either.
 
-mod attempts;
 mod authority;
+mod bootstrap;
 mod catalog;
+pub(crate) mod conditions;
 mod config;
-mod consumed;
-mod dht;
 mod driver;
-mod entry;
-mod error;
+mod duplicate;
 mod event;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 mod gate;
-mod gossip;
 mod handle;
-mod info;
-mod introduce;
-mod life;
+mod io;
 mod local;
-mod lookup;
-mod mdns;
-mod membership;
-mod metrics;
-mod names;
+pub(crate) mod metrics;
 pub(crate) mod nearness;
 mod news;
-mod rendezvous;
-mod room;
-mod settling;
-mod signature;
-mod signed;
 mod state;
 #[cfg(test)]
 mod tests;
-mod transport;
-mod twin;
-mod version;
-mod wire;
+pub(crate) mod waiting;
+
+// Part of `peer`, declared here to keep the released type names.
+#[path = "../peer/entry.rs"]
+pub(crate) mod entry;
+#[path = "../peer/signed.rs"]
+pub(crate) mod signed;
+#[path = "../peer/version.rs"]
+pub(crate) mod version;
 
 #[cfg(unix)]
-pub(crate) use rendezvous::control_directories;
+pub(crate) use bootstrap::rendezvous::control_directories;
 
 pub use {
-    attempts::{Attempt, FoundBy, Obstacle},
+    crate::peer::{Error, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry},
+    bootstrap::{
+        attempts::{Attempt, FoundBy, Obstacle},
+        dht::{DhtPeer, DhtStatus},
+    },
     catalog::Catalog,
     config::{Config, ConfigBuilder, ConfigBuilderError, IntoConfig},
-    dht::{DhtPeer, DhtStatus},
-    entry::PeerEntry,
-    error::Error,
+    duplicate::life::SharedKey,
     event::{AnnounceEvent, Event},
     handle::Discovery,
-    info::PeerInfo,
-    life::SharedKey,
-    signed::SignedPeerEntry,
-    version::PeerEntryVersion,
 };
 pub(crate) use {
-    dht::Access as DhtAccess,
-    life::Place,
-    membership::{Difference, Membership},
-    rendezvous::Presence,
+    bootstrap::{dht::Access as DhtAccess, rendezvous::Presence},
+    duplicate::life::Place,
 };

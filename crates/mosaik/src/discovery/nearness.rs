@@ -4,10 +4,7 @@
 //! consumer that wants near producers has those measured that it would take if they were near.
 
 use {
-    crate::{
-        PeerId,
-        discovery::{Discovery, PeerInfo},
-    },
+    crate::{discovery::Discovery, peer::PeerInfo, util::PeerId},
     core::{convert::Infallible, time::Duration},
     futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered},
     std::collections::HashMap,

@@ -4,8 +4,11 @@
 //! told before it can be seen: whoever subscribes between the two would learn it by neither.
 
 use {
-    super::{AnnounceEvent, Event, PeerEntry, PeerEntryVersion, SignedPeerEntry},
-    crate::network::PeerId,
+    super::{AnnounceEvent, Event},
+    crate::{
+        peer::{PeerEntry, PeerEntryVersion, SignedPeerEntry},
+        util::PeerId,
+    },
     std::sync::Arc,
     tokio::sync::broadcast,
 };

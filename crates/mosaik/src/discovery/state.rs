@@ -7,19 +7,26 @@
 
 use {
     super::{
-        AnnounceEvent, Catalog, Config, Error, Event, PeerEntry, PeerInfo, SignedPeerEntry,
-        attempts::Attempts,
+        AnnounceEvent, Catalog, Config, Error, Event,
         authority::{Keys, Verified, node_key, peer_id},
-        consumed::Consumers,
+        bootstrap::attempts::Attempts,
+        duplicate::{
+            life::{Lives, Place, SharedKey, YIELD},
+            twin::{Twin, leads_elsewhere},
+        },
         gate::Gate,
-        life::{Lives, Place, SharedKey, YIELD},
         local::LocalEntry,
         metrics::Metrics,
         news::{Change, News},
-        twin::{Twin, leads_elsewhere},
-        version::{date, unix_micros},
     },
-    crate::{network::PeerId, streams::StreamId},
+    crate::{
+        peer::{
+            PeerEntry, PeerInfo, SignedPeerEntry,
+            consumed::Consumers,
+            version::{date, unix_micros},
+        },
+        util::{PeerId, StreamId},
+    },
     bytes::Bytes,
     iroh::EndpointAddr,
     mosaik_primitives::{

@@ -2,10 +2,11 @@
 //! function's id says of it.
 
 use {
-    super::{FunctionId, Functions},
+    super::Functions,
     crate::{
-        discovery::PeerInfo,
+        peer::PeerInfo,
         tickets::{Policy, TicketValidator},
+        util::FunctionId,
     },
     std::sync::Arc,
 };

@@ -3,8 +3,8 @@
 use {
     super::trace::TraceContext,
     crate::{
-        UniqueId,
-        discovery::{PeerEntry, PeerInfo},
+        peer::{PeerEntry, PeerInfo},
+        primitives::UniqueId,
     },
     core::{
         fmt,

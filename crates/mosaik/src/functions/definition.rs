@@ -1,13 +1,8 @@
 //! Function definitions: one place that sets a function's id and its types.
 
 use {
-    super::{
-        FunctionId, caller,
-        context::CallContext,
-        handle::Functions,
-        handler::{self, BuilderError},
-    },
-    crate::{Network, primitives::Datum},
+    super::{caller, context::CallContext, handle::Functions, handler},
+    crate::{primitives::Datum, util::FunctionId},
     core::{
         any::type_name,
         fmt,
@@ -64,43 +59,6 @@ pub trait Function: Send + Sync + 'static {
         ])
     }
 }
-
-/// Opens handlers of one function. Implemented by the types that `function!` declares.
-pub trait FunctionHandler {
-    /// The request.
-    type Req: Datum;
-    /// The answer.
-    type Res: Datum;
-    /// What the function returns instead of an answer if it cannot give one.
-    type Err: Datum;
-    /// The handler's type.
-    type Handler;
-
-    /// Answers calls with `serve`, until the handler is dropped.
-    fn handler<F, Fut>(network: &Network, serve: F) -> Result<Self::Handler, BuilderError>
-    where
-        F: Fn(Self::Req, CallContext) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<Self::Res, Self::Err>> + Send + 'static;
-}
-
-/// Opens callers of one function. Implemented by the types that `function!` declares.
-pub trait FunctionCaller {
-    /// The caller's type.
-    type Caller;
-
-    /// A new caller.
-    fn caller(network: &Network) -> Self::Caller;
-
-    /// Returns a new caller once it is online.
-    fn online_caller(
-        network: &Network,
-    ) -> impl Future<Output = Self::Caller> + Send + Sync + 'static;
-}
-
-/// The handler type of a function definition.
-pub type HandlerOf<F> = <F as FunctionHandler>::Handler;
-/// The caller type of a function definition.
-pub type CallerOf<F> = <F as FunctionCaller>::Caller;
 
 /// A function from `Req` to `Res`, to be served or called.
 pub struct FunctionDef<Req: Datum, Res: Datum, E: Datum = ()> {

@@ -2,14 +2,14 @@
 
 use {
     super::{
-        FunctionId,
         config::Config,
         handler::{BuilderError, Room, Serving, server},
         metrics::Meter,
     },
     crate::{
         discovery::Discovery,
-        network::links::{Links, Protocol},
+        transport::links::{Links, Protocol},
+        util::FunctionId,
     },
     core::fmt,
     parking_lot::RwLock,

@@ -1,7 +1,7 @@
 //! The functions' metrics.
 
 use {
-    crate::diagnostics::{self, ByReason},
+    crate::util::{self, ByReason},
     metrics::{Counter, Gauge},
     mosaik_primitives::{Digest, ShortFmtExt},
 };
@@ -19,7 +19,7 @@ pub(super) struct Meter {
 
 impl Meter {
     pub(super) fn new(network_id: &Digest) -> Self {
-        diagnostics::metrics(|| Self::look_up(network_id))
+        util::metrics(|| Self::look_up(network_id))
     }
 
     fn look_up(network_id: &Digest) -> Self {

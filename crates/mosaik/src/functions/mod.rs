@@ -58,14 +58,15 @@ mod wire;
 
 pub(crate) use metrics::{COUNTERS, GAUGES};
 pub use {
+    crate::{
+        ext::functions::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf},
+        util::FunctionId,
+    },
     caller::{CallError, Caller, Preference},
     config::{Config, ConfigBuilder, ConfigBuilderError},
     context::CallContext,
-    definition::{CallerOf, Function, FunctionCaller, FunctionDef, FunctionHandler, HandlerOf},
+    definition::{Function, FunctionDef},
     handle::Functions,
     handler::Handler,
     trace::{InvalidTrace, TraceContext},
 };
-
-/// Identifies a function.
-pub type FunctionId = mosaik_primitives::UniqueId;

@@ -6,7 +6,7 @@
 //!            frames:   kind u8 │ length u32 LE │ length bytes
 //!                      0 answer     the value; of a function that streams, one of its values
 //!                      1 error      the value that the function returned instead of an answer
-//!                      2 failure    code u32 LE (`network::close`): there is no answer
+//!                      2 failure    code u32 LE (`transport::close`): there is no answer
 //!                      3 end        of a function that streams: there are no more values
 //! ```
 //!
@@ -14,7 +14,7 @@
 
 use {
     super::trace::TraceContext,
-    crate::network::links::Reader,
+    crate::transport::links::Reader,
     bytes::{Buf, BufMut, Bytes, BytesMut},
     iroh::endpoint::ReadExactError,
     mosaik_primitives::{

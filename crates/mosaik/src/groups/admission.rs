@@ -3,10 +3,10 @@
 use {
     super::config::GroupConfig,
     crate::{
-        NetworkId,
-        discovery::PeerInfo,
-        network::close::groups::NotAllowed,
+        peer::PeerInfo,
         tickets::{Denial, Expiration, LOOK_AGAIN, Policy},
+        transport::close::groups::NotAllowed,
+        util::NetworkId,
     },
     core::time::Duration,
     iroh::endpoint::ApplicationClose,

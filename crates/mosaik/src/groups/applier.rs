@@ -22,7 +22,7 @@ use {
         replica::Replica,
         setup::{Machine, SaveRequest, Shared, StoredState},
     },
-    crate::{PeerId, network::tasks::Tasks},
+    crate::{transport::tasks::Tasks, util::PeerId},
     bytes::Bytes,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{

@@ -2,7 +2,7 @@
 
 use {
     super::stall::Stall,
-    crate::PeerId,
+    crate::util::PeerId,
     core::{cell::RefCell, fmt, time::Duration},
     mosaik_primitives::ShortFmtExt,
     std::time::Instant,

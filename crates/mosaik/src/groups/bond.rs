@@ -5,7 +5,7 @@
 
 use {
     super::machine::StateMachine,
-    crate::{PeerId, discovery::SignedPeerEntry, network::CloseReason},
+    crate::{peer::SignedPeerEntry, transport::CloseReason, util::PeerId},
     core::{fmt, future::Future, marker::PhantomData, time::Duration},
     iroh::endpoint::ApplicationClose,
     mosaik_primitives::{Digest, ShortFmtExt},

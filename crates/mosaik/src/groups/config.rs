@@ -1,15 +1,11 @@
 //! Configuration: of all groups of a node, and of a single group.
 
 use {
-    super::{
-        consensus::ConsensusConfig,
-        key::{GroupId, GroupKey},
-        machine::StateMachine,
-        sync::StateSync,
-    },
+    super::{consensus::ConsensusConfig, key::GroupKey, machine::StateMachine, sync::StateSync},
     crate::{
-        discovery::SignedPeerEntry,
+        peer::{Membership, SignedPeerEntry},
         tickets::{Expiration, InvalidTicket, TicketValidator},
+        util::GroupId,
     },
     core::{fmt, time::Duration},
     mosaik_primitives::{Digest, UniqueId},
@@ -224,6 +220,17 @@ impl GroupConfig {
         peer: &SignedPeerEntry,
     ) -> Result<Option<Expiration>, InvalidTicket> {
         peer.validate_tickets(&self.auth)
+    }
+
+    /// The summary of this group that the node publishes in its entry.
+    pub(crate) fn membership(&self) -> Membership {
+        Membership::new(
+            self.group_id(),
+            &self.key().fingerprint(),
+            &self.machine_signature().derive(self.sync_signature()),
+            self.consensus().min_voters,
+            self.consensus().max_voters,
+        )
     }
 }
 

@@ -2,8 +2,8 @@
 //! where commands are applied.
 
 use {
-    super::{cursor::Cursor, index::Term, key::GroupId, machine::StateMachine},
-    crate::NetworkId,
+    super::{cursor::Cursor, index::Term, machine::StateMachine},
+    crate::util::{GroupId, NetworkId},
     core::{cell::Cell, time::Duration},
     mosaik_primitives::time::UnixMillis,
     std::time::SystemTime,

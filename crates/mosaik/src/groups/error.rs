@@ -2,7 +2,7 @@
 
 use {
     super::{blocked::Hint, cursor::Cursor, index::Index, link::Link, machine::StateMachine},
-    crate::{discovery, network::LinkError, primitives::encoding::EncodeError},
+    crate::{discovery, primitives::encoding::EncodeError, transport::LinkError},
     core::fmt,
     std::sync::Arc,
 };

@@ -1,8 +1,12 @@
 //! [`Event`]: what happens to a group on this node.
 
 use {
-    super::{error::Halted, index::Index, index::Term, stall::Stall},
-    crate::PeerId,
+    super::{
+        error::Halted,
+        index::{Index, Term},
+        stall::Stall,
+    },
+    crate::util::PeerId,
     iroh::endpoint::ApplicationClose,
     mosaik_primitives::Digest,
 };

@@ -2,15 +2,15 @@
 
 use {
     super::link::Link,
-    crate::{PeerId, tickets::TicketValidator},
+    crate::{
+        tickets::TicketValidator,
+        util::{GroupId, PeerId},
+    },
     core::fmt,
     mosaik_primitives::{Digest, ShortFmtExt},
     serde::{Deserialize, Serialize},
     std::{borrow::Cow, sync::Arc},
 };
-
-/// The id of a group, derived from its key and from everything that members must agree on.
-pub type GroupId = Digest;
 
 /// The secret that the members of a group share. Whoever has it can join.
 ///

@@ -4,7 +4,7 @@
 //! defined in `lanes`.
 
 use {
-    crate::{PeerId, network::links::LinkUse},
+    crate::{transport::links::LinkUse, util::PeerId},
     mosaik_primitives::Digest,
 };
 

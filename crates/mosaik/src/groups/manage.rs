@@ -4,7 +4,7 @@ use {
     super::{
         driver::Wish, handle::Group, machine::StateMachine, stall::Stall, status::GroupStatus,
     },
-    crate::PeerId,
+    crate::util::PeerId,
     core::time::Duration,
     tokio::time::{Instant, sleep},
 };

@@ -2,7 +2,7 @@
 
 use {
     super::{Group, ManageError, StateMachine, handle::Inner},
-    crate::PeerId,
+    crate::util::PeerId,
     futures::future::BoxFuture,
     std::sync::Arc,
 };

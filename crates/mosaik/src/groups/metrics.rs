@@ -1,7 +1,7 @@
 //! The groups' metrics.
 
 use {
-    crate::diagnostics,
+    crate::util,
     metrics::{Counter, Gauge, Histogram},
     mosaik_primitives::{Digest, ShortFmtExt},
 };
@@ -47,7 +47,7 @@ impl core::fmt::Debug for Metrics {
 
 impl Metrics {
     pub(crate) fn new(network_id: &Digest, group_id: &Digest) -> Self {
-        diagnostics::metrics(|| Self::look_up(network_id, group_id))
+        util::metrics(|| Self::look_up(network_id, group_id))
     }
 
     fn look_up(network_id: &Digest, group_id: &Digest) -> Self {

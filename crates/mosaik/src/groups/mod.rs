@@ -60,6 +60,7 @@ pub(crate) use {
 };
 
 pub use {
+    crate::util::GroupId,
     bond::{Bond, Bonds},
     builder::GroupBuilder,
     config::{Config, ConfigBuilder, ConfigBuilderError, Durability, GroupConfig},
@@ -73,7 +74,7 @@ pub use {
     event::{Event, Mismatch, Side},
     handle::Group,
     index::{Index, IndexRange, Term},
-    key::{GroupId, GroupKey},
+    key::GroupKey,
     link::Link,
     log_store::{InMemoryLogStore, Storage},
     machine::{

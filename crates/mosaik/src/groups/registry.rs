@@ -9,7 +9,7 @@ use {
         driver::{Command, Driver, Inbox, Slot, Wish, random, wall_clock},
         error::Halted,
         handle::{Group, Inner as GroupInner},
-        key::{GroupId, GroupKey},
+        key::GroupKey,
         log_store::Storage,
         machine::{LeadershipPreference, StateMachine},
         manage::ManageError,
@@ -17,15 +17,15 @@ use {
         metrics::Metrics,
         replica::{Outlet, Remake, Replica},
         setup::{Driven, Join, Shared},
+        status::is_forming,
         sync::LogReplaySync,
         token_floor::TokenFloor,
         when::When,
     },
     crate::{
-        PeerId,
-        diagnostics::waiting,
-        discovery::{Discovery, Place},
-        network::links::Links,
+        discovery::{Discovery, Place, waiting},
+        transport::links::Links,
+        util::{GroupId, PeerId},
     },
     core::{any::Any, fmt, time::Duration},
     mosaik_primitives::ShortFmtExt,
@@ -365,13 +365,19 @@ impl Groups {
             inbox.tell(Command::Join(Box::new(join)));
             let leadership = shared.leadership.subscribe();
             let shown = Arc::downgrade(&shared);
-            let status = move || Some(shown.upgrade()?.status.lock().clone());
+            // A group takes its time to form though everybody is there.
+            let usual = config.consensus().bootstrap_delay + config.consensus().election_timeout;
             waiting::for_members(
                 &self.0.discovery,
-                &config,
+                config.membership(),
+                usual,
                 leadership,
                 |now| now.online,
-                status,
+                move || {
+                    shown
+                        .upgrade()
+                        .is_some_and(|shown| is_forming(&shown.status.lock()))
+                },
             );
         }
         GroupInner {

@@ -16,7 +16,7 @@ use {
         store::Saved,
         when::{Leadership, Progress},
     },
-    crate::{PeerId, network::close::Cancelled},
+    crate::{transport::close::Cancelled, util::PeerId},
     bytes::Bytes,
     core::{fmt, ops::Deref},
     mosaik_primitives::Digest,

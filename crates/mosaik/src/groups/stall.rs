@@ -1,8 +1,7 @@
 //! [`Stall`]: why a group cannot continue.
 
 use {
-    super::key::GroupId,
-    crate::{NetworkId, PeerId},
+    crate::util::{GroupId, NetworkId, PeerId},
     core::fmt,
     mosaik_primitives::ShortFmtExt,
 };

@@ -6,7 +6,7 @@ use {
         index::{Index, Term},
         stall::Stall,
     },
-    crate::PeerId,
+    crate::util::PeerId,
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{self, Member},
 };
@@ -157,4 +157,25 @@ pub(crate) fn members(membership: &consensus::Membership) -> Vec<GroupMember> {
             })
         })
         .collect()
+}
+
+/// Whether advice on forming a group applies. A group that exists reports its own stall or refusal,
+/// and starting `min_voters` nodes would not help it.
+pub(super) fn is_forming(status: &GroupStatus) -> bool {
+    status.role == Role::Joining && status.stall.is_none() && status.refused_by.is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_that_exists_gets_no_advice_on_forming() {
+        let mut status = GroupStatus::default();
+        assert!(is_forming(&status));
+        status.refused_by = Some(iroh::SecretKey::from_bytes(&[1; 32]).public());
+        assert!(!is_forming(&status));
+        (status.refused_by, status.role) = (None, Role::Candidate);
+        assert!(!is_forming(&status));
+    }
 }

@@ -5,11 +5,10 @@
 
 use {
     super::{
-        key::GroupId,
         status::{self, GroupStatus},
         store::{self, Opened},
     },
-    crate::PeerId,
+    crate::util::{GroupId, PeerId},
     mosaik_primitives::{Digest, time::Instant},
     mosaik_protocol::consensus::{Config, Core, GroupKeyId, Outputs},
     mosaik_storage::{DiskStore, StoreError},

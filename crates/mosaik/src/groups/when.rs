@@ -11,7 +11,7 @@ use {
         stall::Stall,
         watcher::{CursorWatcher, Place},
     },
-    crate::PeerId,
+    crate::util::PeerId,
     core::future::Future,
     tokio::sync::watch,
 };

@@ -1,11 +1,8 @@
 //! [`NetworkBuilder`]: everything that can be set before a network starts.
 
 use {
-    super::{
-        NetworkId, error::Error, handle::Network, identity, preset::Preset, relay,
-        store::DamagedData,
-    },
-    crate::{discovery, functions, groups, streams},
+    super::{error::Error, handle::Network, identity, relay, store::DamagedData},
+    crate::{discovery, functions, groups, streams, transport::Preset, util::NetworkId},
     iroh::{RelayMode, SecretKey},
     mosaik_primitives::Limits,
     rustls_pki_types::CertificateDer,

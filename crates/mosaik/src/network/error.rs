@@ -1,11 +1,11 @@
 //! Why a network could not start, and the reasons for which connections end.
 
 use {
-    crate::{discovery, functions, groups, network::preset::UnknownPreset, streams},
+    crate::{discovery, functions, groups, streams, transport::UnknownPreset},
     iroh::endpoint::{BindError, InvalidSocketAddr},
 };
 
-pub use super::close::CloseReason;
+pub use crate::transport::close::CloseReason;
 
 /// Why a network could not start. No part of it is left running.
 #[derive(Debug, thiserror::Error)]

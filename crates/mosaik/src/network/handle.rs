@@ -2,21 +2,29 @@
 
 use {
     super::{
-        NetworkId,
-        address_book::Listing,
         builder::{NetworkBuilder, NetworkConfig},
         error::Error,
-        links::{Links, Others},
         local::LocalNode,
-        relay::{self, RelayTokenError, Relays},
+        metrics,
+        relay::{self, RelayTokenError},
         status::NetworkStatus,
         store,
-        tasks::Tasks,
-        transport::{self, Ways},
-        waking,
     },
     crate::{
-        diagnostics, discovery::Discovery, functions::Functions, groups::Groups, streams::Streams,
+        discovery::Discovery,
+        functions::Functions,
+        groups::Groups,
+        streams::Streams,
+        transport::{
+            self,
+            address_book::Listing,
+            endpoint,
+            links::{Links, Others},
+            relay::Relays,
+            tasks::Tasks,
+            waking,
+        },
+        util::{NetworkId, late},
     },
     core::time::Duration,
     iroh::RelayMode,
@@ -97,12 +105,12 @@ impl Network {
         #[cfg(feature = "prometheus")]
         let exporter = match config.prometheus_addr {
             Some(address) => {
-                let bound = diagnostics::Exporter::bind(address, &config.network_id).await;
+                let bound = super::prometheus::Exporter::bind(address, &config.network_id).await;
                 Some(bound.map_err(Error::Prometheus)?)
             }
             None => None,
         };
-        diagnostics::describe();
+        late::describe_with("network", metrics::describe);
 
         let opened = match config.data_dir.clone() {
             Some(directory) => {
@@ -114,13 +122,18 @@ impl Network {
         let (mode, others) = (relay::mode(&config), Others::default());
         let relays = Relays::new(&mode);
         let gate = relays.gate().await;
-        let ways = Ways {
+        let settings = endpoint::Settings {
+            secret_key: &config.secret_key,
+            preset,
+            addresses: &config.addresses,
+            limits: &config.limits,
+            relay_roots: &config.relay_roots,
             mode: &mode,
             relays: &relays,
             gate: gate.as_ref(),
             others: &others,
         };
-        let endpoint = transport::bind(&config, &ways).await?;
+        let endpoint = endpoint::bind::<Error>(&settings).await?;
         let listing = Listing::new(endpoint.addr());
         let tasks = Tasks::default();
         let links = Links::start(
@@ -133,7 +146,7 @@ impl Network {
         );
         tasks.spawn(waking::watch(links.clone()));
         if mode != RelayMode::Disabled {
-            tasks.spawn(relay::watch(links.clone(), relays.clone(), gate));
+            tasks.spawn(transport::relay::watch(links.clone(), relays.clone(), gate));
         }
         let validators = config.discovery.validators();
         let dht = config.discovery.dht(config.data_dir.clone());
@@ -225,7 +238,10 @@ impl Network {
     /// some refuse it, the others have it all the same, and the error names one that does.
     pub async fn set_relay_token(&self, token: &str) -> Result<(), RelayTokenError> {
         match &self.running {
-            Some(running) => running.relays.show(&running.links, token).await,
+            Some(running) => {
+                let token = relay::token(token).map_err(RelayTokenError::Invalid)?;
+                Ok(running.relays.show(&running.links, &token).await?)
+            }
             None => Err(RelayTokenError::NoRelays),
         }
     }

@@ -5,6 +5,7 @@
 //! groups' logs are those of the node that it was.
 
 use {
+    crate::util::IDENTITY_FILE,
     iroh::SecretKey,
     mosaik_storage::create_private,
     std::{
@@ -14,15 +15,13 @@ use {
     },
 };
 
-/// The file's name.
-pub(crate) const FILE: &str = "identity";
 /// The store's tables, which are there if anything was ever stored.
 const STORED: &str = "groups.redb";
 
 /// The key kept in `directory`, made where there is neither a key nor a store. The file is its
 /// owner's alone, and on disk before it is used.
 pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
-    let path = directory.join(FILE);
+    let path = directory.join(IDENTITY_FILE);
     match File::open(&path) {
         Ok(file) => return read(file).map_err(|error| unusable(&path, &error)),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -73,7 +72,7 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
 
 /// Fails if there is an identity in `directory` that cannot be used.
 pub(super) fn check(directory: &Path) -> io::Result<()> {
-    let path = directory.join(FILE);
+    let path = directory.join(IDENTITY_FILE);
     match File::open(&path) {
         Ok(file) => read(file)
             .map(drop)
@@ -175,7 +174,7 @@ mod tests {
         let name = format!("mosaik-identity-{}", mosaik_primitives::Digest::random());
         let directory = std::env::temp_dir().join(name);
         load(&directory).expect("made");
-        let path = directory.join(FILE);
+        let path = directory.join(IDENTITY_FILE);
         let good = fs::read(&path).expect("read");
         for at in 0..good.len() {
             let mut bad = good.clone();

@@ -1,7 +1,7 @@
 //! [`LocalNode`]: this node as others see it.
 
 use {
-    super::{NetworkId, PeerId},
+    crate::util::{NetworkId, PeerId},
     core::fmt,
     iroh::{Endpoint, EndpointAddr, SecretKey, Watcher},
 };

@@ -1,10 +1,13 @@
 //! [`NetworkStatus`]: how a node reaches others, and is reached.
 
 use {
-    super::{PeerId, links::Links, relay::Relays},
-    crate::discovery::Discovery,
+    crate::{
+        discovery::Discovery,
+        transport::{PeerPath, links::Links, relay::Relays},
+        util::PeerId,
+    },
     core::{fmt, time::Duration},
-    iroh::{RelayUrl, TransportAddr, Watcher},
+    iroh::{RelayUrl, Watcher},
     std::net::SocketAddr,
 };
 
@@ -46,18 +49,6 @@ pub struct PeerStatus {
     pub rtt: Duration,
     /// Why the path leads through a relay; `None` if it does not.
     pub not_direct: Option<NotDirect>,
-}
-
-/// The way to a peer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum PeerPath {
-    /// To an address of the peer, or of the router before it.
-    Direct(SocketAddr),
-    /// Through a relay.
-    Relay(RelayUrl),
-    /// None has answered yet.
-    Unknown,
 }
 
 /// Why a peer is reached through a relay.
@@ -123,33 +114,6 @@ impl NetworkStatus {
     /// How this peer is reached; `None` if there is no connection with it.
     pub fn peer(&self, id: &PeerId) -> Option<&PeerStatus> {
         self.peers.iter().find(|peer| peer.id == *id)
-    }
-}
-
-impl From<&TransportAddr> for PeerPath {
-    fn from(address: &TransportAddr) -> Self {
-        match address {
-            TransportAddr::Ip(address) => Self::Direct(*address),
-            TransportAddr::Relay(relay) => Self::Relay(relay.clone()),
-            _ => Self::Unknown,
-        }
-    }
-}
-
-impl PeerPath {
-    /// Whether packets go to the peer without a relay.
-    pub const fn is_direct(&self) -> bool {
-        matches!(self, Self::Direct(_))
-    }
-}
-
-impl fmt::Display for PeerPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Direct(address) => write!(f, "directly at {address}"),
-            Self::Relay(relay) => write!(f, "through the relay {relay}"),
-            Self::Unknown => f.write_str("not yet"),
-        }
     }
 }
 

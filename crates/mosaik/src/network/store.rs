@@ -3,8 +3,8 @@
 //! Nothing is repaired here: what is damaged is left as it is, or moved as it is.
 
 use {
-    super::{NetworkId, error::Error},
-    crate::diagnostics,
+    super::error::Error,
+    crate::util::{self, NetworkId},
     mosaik_primitives::ShortFmtExt,
     mosaik_storage::{DiskStore, LogStore, OpenError, StoreError, SyncObserver},
     std::{
@@ -59,7 +59,7 @@ pub(super) async fn open(
     network: NetworkId,
 ) -> Result<Opened, Error> {
     let network = network.short().to_string();
-    let syncs = diagnostics::metrics(
+    let syncs = util::metrics(
         || metrics::histogram!("mosaik.groups.store.sync.seconds", "network" => network),
     );
     let observer: SyncObserver = Arc::new(move |took| syncs.record(took));

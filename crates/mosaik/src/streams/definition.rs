@@ -1,48 +1,14 @@
 //! Stream definitions: one place that sets a stream's id and the type of its items.
 
 use {
-    super::{StreamId, consumer, handle::Streams, producer},
-    crate::{Network, primitives::Datum},
+    super::{consumer, handle::Streams, producer},
+    crate::{primitives::Datum, util::StreamId},
     core::{
         fmt,
-        future::Future,
         hash::{Hash, Hasher},
         marker::PhantomData,
     },
 };
-
-/// Opens the producer of one stream. Implemented by the types that `stream!` declares.
-pub trait StreamProducer {
-    /// The producer's type.
-    type Producer;
-
-    /// Returns the stream's producer. If the network already has one, that one is returned.
-    fn producer(network: &Network) -> Self::Producer;
-
-    /// Returns the producer once it is online.
-    fn online_producer(
-        network: &Network,
-    ) -> impl Future<Output = Self::Producer> + Send + Sync + 'static;
-}
-
-/// Opens consumers of one stream. Implemented by the types that `stream!` declares.
-pub trait StreamConsumer {
-    /// The consumer's type.
-    type Consumer;
-
-    /// A new consumer.
-    fn consumer(network: &Network) -> Self::Consumer;
-
-    /// Returns a new consumer once it is online.
-    fn online_consumer(
-        network: &Network,
-    ) -> impl Future<Output = Self::Consumer> + Send + Sync + 'static;
-}
-
-/// The producer type of a stream definition.
-pub type ProducerOf<S> = <S as StreamProducer>::Producer;
-/// The consumer type of a stream definition.
-pub type ConsumerOf<S> = <S as StreamConsumer>::Consumer;
 
 macro_rules! definition {
     ($(#[$doc:meta])* $name:ident) => {
@@ -128,14 +94,6 @@ impl<T: Datum> ProducerDef<T> {
             datum: PhantomData,
         }
     }
-
-    /// A builder of the producer.
-    pub fn open<'s>(&self, network: &'s Network) -> producer::Builder<'s, T> {
-        network.streams().producer_of(StreamDef {
-            stream_id: self.stream_id,
-            datum: PhantomData,
-        })
-    }
 }
 
 impl<T: Datum> ConsumerDef<T> {
@@ -145,14 +103,6 @@ impl<T: Datum> ConsumerDef<T> {
             stream_id,
             datum: PhantomData,
         }
-    }
-
-    /// A builder of a consumer.
-    pub fn open<'s>(&self, network: &'s Network) -> consumer::Builder<'s, T> {
-        network.streams().consumer_of(StreamDef {
-            stream_id: self.stream_id,
-            datum: PhantomData,
-        })
     }
 }
 

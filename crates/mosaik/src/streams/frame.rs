@@ -5,7 +5,7 @@
 //! control   varint(0) │ kind u8 │ …
 //!             1 missed   varint(count)    items of this subscription that the consumer missed;
 //!                                     0: some, perhaps, and how many is not known
-//!             2 end      varint(code)     no more items, for this reason (`network::close`)
+//!             2 end      varint(code)     no more items, for this reason (`transport::close`)
 //! ```
 //!
 //! A producer that gives up a consumer resets the sub-stream instead, see [`Reset`].
@@ -91,7 +91,7 @@ impl Control {
 /// How a producer gives up a consumer. Nothing else would reach one that does not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reset {
-    /// The reason (`network::close`).
+    /// The reason (`transport::close`).
     pub(super) code: u32,
     /// Where the subscription would have ended, if the producer has: [`Reset::missed`] counts from it.
     end: Option<u32>,

@@ -2,14 +2,13 @@
 
 use {
     super::{
-        StreamId,
         config::Config,
         producer::{Registered, Shared, server},
     },
     crate::{
-        PeerId,
         discovery::Discovery,
-        network::links::{Links, Protocol},
+        transport::links::{Links, Protocol},
+        util::{PeerId, StreamId},
     },
     core::{any::TypeId, fmt},
     mosaik_primitives::ShortFmtExt,

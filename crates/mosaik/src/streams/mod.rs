@@ -21,6 +21,7 @@
 mod config;
 pub mod consumer;
 mod definition;
+pub(crate) mod descriptions;
 mod frame;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
@@ -32,15 +33,14 @@ pub mod status;
 mod types;
 
 pub use {
-    config::{BackoffFactory, Config, ConfigBuilder, ConfigBuilderError, backoff},
-    consumer::Consumer,
-    definition::{
-        ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamDef, StreamProducer,
+    crate::{
+        ext::streams::{ConsumerOf, ProducerOf, StreamConsumer, StreamProducer},
+        util::{StreamId, backoff},
     },
+    config::{BackoffFactory, Config, ConfigBuilder, ConfigBuilderError},
+    consumer::Consumer,
+    definition::{ConsumerDef, ProducerDef, StreamDef},
     handle::Streams,
     mosaik_protocol::subscription::{Criteria, CriteriaError, Field, Literal, ParseCriteriaError},
     producer::Producer,
 };
-
-/// Identifies a stream.
-pub type StreamId = mosaik_primitives::Digest;

@@ -6,7 +6,10 @@
 //! subscription.
 
 use {
-    crate::{PeerId, diagnostics::Told, primitives::Datum},
+    crate::{
+        primitives::Datum,
+        util::{PeerId, Told},
+    },
     bytes::Bytes,
     mosaik_primitives::shape::{Mismatch, Reading, Shape},
     std::sync::Arc,

@@ -2,10 +2,9 @@
 
 use {
     crate::{
-        discovery::PeerEntry,
+        peer::{PeerEntry, Ticket, TicketClass},
         tickets::{
-            Changes, Denial, Expiration, InvalidTicket, Revocations, Revoked, Ticket, TicketClass,
-            TicketValidator,
+            Changes, Denial, Expiration, InvalidTicket, Revocations, Revoked, TicketValidator,
         },
     },
     chrono::{DateTime, Utc},

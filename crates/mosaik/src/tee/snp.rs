@@ -13,9 +13,9 @@ pub use mosaik_attest::{
 
 use {
     crate::{
-        discovery::PeerEntry,
+        peer::{PeerEntry, TicketClass},
         tee::{Attests, Machine},
-        tickets::{Denial, Expiration, InvalidTicket, TicketClass, TicketValidator},
+        tickets::{Denial, Expiration, InvalidTicket, TicketValidator},
     },
     chrono::Utc,
     mosaik_primitives::UniqueId,

@@ -1,8 +1,11 @@
 //! JSON Web Tokens as tickets: [`Jwt`] checks them, and [`JwtTicketBuilder`] makes them.
 
 use {
-    super::{Changes, Denial, Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
-    crate::{PeerId, discovery::PeerEntry},
+    super::{Changes, Denial, Expiration, InvalidTicket, TicketValidator},
+    crate::{
+        peer::{PeerEntry, Ticket, TicketClass},
+        util::PeerId,
+    },
     chrono::{DateTime, Duration, Utc},
     mosaik_jwt::{Claims, Jwt, SigningKey, sign},
     mosaik_primitives::UniqueId,

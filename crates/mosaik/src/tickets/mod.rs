@@ -18,10 +18,12 @@ mod guard;
 mod judges;
 mod jwt;
 mod policy;
-mod renewal;
 mod revoked;
-mod ticket;
 mod validator;
+
+// Part of `peer`, declared here to keep the released type names.
+#[path = "../peer/ticket.rs"]
+pub(crate) mod ticket;
 
 /// The signed duration of the `chrono` crate, under the name programs use.
 pub use chrono::Duration;
@@ -30,6 +32,14 @@ pub use chrono::Duration as ChronoDuration;
 #[cfg(feature = "tdx")]
 pub use mosaik_attest::tdx::Tdx;
 pub use {
+    crate::{
+        ext::{
+            bench::{admitted_of, time_of_known_verdicts},
+            renewal::Renewal,
+            revocations::{Unreadable, revocations_from_file, revocations_from_set},
+        },
+        peer::{Ticket, TicketClass},
+    },
     denial::Denial,
     expiration::Expiration,
     jwt::JwtTicketBuilder,
@@ -39,14 +49,10 @@ pub use {
         KeySetError, Leeway, MAX_REVOCATIONS, Refusal, Revocation, Revocations, RevocationsError,
         Revoked, SigningAlgorithm, SigningKey, Subject, Unproven, VerifyingAlgorithm, VerifyingKey,
     },
-    policy::{admitted_of, time_of_known_verdicts},
-    renewal::Renewal,
-    revoked::{NotRevoked, Unreadable, revocations_from_file, revocations_from_set},
-    ticket::{Ticket, TicketClass},
+    revoked::NotRevoked,
     validator::{InvalidTicket, TicketValidator},
 };
 pub(crate) use {
     guard::{ask, is_met},
-    policy::{LOOK_AGAIN, Policy},
-    validator::judge,
+    policy::{COUNTERS, LOOK_AGAIN, Policy},
 };

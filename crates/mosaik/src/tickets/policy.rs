@@ -10,12 +10,12 @@
 //! Each policy keeps its own answers. Two validators with the same signature may have other keys.
 
 use {
-    super::{Changes, Denial, Expiration, Ticket, TicketValidator, ask, is_met, judges, validator},
+    super::{Changes, Denial, Expiration, TicketValidator, ask, is_met, judges, validator},
     crate::{
-        Network, NetworkId, PeerId,
-        diagnostics::ByReason,
-        discovery::{PeerEntry, PeerEntryVersion, PeerInfo},
+        peer::{PeerEntry, PeerEntryVersion, PeerInfo},
+        util::{ByReason, NetworkId, PeerId},
     },
+    metrics::Unit,
     mosaik_jwt::Listener,
     mosaik_primitives::ShortFmtExt,
     parking_lot::{Condvar, Mutex},
@@ -366,45 +366,11 @@ impl Inner {
     }
 }
 
-/// How long it takes to say so many times that this node is admitted by its own ticket, once that is known:
-/// for the benchmarks, which see no policies.
-#[doc(hidden)]
-pub async fn time_of_known_verdicts(
-    network: &Network,
-    validator: impl TicketValidator,
-    rounds: u32,
-) -> Duration {
-    let validators: [Arc<dyn TicketValidator>; 1] = [Arc::new(validator)];
-    let policy = Policy::new(network.network_id(), "a benchmark", |_| true, &validators);
-    let me = network.discovery().my_info();
-    let admitted = policy.admit(&me).await.is_ok();
-    let since = Instant::now();
-    for _ in 0..rounds {
-        let known = policy.known(&me).is_some_and(|known| known.is_ok());
-        assert!(known == admitted, "it was said before");
-    }
-    since.elapsed()
-}
-
-/// How many peers with these tickets are admitted, once all are judged: for the benchmarks, which see no
-/// policies.
-#[doc(hidden)]
-pub async fn admitted_of(
-    network: &Network,
-    validator: impl TicketValidator,
-    tickets: impl IntoIterator<Item = (PeerId, Ticket)>,
-) -> usize {
-    let validators: [Arc<dyn TicketValidator>; 1] = [Arc::new(validator)];
-    let policy = Policy::new(network.network_id(), "a benchmark", |_| true, &validators);
-    let judged = tickets.into_iter().map(|(peer, ticket)| {
-        let entry = PeerEntry::starting_now(*network.network_id(), peer.into());
-        let peer = PeerInfo::unsigned(Arc::new(entry.add_ticket(ticket)), None);
-        let policy = policy.clone();
-        async move { policy.admit(&peer).await.is_ok() }
-    });
-    let judged = futures::future::join_all(judged).await;
-    judged.into_iter().filter(|admitted| *admitted).count()
-}
+pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[(
+    "mosaik.tickets.refused",
+    Unit::Count,
+    "Peers whose tickets were checked and do not admit them, by reason",
+)];
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 //! [`TicketValidator`]: who decides whether a ticket admits a peer.
 
 use {
-    super::{Changes, Denial, Expiration, TicketClass, ask},
-    crate::discovery::PeerEntry,
+    super::{Changes, Denial, Expiration, ask},
+    crate::peer::{PeerEntry, TicketClass},
     mosaik_primitives::UniqueId,
     std::sync::Arc,
 };
@@ -121,4 +121,30 @@ pub(crate) fn judge(
         }
     }
     best.ok_or_else(|| denial.unwrap_or(Denial::MISSING))
+}
+
+impl PeerEntry {
+    /// How long this `validator` admits the peer. If several of the peer's tickets of the
+    /// validator's class are valid, the one that expires last counts. A ticket is rejected if it
+    /// has already expired, or if the validator panics.
+    pub fn validate_ticket(
+        &self,
+        validator: &dyn TicketValidator,
+    ) -> Result<Expiration, InvalidTicket> {
+        judge(validator, self).map_err(|_| InvalidTicket)
+    }
+
+    /// How long all `validators` together admit the peer, which is until the first of them no
+    /// longer does. `None` if `validators` is empty.
+    pub fn validate_tickets(
+        &self,
+        validators: &[impl AsRef<dyn TicketValidator>],
+    ) -> Result<Option<Expiration>, InvalidTicket> {
+        let mut earliest = None;
+        for validator in validators {
+            let expiration = self.validate_ticket(validator.as_ref())?;
+            earliest = Some(earliest.map_or(expiration, |end| expiration.min(end)));
+        }
+        Ok(earliest)
+    }
 }

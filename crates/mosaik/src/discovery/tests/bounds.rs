@@ -4,12 +4,10 @@ use {
     super::{close, fresh, node, node_with_peer, patience, until},
     crate::{
         Network,
-        discovery::wire::Greeting,
-        network::{
-            Preset,
-            links::{Opened, Protocol},
-        },
+        discovery::io::wire::Greeting,
+        network::Preset,
         tickets::Ticket,
+        transport::links::{Opened, Protocol},
     },
     mosaik_primitives::{Digest, Limits},
 };

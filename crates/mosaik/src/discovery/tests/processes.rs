@@ -5,8 +5,9 @@ use {
     super::{patience, seconds},
     crate::{
         Network,
-        discovery::{Config, Event, rendezvous::Scratch, version},
+        discovery::{Config, Event, bootstrap::rendezvous::Scratch},
         network::Preset,
+        peer::version,
     },
     std::{
         io::{BufRead, BufReader, Write},

@@ -4,10 +4,10 @@ use {
     super::{close, fresh, known, node, node_with_peer, patience, seconds, until},
     crate::{
         Network, SecretKey,
-        discovery::{
-            Config, PeerEntry, SignedPeerEntry, authority::node_key, version::unix_micros,
-        },
-        network::{Preset, links::Protocol},
+        discovery::{Config, PeerEntry, SignedPeerEntry, authority::node_key},
+        network::Preset,
+        peer::version::unix_micros,
+        transport::links::Protocol,
     },
     bytes::Bytes,
     iroh::EndpointAddr,
@@ -250,7 +250,7 @@ async fn a_peer_that_says_nothing_disturbs_nobody() {
         .await
         .unwrap();
     let mosaik = silent
-        .connect(victim.local().addr(), crate::network::ALPN)
+        .connect(victim.local().addr(), crate::transport::ALPN)
         .await
         .unwrap();
     let gossip = silent

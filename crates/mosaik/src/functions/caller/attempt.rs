@@ -12,7 +12,7 @@ use {
             types::Readings,
             wire::{self, Ask, Frame, FrameError, Frames, Reply},
         },
-        network::{
+        transport::{
             close::{
                 self, Reason,
                 functions::{AnswerTooLarge, HandlerFailure, NoCapacity, UnknownType},

@@ -12,9 +12,8 @@ use {
         record::Slot,
     },
     crate::{
-        PeerId,
         functions::{status::CandidateInfo, trace::TraceContext, types::Readings, wire::Frames},
-        network::{
+        transport::{
             close::{
                 ProtocolViolation, Reason,
                 functions::{
@@ -24,6 +23,7 @@ use {
             },
             links::{LinkError, LinkUse},
         },
+        util::PeerId,
     },
     bytes::Bytes,
     core::{

@@ -2,7 +2,7 @@
 
 use {
     super::engine::Failure,
-    crate::network::close::{Reason, functions::HandlerFailure},
+    crate::transport::close::{Reason, functions::HandlerFailure},
     core::error::Error,
     iroh::endpoint::ApplicationClose,
 };

@@ -9,9 +9,9 @@ use {
         stream::Answers,
     },
     crate::{
-        PeerId, UniqueId,
-        functions::{FunctionId, context::Inherited, status::When, trace::TraceContext},
-        primitives::Datum,
+        functions::{context::Inherited, status::When, trace::TraceContext},
+        primitives::{Datum, UniqueId},
+        util::{FunctionId, PeerId},
     },
     core::{fmt, future::IntoFuture, marker::PhantomData, time::Duration},
     futures::{FutureExt, future::BoxFuture},

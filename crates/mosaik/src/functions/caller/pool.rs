@@ -9,13 +9,13 @@ use {
         record::{FullUntil, Slot},
     },
     crate::{
-        PeerId,
         functions::{
-            FunctionId, Functions,
+            Functions,
             status::{CandidateInfo, CandidatesMap, HandlerConditions},
             types::Types,
         },
         tickets::Policy,
+        util::{FunctionId, PeerId},
     },
     core::sync::atomic::{AtomicU64, Ordering},
     std::sync::Arc,

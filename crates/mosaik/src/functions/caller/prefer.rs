@@ -1,7 +1,7 @@
 //! [`Preference`]: which handler is best for a call.
 
 use {
-    crate::{UniqueId, functions::status::CandidateInfo},
+    crate::{functions::status::CandidateInfo, primitives::UniqueId},
     core::{fmt, time::Duration},
     mosaik_primitives::Digest,
     std::sync::Arc,

@@ -1,7 +1,7 @@
 //! [`Record`]: what a caller knows of a handler from its own calls.
 
 use {
-    crate::network::links::Line,
+    crate::transport::links::Line,
     core::time::Duration,
     mosaik_primitives::Digest,
     parking_lot::Mutex,

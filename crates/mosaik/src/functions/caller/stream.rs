@@ -10,11 +10,11 @@ use {
             types::Readings,
             wire::{Frame, FrameError, Frames},
         },
-        network::{
+        primitives::Datum,
+        transport::{
             close::{self, Cancelled, functions},
             links::LinkUse,
         },
-        primitives::Datum,
     },
     core::{
         fmt,

@@ -2,7 +2,7 @@
 
 use {
     super::run::Outcome,
-    crate::PeerId,
+    crate::util::PeerId,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
     std::{

@@ -3,22 +3,22 @@
 use {
     super::{
         handle::Handler,
-        keys::{ClaimedCalls, SharedKeys},
+        keys::SharedKeys,
         run::{Many, One},
         serving::{Serve, Serving, Stats},
     },
     crate::{
-        diagnostics::Told,
-        discovery::PeerInfo,
         functions::{
-            CallContext, Function, FunctionId, Functions,
+            CallContext, Function, Functions,
             admission::{self, Require, Validators},
             types::Types,
         },
+        peer::PeerInfo,
         primitives::Datum,
         tickets::TicketValidator,
+        util::{FunctionId, Told},
     },
-    core::{any::type_name, fmt, future::Future, marker::PhantomData, time::Duration},
+    core::{any::type_name, fmt, future::Future, marker::PhantomData},
     futures::Stream,
     std::sync::Arc,
     tokio::sync::Notify,
@@ -68,7 +68,7 @@ pub struct Builder<'f, Req: Datum, Res: Datum, E: Datum = ()> {
     functions: &'f Functions,
     config: HandlerConfig,
     requirements: Vec<Require>,
-    keys: Option<SharedKeys>,
+    pub(crate) keys: Option<Box<dyn SharedKeys>>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -153,17 +153,6 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// network ends all calls in any case.
     pub const fn run_to_completion(mut self, value: bool) -> Self {
         self.config.run_to_completion = value;
-        self
-    }
-
-    /// Has requests with an [idempotency key](crate::functions::caller::Call::key) carried out once by all
-    /// handlers together that share the map `calls`, which remembers them for as long as `keep`.
-    ///
-    /// Each such call then takes two writes to the map. If the handler that has begun dies, others do not
-    /// begin again, and the caller gets [`CallError::Unknown`](crate::functions::CallError::Unknown).
-    /// Without this, a key is the promise of each handler for itself.
-    pub fn share_keys(mut self, calls: ClaimedCalls, keep: Duration) -> Self {
-        self.keys = Some(SharedKeys { map: calls, keep });
         self
     }
 

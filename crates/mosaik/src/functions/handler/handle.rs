@@ -5,10 +5,7 @@ use {
         builder::HandlerConfig,
         serving::{Serving, Stats},
     },
-    crate::{
-        functions::{FunctionId, Functions},
-        primitives::Datum,
-    },
+    crate::{functions::Functions, primitives::Datum, util::FunctionId},
     core::{fmt, marker::PhantomData, time::Duration},
     std::sync::Arc,
 };

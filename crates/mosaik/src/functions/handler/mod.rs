@@ -3,16 +3,18 @@
 mod answers;
 mod builder;
 mod handle;
-mod keys;
+pub(crate) mod keys;
 mod room;
 mod run;
 pub(super) mod server;
 mod serving;
 
-pub(super) use {builder::by_types, room::Room, serving::Serving};
+pub(crate) use run::Outcome;
 pub use {
+    crate::ext::shared_keys::ClaimedCalls,
     builder::{Builder, BuilderError, HandlerConfig},
     handle::Handler,
-    keys::{ClaimedCall, ClaimedCalls},
+    keys::ClaimedCall,
     serving::Stats,
 };
+pub(super) use {builder::by_types, room::Room, serving::Serving};

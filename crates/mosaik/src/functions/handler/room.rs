@@ -1,7 +1,7 @@
 //! [`Room`]: how much of other nodes' calls a node holds at a time.
 
 use {
-    crate::PeerId,
+    crate::util::PeerId,
     mosaik_primitives::Limits,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc},

@@ -4,8 +4,8 @@ use {
     super::serving::Serve,
     crate::{
         functions::context::CallContext,
-        network::close::{Reason, functions::HandlerFailure},
         primitives::Datum,
+        transport::close::{Reason, functions::HandlerFailure},
     },
     bytes::Bytes,
     core::{any::Any, future::Future, marker::PhantomData, panic::AssertUnwindSafe},
@@ -16,7 +16,7 @@ use {
 
 /// What a request came to.
 #[derive(Clone, Debug)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Answer(Bytes),
     /// The function's own error.
     Error(Bytes),

@@ -13,14 +13,15 @@ use {
         serving::{Place, Serving},
     },
     crate::{
-        PeerId,
-        discovery::{Discovery, PeerInfo},
+        discovery::Discovery,
         functions::{
-            FunctionId, Functions,
+            Functions,
             context::CallContext,
             wire::{Ask, Frame, Reply},
         },
-        network::{
+        peer::PeerInfo,
+        tickets::{self, LOOK_AGAIN},
+        transport::{
             close::{
                 Cancelled, HandshakeTimeout, ProtocolViolation, Reason, UnknownPeer,
                 functions::{
@@ -30,7 +31,7 @@ use {
             },
             links::{Begun, Incoming, accepted},
         },
-        tickets::{self, LOOK_AGAIN},
+        util::{FunctionId, PeerId},
     },
     bytes::{Bytes, BytesMut},
     core::{
@@ -250,7 +251,7 @@ enum Instead {
 #[derive(Default)]
 struct Claims<'s> {
     own: Option<Claim>,
-    shared: Option<SharedClaim<'s>>,
+    shared: Option<Box<dyn SharedClaim + 's>>,
 }
 
 /// Takes a place for a request, unless it was carried out before.

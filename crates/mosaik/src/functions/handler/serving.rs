@@ -3,9 +3,9 @@
 use {
     super::{answers::Answers, builder::HandlerConfig, keys::SharedKeys, run::Work},
     crate::{
-        diagnostics::Told,
-        functions::{FunctionId, context::CallContext, types::Types},
+        functions::{context::CallContext, types::Types},
         tickets::Policy,
+        util::{FunctionId, Told},
     },
     core::sync::atomic::{AtomicUsize, Ordering},
     mosaik_primitives::{Unreadable, shape::Reading},
@@ -70,7 +70,7 @@ pub(in crate::functions) struct Serving {
     pub(super) stats: Stats,
     pub(super) answers: Arc<Answers>,
     /// Those that all handlers know.
-    pub(super) keys: Option<SharedKeys>,
+    pub(super) keys: Option<Box<dyn SharedKeys>>,
     /// Says that the handler is gone.
     pub(super) ended: CancellationToken,
     /// Told of whenever no call is under way any more.

@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        PeerId,
-        discovery::{PeerEntry, PeerInfo},
         functions::caller::Record,
+        peer::{PeerEntry, PeerInfo},
+        util::PeerId,
     },
     core::{fmt, time::Duration},
     std::{collections::HashMap, sync::Arc},

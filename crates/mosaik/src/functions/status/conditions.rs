@@ -2,7 +2,7 @@
 
 use {
     super::candidate::{CandidateInfo, CandidatesMap},
-    crate::conditions::conditions,
+    crate::discovery::conditions::conditions,
 };
 
 conditions! {

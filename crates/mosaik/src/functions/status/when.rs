@@ -2,7 +2,7 @@
 
 use {
     super::{candidate::CandidatesMap, conditions::HandlerConditions},
-    crate::conditions::becomes,
+    crate::discovery::conditions::becomes,
     core::future::Future,
     std::sync::Arc,
     tokio::sync::watch,

@@ -10,18 +10,18 @@ use {
         timers::Timer,
     },
     crate::{
-        PeerId,
-        discovery::PeerInfo,
         groups::{
             admission::{Rights, not_allowed},
             bond::{BondControl, BondState},
             event::{Event, Side},
             lanes::{Frame, Hello, LaneSender},
         },
-        network::{
+        peer::PeerInfo,
+        transport::{
             close::{self, ProtocolViolation, UnexpectedClose, groups as reasons},
             links::Links,
         },
+        util::PeerId,
     },
     bytes::Bytes,
     core::time::Duration,

@@ -8,8 +8,8 @@ use {
         run::Driver,
     },
     crate::{
-        PeerId,
-        discovery::{PeerEntryVersion, PeerInfo},
+        peer::{PeerEntryVersion, PeerInfo},
+        util::PeerId,
     },
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Input, PeerKey},

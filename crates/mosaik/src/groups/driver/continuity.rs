@@ -73,7 +73,7 @@ impl Member {
         io.spawn_blocking(move || {
             let name = format!("{}-{slot}", wall_clock().0);
             let to = store.directory().join("set-aside").join(name);
-            let copied = store.back_up_with(&to, &[crate::network::identity::FILE]);
+            let copied = store.back_up_with(&to, &[crate::util::IDENTITY_FILE]);
             // Dropped first, because the last handle closes the store.
             drop(store);
             let result = copied.map(|_| to).map_err(|error| error.to_string());

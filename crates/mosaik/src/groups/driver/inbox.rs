@@ -2,7 +2,6 @@
 
 use {
     crate::{
-        PeerId,
         discovery::SharedKey,
         groups::{
             error::Halted,
@@ -13,7 +12,8 @@ use {
             setup::{Join, SaveError},
             store::{Opened, Saved},
         },
-        network::links::LinkError,
+        transport::links::LinkError,
+        util::PeerId,
     },
     bytes::Bytes,
     core::any::Any,

@@ -7,10 +7,10 @@ use {
         timers::Timers,
     },
     crate::{
-        PeerId,
         discovery::{Discovery, Presence},
         groups::{Config, store::Disk},
-        network::links::Links,
+        transport::links::Links,
+        util::PeerId,
     },
     core::time::Duration,
     mosaik_primitives::{

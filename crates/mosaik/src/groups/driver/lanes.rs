@@ -9,12 +9,12 @@ use {
         run::Driver,
     },
     crate::{
-        PeerId,
         groups::lanes::{self, Frame, Greeting, LaneKind, Read, Reader, ReaderError},
-        network::{
+        transport::{
             close::{ProtocolViolation, groups as reasons},
             links::{Incoming, Links, Protocol},
         },
+        util::PeerId,
     },
     core::time::Duration,
     mosaik_primitives::codec::Versioned,

@@ -14,7 +14,6 @@ use {
         timers::Timer,
     },
     crate::{
-        PeerId,
         groups::{
             admission::Admission,
             config::{Durability, GroupConfig},
@@ -27,7 +26,8 @@ use {
             store::{Done, Purpose, Store},
             when::Leadership,
         },
-        network::close::{Cancelled, groups as reasons},
+        transport::close::{Cancelled, groups as reasons},
+        util::PeerId,
     },
     core::time::Duration,
     mosaik_primitives::{Digest, time::Instant},

@@ -8,7 +8,6 @@ use {
         timers::Timer,
     },
     crate::{
-        PeerId,
         discovery::Presence,
         groups::{
             error::Halted,
@@ -17,7 +16,8 @@ use {
             status::peer_id,
             store::{self, Store},
         },
-        network::close::ProtocolViolation,
+        transport::close::ProtocolViolation,
+        util::PeerId,
     },
     bytes::Bytes,
     mosaik_primitives::{Digest, time::Instant},

@@ -7,14 +7,15 @@ use {
         timers::{Timer, Timers},
     },
     crate::{
-        PeerId,
-        discovery::{Discovery, SignedPeerEntry},
+        discovery::Discovery,
         groups::{
             bond::PeerCell,
             lanes::{self, Flushes, Frame, LaneKind, LaneSender},
             link::Link,
         },
-        network::links::{LinkError, Links},
+        peer::SignedPeerEntry,
+        transport::links::{LinkError, Links},
+        util::PeerId,
     },
     core::time::Duration,
     iroh::EndpointAddr,

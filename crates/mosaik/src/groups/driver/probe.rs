@@ -8,13 +8,13 @@
 use {
     super::{inbox::Slot, io::Io, member::Member, run::Driver, timers::Timer},
     crate::{
-        PeerId,
         groups::{
             event::{Event, Mismatch},
             key::GroupKey,
             lanes::{Facets, Frame, Probe},
             link::Link,
         },
+        util::PeerId,
     },
     core::time::Duration,
     mosaik_primitives::{Digest, time::Instant},

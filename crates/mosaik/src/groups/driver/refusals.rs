@@ -6,7 +6,7 @@
 
 use {
     super::{io::Io, member::Member},
-    crate::PeerId,
+    crate::util::PeerId,
     mosaik_protocol::consensus::Input,
 };
 

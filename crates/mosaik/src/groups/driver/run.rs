@@ -17,7 +17,7 @@ use {
             setup::{Join, Machine},
             store::{self, Disk, Done, Opened, Store},
         },
-        network::links::Links,
+        transport::links::Links,
     },
     core::time::Duration,
     mosaik_primitives::{Digest, time::Instant},

@@ -1,7 +1,7 @@
 //! When the driver has to look at what.
 
 use {
-    super::inbox::Slot, crate::PeerId, mosaik_primitives::time::Instant,
+    super::inbox::Slot, crate::util::PeerId, mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::PeerKey, std::collections::BTreeSet,
 };
 

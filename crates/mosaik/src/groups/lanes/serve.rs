@@ -7,7 +7,7 @@ use {
     },
     crate::{
         groups::link::Link,
-        network::links::{Incoming, LinkError, Links, Protocol},
+        transport::links::{Incoming, LinkError, Links, Protocol},
     },
     bytes::Bytes,
     iroh::{EndpointAddr, endpoint::SendStream},

@@ -17,7 +17,7 @@ use {
         Replica, guarded,
         parts::Kind,
     },
-    crate::{PeerId, network::close::ProtocolViolation, primitives::Datum},
+    crate::{primitives::Datum, transport::close::ProtocolViolation, util::PeerId},
     core::task::{Context, Poll},
     mosaik_primitives::Digest,
     mosaik_protocol::consensus::{Member, Position, SnapshotMeta},

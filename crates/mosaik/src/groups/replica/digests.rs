@@ -11,7 +11,7 @@ use {
         Replica, guarded,
         parts::{Kind, Parts},
     },
-    crate::{PeerId, primitives::encoding::deserialize},
+    crate::{primitives::encoding::deserialize, util::PeerId},
     core::num::NonZero,
     mosaik_primitives::{Digest, codec},
     serde::{Deserialize, Serialize},

@@ -25,7 +25,7 @@ use {
         query::QueryResultAt,
         sync::{LogReplaySync, Provider, StateSync, StateSyncProvider},
     },
-    crate::{NetworkId, primitives::Datum},
+    crate::{primitives::Datum, util::NetworkId},
     catching_up::CatchingUp,
     core::{
         any::{Any, TypeId},

@@ -3,11 +3,9 @@
 use {
     super::traits::{Machine, StateSync},
     crate::{
-        NetworkId, PeerId,
-        groups::{
-            bond::Bonds, cursor::Cursor, key::GroupId, log_store::Storage, machine::StateMachine,
-        },
+        groups::{bond::Bonds, cursor::Cursor, log_store::Storage, machine::StateMachine},
         primitives::encoding::EncodeError,
+        util::{GroupId, NetworkId, PeerId},
     },
     mosaik_primitives::UniqueId,
 };

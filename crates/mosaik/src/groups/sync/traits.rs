@@ -3,12 +3,12 @@
 use {
     super::context::{SyncContext, SyncProviderContext, SyncSessionContext},
     crate::{
-        PeerId,
         groups::{
             cursor::Cursor,
             index::{Index, Term},
             machine::StateMachine,
         },
+        util::PeerId,
     },
     core::task::{Context, Poll},
     mosaik_primitives::UniqueId,

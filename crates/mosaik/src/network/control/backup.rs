@@ -32,7 +32,10 @@ pub(super) fn write(
 ) -> Result<BackUp, Refused> {
     // As a start would: a copy of what cannot be used is none.
     identity::check(from).map_err(Refused::new)?;
-    done(store.back_up_while(to, &[identity::FILE], wanted), to)
+    done(
+        store.back_up_while(to, &[crate::util::IDENTITY_FILE], wanted),
+        to,
+    )
 }
 
 /// Backs up a node that does not run.
@@ -52,13 +55,13 @@ pub(super) fn restore(
 ) -> Result<BackUp, Refused> {
     stopped::expect_directory(from)?;
     identity::check(from).map_err(Refused::new)?;
-    let copied = DiskStore::restore_while(from, directory, &[identity::FILE], wanted);
+    let copied = DiskStore::restore_while(from, directory, &[crate::util::IDENTITY_FILE], wanted);
     done(copied, directory)
 }
 
 fn done(copied: Result<mosaik_storage::BackUp, BackUpError>, to: &Path) -> Result<BackUp, Refused> {
     let copied = copied.map_err(Refused::new)?;
-    let identity = to.join(identity::FILE).try_exists();
+    let identity = to.join(crate::util::IDENTITY_FILE).try_exists();
     Ok(BackUp {
         groups: copied.groups,
         bytes: copied.bytes,
@@ -94,7 +97,7 @@ mod tests {
         let written = write(&store, &node, &backup, &|| true).expect("written");
         assert!(written.identity && written.groups == 1);
         restore(&backup, &restored, &|| false).expect_err("nobody wants it");
-        fs::write(backup.join(identity::FILE), "text").expect("damaged");
+        fs::write(backup.join(crate::util::IDENTITY_FILE), "text").expect("damaged");
         let refused = restore(&backup, &restored, &|| true).expect_err("it is damaged");
         assert!(refused.0.contains("identity"), "{refused}");
         assert!(!restored.exists());

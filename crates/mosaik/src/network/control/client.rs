@@ -9,7 +9,10 @@ use {
         overview::{GroupOverview, NodeOverview},
         stopped,
     },
-    crate::{Digest, groups::GroupId, primitives::Datum},
+    crate::{
+        primitives::{Datum, Digest},
+        util::GroupId,
+    },
     core::time::Duration,
     futures::{StreamExt, stream},
     std::{

@@ -4,7 +4,10 @@
 //! type, and is read by the names of its fields; new fields have defaults.
 
 use {
-    crate::{Digest, groups::GroupId, primitives::Datum},
+    crate::{
+        primitives::{Datum, Digest},
+        util::GroupId,
+    },
     mosaik_primitives::shape::{Reading, Shape},
     serde::{Deserialize, Serialize},
     std::{io, sync::Arc},

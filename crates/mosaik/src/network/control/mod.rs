@@ -22,8 +22,11 @@ mod socket;
 mod stopped;
 
 use {
-    super::{links::Links, store::Opened, tasks::Tasks},
-    crate::groups::Groups,
+    super::store::Opened,
+    crate::{
+        groups::Groups,
+        transport::{links::Links, tasks::Tasks},
+    },
 };
 
 pub use {

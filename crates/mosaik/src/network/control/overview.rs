@@ -3,9 +3,8 @@
 use {
     super::OtherSettings,
     crate::{
-        PeerId,
-        groups::{GroupId, GroupMember, GroupStatus, Overview, Role, Standing, Stored},
-        network::NetworkId,
+        groups::{GroupMember, GroupStatus, Overview, Role, Standing, Stored},
+        util::{GroupId, NetworkId, PeerId},
     },
     core::time::Duration,
     mosaik_primitives::Digest,

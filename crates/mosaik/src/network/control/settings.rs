@@ -7,8 +7,9 @@
 use {
     super::{Refused, blocking},
     crate::{
-        groups::{self, ConsensusConfig, GroupConfig, GroupId, Groups, PanicPolicy},
-        network::tasks::Tasks,
+        groups::{self, ConsensusConfig, GroupConfig, Groups, PanicPolicy},
+        transport::tasks::Tasks,
+        util::GroupId,
     },
     core::fmt,
     mosaik_primitives::ShortFmtExt,

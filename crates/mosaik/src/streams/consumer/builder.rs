@@ -6,15 +6,16 @@ use {
         queue::Queue, sources::Sources,
     },
     crate::{
-        diagnostics::{self, waiting},
-        discovery::{PeerEntry, PeerInfo},
+        discovery::waiting,
+        peer::{PeerEntry, PeerInfo},
         primitives::{BackoffFactory, Datum},
         streams::{
-            Criteria, StreamId, Streams, backoff, config,
+            Criteria, Streams, backoff, config,
             producer::{OnlineWhen, Require},
             status::{ChannelConditions, ChannelInfo, ChannelsSender, Online, Stats, When},
         },
         tickets::{Policy, TicketValidator},
+        util::{self, StreamId},
     },
     core::fmt,
     parking_lot::Mutex,
@@ -339,7 +340,7 @@ pub(super) struct Meter {
 
 impl Meter {
     fn new(labels: &[(&'static str, String); 2]) -> Self {
-        diagnostics::metrics(|| Self::look_up(labels))
+        util::metrics(|| Self::look_up(labels))
     }
 
     fn look_up(labels: &[(&'static str, String); 2]) -> Self {

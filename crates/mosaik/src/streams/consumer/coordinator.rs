@@ -8,10 +8,11 @@ use {
         worker::{self, Target, Unwanted},
     },
     crate::{
-        PeerId,
-        discovery::{Catalog, PeerEntryVersion, PeerInfo},
+        discovery::Catalog,
+        peer::{PeerEntryVersion, PeerInfo},
         primitives::Datum,
         tickets::{Expiration, LOOK_AGAIN},
+        util::PeerId,
     },
     core::time::Duration,
     mosaik_primitives::{Tag, UniqueId},

@@ -1,7 +1,7 @@
 //! The events of a consumer, other than items.
 
 use {
-    crate::PeerId,
+    crate::util::PeerId,
     core::{
         fmt,
         pin::Pin,

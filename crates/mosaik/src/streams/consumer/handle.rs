@@ -8,10 +8,8 @@ use {
     },
     crate::{
         primitives::Datum,
-        streams::{
-            StreamId,
-            status::{ChannelInfo, Stats, When},
-        },
+        streams::status::{ChannelInfo, Stats, When},
+        util::StreamId,
     },
     core::{
         fmt,

@@ -5,8 +5,8 @@
 
 use {
     crate::{
-        PeerId,
         streams::greeting::{Resume, Subscribed},
+        util::PeerId,
     },
     parking_lot::Mutex,
     std::collections::VecDeque,

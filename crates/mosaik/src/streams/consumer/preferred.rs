@@ -2,7 +2,7 @@
 
 use {
     super::sources::{SourceState, Sources},
-    crate::{PeerId, discovery::PeerInfo, tickets},
+    crate::{peer::PeerInfo, tickets, util::PeerId},
     core::time::Duration,
     std::sync::Arc,
 };

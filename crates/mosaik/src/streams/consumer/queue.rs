@@ -8,7 +8,7 @@
 //! has decoded no more than its lane had room for, and one item at least.
 
 use {
-    crate::PeerId,
+    crate::util::PeerId,
     core::task::{Context, Poll, Waker},
     parking_lot::Mutex,
     std::{collections::VecDeque, sync::Arc},

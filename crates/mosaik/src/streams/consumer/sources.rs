@@ -1,7 +1,7 @@
 //! [`Sources`]: the producers that a consumer has had to do with, and how far each has come.
 
 use {
-    crate::{PeerId, streams::status::Stats},
+    crate::{streams::status::Stats, util::PeerId},
     core::time::Duration,
     parking_lot::Mutex,
     std::{collections::HashMap, sync::Arc, time::Instant},

@@ -11,15 +11,7 @@ use {
         waits::Waits,
     },
     crate::{
-        PeerId,
-        discovery::PeerInfo,
-        network::{
-            close::{
-                self, DifferentType, GracefulShutdown, NoCapacity, NotAllowed, ProtocolViolation,
-                Reason, StreamNotFound, Success, TooManyConnections, UnexpectedClose,
-            },
-            links::{LinkError, Protocol},
-        },
+        peer::PeerInfo,
         primitives::Datum,
         streams::{
             frame::{Control, Reset},
@@ -30,6 +22,14 @@ use {
             types,
         },
         tickets::{Denial, Expiration},
+        transport::{
+            close::{
+                self, DifferentType, GracefulShutdown, NoCapacity, NotAllowed, ProtocolViolation,
+                Reason, StreamNotFound, Success, TooManyConnections, UnexpectedClose,
+            },
+            links::{LinkError, Protocol},
+        },
+        util::PeerId,
     },
     bytes::Bytes,
     core::future::poll_fn,
@@ -324,7 +324,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
     async fn open(
         &self,
         resume: Option<Resume>,
-    ) -> Result<crate::network::links::Opened, LinkError> {
+    ) -> Result<crate::transport::links::Opened, LinkError> {
         let config = &self.shared.config;
         let links = &self.shared.streams.0.links;
         let criteria = config.criteria.to_wire();

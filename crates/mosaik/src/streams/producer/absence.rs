@@ -7,7 +7,7 @@
 
 use {
     super::fanout::SubscriptionId,
-    crate::{PeerId, primitives::Datum, streams::greeting::Resume},
+    crate::{primitives::Datum, streams::greeting::Resume, util::PeerId},
     mosaik_protocol::subscription::Selector,
     std::{
         collections::VecDeque,

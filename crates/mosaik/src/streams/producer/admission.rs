@@ -4,7 +4,8 @@
 use {
     super::fanout::SubscriptionId,
     crate::{
-        discovery::{Discovery, PeerEntryVersion, PeerInfo},
+        discovery::Discovery,
+        peer::{PeerEntryVersion, PeerInfo},
         tickets::{Expiration, LOOK_AGAIN},
     },
     core::{future::pending, time::Duration},
@@ -133,8 +134,9 @@ mod tests {
         crate::{
             Digest, Network,
             discovery::{Config, PeerEntry},
-            network::{Preset, close},
+            network::Preset,
             streams::consumer::ConsumerEvent,
+            transport::close,
         },
         futures::{FutureExt, StreamExt},
     };

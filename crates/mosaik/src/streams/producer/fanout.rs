@@ -17,8 +17,8 @@
 
 use {
     crate::{
-        network::close::Reason,
         streams::frame::{self, Parsed},
+        transport::close::Reason,
     },
     bytes::{Bytes, BytesMut},
     core::task::Waker,

@@ -9,12 +9,13 @@ use {
         tally::{Delivered, Undelivered},
     },
     crate::{
-        diagnostics::waiting::Waiting,
+        discovery::waiting::Waiting,
         primitives::{Datum, encoding::EncodeError},
         streams::{
-            StreamId, Streams, frame,
+            Streams, frame,
             status::{ChannelInfo, When},
         },
+        util::StreamId,
     },
     bytes::BytesMut,
     core::{

@@ -14,10 +14,11 @@ use {
         shared::Shared,
     },
     crate::{
-        discovery::{Event, PeerInfo},
-        network::close::{NotAllowed, TooSlow},
+        discovery::Event,
+        peer::PeerInfo,
         streams::Streams,
         tickets::LOOK_AGAIN,
+        transport::close::{NotAllowed, TooSlow},
     },
     core::time::Duration,
     std::{collections::HashMap, sync::Arc},

@@ -6,7 +6,7 @@
 
 use {
     super::shared::Shared,
-    crate::{PeerId, streams::Streams},
+    crate::{streams::Streams, util::PeerId},
     core::time::Duration,
     parking_lot::Mutex,
     std::collections::HashMap,

@@ -9,14 +9,7 @@ use {
         writer::{self, Ended},
     },
     crate::{
-        discovery::PeerInfo,
-        network::{
-            close::{
-                DifferentType, NoCapacity, NotAllowed, ProtocolViolation, Reason, StreamNotFound,
-                TooManyConnections, UnknownPeer,
-            },
-            links::{Incoming, LinkUse},
-        },
+        peer::PeerInfo,
         streams::{
             Streams,
             greeting::{Reply, Since, Subscribe, Subscribed},
@@ -24,6 +17,13 @@ use {
             types::Offered,
         },
         tickets::Expiration,
+        transport::{
+            close::{
+                DifferentType, NoCapacity, NotAllowed, ProtocolViolation, Reason, StreamNotFound,
+                TooManyConnections, UnknownPeer,
+            },
+            links::{Incoming, LinkUse},
+        },
     },
     core::{convert::Infallible, future::pending, time::Duration},
     iroh::endpoint::{RecvStream, SendStream},

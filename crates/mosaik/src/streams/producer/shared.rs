@@ -11,8 +11,6 @@ use {
         writer::Ended,
     },
     crate::{
-        PeerId, diagnostics,
-        network::close::Reason,
         primitives::Datum,
         streams::{
             greeting::{Resume, Since},
@@ -20,6 +18,8 @@ use {
             types::Offered,
         },
         tickets::Policy,
+        transport::close::Reason,
+        util::{self, PeerId},
     },
     bytes::{Bytes, BytesMut},
     core::{
@@ -109,7 +109,7 @@ pub(super) struct Meter {
 
 impl Meter {
     pub(super) fn new(labels: &[(&'static str, String); 2]) -> Self {
-        diagnostics::metrics(|| Self::look_up(labels))
+        util::metrics(|| Self::look_up(labels))
     }
 
     fn look_up(labels: &[(&'static str, String); 2]) -> Self {

@@ -8,14 +8,14 @@ use {
         shared::{Next, STUCK, Subscription},
     },
     crate::{
-        network::{
-            close::{GracefulShutdown, NotAllowed, Reason, Success, TooSlow, UnexpectedClose},
-            links::LinkUse,
-        },
         streams::{
             frame::{Control, Reset},
             report::{FULL_WRITE_BYTES, Reported, SmallWrites},
             status::Stats,
+        },
+        transport::{
+            close::{GracefulShutdown, NotAllowed, Reason, Success, TooSlow, UnexpectedClose},
+            links::LinkUse,
         },
     },
     bytes::{Bytes, BytesMut},

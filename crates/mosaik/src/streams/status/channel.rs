@@ -3,9 +3,9 @@
 use {
     super::stats::Stats,
     crate::{
-        PeerId,
-        discovery::{PeerEntry, PeerInfo},
-        streams::{Criteria, StreamId},
+        peer::{PeerEntry, PeerInfo},
+        streams::Criteria,
+        util::{PeerId, StreamId},
     },
     core::future::Future,
     mosaik_primitives::Digest,

@@ -2,7 +2,7 @@
 
 use {
     super::channel::{ActiveChannelsMap, ChannelInfo},
-    crate::conditions::conditions,
+    crate::discovery::conditions::conditions,
 };
 
 conditions! {

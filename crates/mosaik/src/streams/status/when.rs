@@ -2,7 +2,7 @@
 
 use {
     super::{channel::ActiveChannelsMap, conditions::ChannelConditions},
-    crate::{conditions::becomes, diagnostics::waiting::Waiting},
+    crate::discovery::{conditions::becomes, waiting::Waiting},
     core::future::Future,
     std::sync::Arc,
     tokio::sync::watch,

@@ -13,14 +13,14 @@
 use {
     super::{Claims, Tdx},
     crate::{
-        NetworkId, PeerId,
-        discovery::PeerEntry,
-        network::{
+        peer::{PeerEntry, TicketClass},
+        tee::{Attests, Machine},
+        tickets::{Changes, Denial, Expiration, InvalidTicket, TicketValidator},
+        transport::{
             close::{Cancelled, NotAllowed},
             links::{Hold, Incoming, LinkUse, Links, Protocol, Watcher},
         },
-        tee::{Attests, Machine},
-        tickets::{Changes, Denial, Expiration, InvalidTicket, TicketClass, TicketValidator},
+        util::{NetworkId, PeerId},
     },
     bytes::Bytes,
     chrono::Utc,

@@ -3,8 +3,8 @@
 use {
     super::CollateralStore,
     crate::{
-        discovery::{Discovery, PeerEntry},
-        tickets::{Ticket, TicketClass},
+        discovery::Discovery,
+        peer::{PeerEntry, Ticket, TicketClass},
     },
     chrono::Utc,
     core::time::Duration,

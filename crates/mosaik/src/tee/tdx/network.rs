@@ -6,9 +6,10 @@ use {
         QuoteGenerationError, Tdx, TdxTicket, challenge, collateral,
     },
     crate::{
-        Network,
         discovery::Discovery,
-        tickets::{Expiration, Renewal, Ticket},
+        network::Network,
+        peer::Ticket,
+        tickets::{Expiration, Renewal},
     },
     chrono::{DateTime, TimeDelta, Utc},
     core::fmt,
@@ -24,7 +25,7 @@ const LIFETIME: TimeDelta = TimeDelta::hours(24);
 
 mod sealed {
     pub trait Sealed {}
-    impl Sealed for crate::Network {}
+    impl Sealed for crate::network::Network {}
 }
 
 /// Gives [`Network`] its TDX operations.

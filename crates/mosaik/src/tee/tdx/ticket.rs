@@ -3,8 +3,9 @@
 use {
     super::{Measurements, Quote, TICKET_CLASS, TdxTicketError},
     crate::{
-        NetworkId, PeerId,
-        tickets::{Expiration, Ticket},
+        peer::Ticket,
+        tickets::Expiration,
+        util::{NetworkId, PeerId},
     },
     chrono::{DateTime, Utc},
     core::time::Duration,

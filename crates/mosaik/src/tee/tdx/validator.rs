@@ -3,9 +3,9 @@
 use {
     super::{Tdx, collateral::OFFER_CLASS},
     crate::{
-        discovery::PeerEntry,
+        peer::{PeerEntry, TicketClass},
         tee::{Attests, Machine},
-        tickets::{Denial, Expiration, InvalidTicket, TicketClass, TicketValidator},
+        tickets::{Denial, Expiration, InvalidTicket, TicketValidator},
     },
     chrono::Utc,
     mosaik_primitives::UniqueId,

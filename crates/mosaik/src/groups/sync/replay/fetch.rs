@@ -8,8 +8,8 @@
 use {
     super::message::PARTS,
     crate::{
-        PeerId,
         groups::{cursor::Cursor, index::Index},
+        util::PeerId,
     },
     bytes::{Buf, Bytes},
     core::time::Duration,

@@ -4,8 +4,8 @@
 
 use {
     crate::{
-        PeerId,
         groups::index::{Index, IndexRange},
+        util::PeerId,
     },
     core::time::Duration,
     std::{

@@ -8,13 +8,13 @@ use {
         message::{RESPONSE_BYTES, RESPONSE_COMMANDS},
     },
     crate::{
-        PeerId,
         groups::{
             index::{Index, IndexRange},
             log_store::Storage,
             machine::{Command, StateMachine},
             sync::{StateSyncProvider, SyncProviderContext},
         },
+        util::PeerId,
     },
     core::{
         cell::OnceCell,

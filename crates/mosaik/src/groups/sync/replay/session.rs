@@ -10,7 +10,6 @@ use {
         plan::Plan,
     },
     crate::{
-        PeerId,
         groups::{
             context::{Applying, Committed},
             cursor::Cursor,
@@ -18,6 +17,7 @@ use {
             machine::StateMachine,
             sync::{StateSyncSession, SyncSessionContext},
         },
+        util::PeerId,
     },
     core::{
         fmt,

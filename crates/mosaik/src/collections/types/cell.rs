@@ -1,0 +1,111 @@
+//! [`Cell`]: a replicated value.
+
+#![allow(
+    clippy::type_complexity,
+    reason = "an exchange gives back all that it was given"
+)]
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
+            error::Refusal,
+            handle::{handle, single},
+            replicated::{Opening, Replicated, Role},
+            state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
+            type_names,
+            value::Encoded,
+        },
+        network::Network,
+    },
+    core::{future::Future, marker::PhantomData},
+};
+
+/// A replicated value, or none.
+///
+/// ```no_run
+/// use mosaik::collections::Cell;
+///
+/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let limit = Cell::<u32>::writer(network, "api.limit");
+/// limit.when().online().await;
+/// limit.write(100).await?;
+/// // Only if nobody has changed it meanwhile.
+/// let is_raised = limit.compare_exchange(Some(100), Some(200)).await?.applied();
+/// # Ok(())
+/// # }
+/// ```
+///
+/// See [the module](super) for what all collections have in common.
+pub struct Cell<T: Value, const IS_WRITER: bool = WRITER> {
+    shared: Replicated<Single<CellKind>>,
+    types: PhantomData<fn() -> T>,
+}
+
+/// A [`Cell`] that is only read here.
+pub type CellReader<T> = Cell<T, READER>;
+/// A [`Cell`] that is written here.
+pub type CellWriter<T> = Cell<T, WRITER>;
+
+handle!(Cell [T: Value] [T] T);
+single!(Cell, CellReader, CellKind, "cell");
+
+impl CellKind {
+    const fn tell(_: Role, _: &CollectionConfig) {}
+}
+
+impl<T: Value> Cell<T, WRITER> {
+    /// Sets the value.
+    pub fn write(
+        &self,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        let encoded = Encoded::default().value(&value);
+        let operation = encoded
+            .as_ref()
+            .map(|it| SingleOperation::Write(Raw(it.nth(0))));
+        self.shared.submit(value, operation.map_err(Refusal::clone))
+    }
+
+    /// The same as [`Cell::write`].
+    pub fn set(
+        &self,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        self.write(value)
+    }
+
+    /// Sets or removes the value if the current one is as expected. `None` stands for no value.
+    /// [`Version::applied`] tells whether it was.
+    pub fn compare_exchange(
+        &self,
+        current: Option<T>,
+        new: Option<T>,
+    ) -> impl Future<Output = Result<Version, Error<(Option<T>, Option<T>)>>>
+    + Send
+    + Sync
+    + 'static
+    + use<T> {
+        let there = self.shared.store.read().state.item.clone();
+        let there = there.as_ref().map(|item| (item.schema(), item.value()));
+        let expect = || self.shared.expected(there, current.as_ref());
+        let encoded = Encoded::default()
+            .option(new.as_ref())
+            .and_then(|it| Ok((it, expect()?)));
+        let operation = encoded
+            .as_ref()
+            .map(|(it, expected)| SingleOperation::Exchange {
+                expected: expected.as_deref().map(Raw),
+                new: new.is_some().then(|| Raw(it.nth(0))),
+            });
+        self.shared
+            .submit((current, new), operation.map_err(Refusal::clone))
+    }
+
+    /// Removes the value.
+    pub fn clear(
+        &self,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+        self.shared.submit((), Ok(SingleOperation::Clear))
+    }
+}

@@ -1,0 +1,379 @@
+//! [`Lock`]: a lock that one process of the network has at a time.
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, Error, StoreId, Token, Version, When,
+            config::warn_if_it_can_form_twice,
+            disposal::Disposal,
+            give_back::{give_back, give_back_aside},
+            lifecycle::lifecycle,
+            lock_target::Target,
+            replicated::{Opening, Replicated, Role},
+            state::{Lease, LeaseOperation, Raw, Schema, State, timers},
+        },
+        groups::GroupStatus,
+        network::Network,
+        util::{GroupId, PeerId},
+    },
+    core::{fmt, future::Future, pin::Pin, time::Duration},
+    mosaik_primitives::Digest,
+    tokio::{sync::watch, time::Instant},
+    tokio_util::task::AbortOnDropHandle,
+};
+
+/// How long a lock stays with a holder that is not heard of.
+pub(in crate::collections) const LEASE: Duration = Duration::from_secs(10);
+/// The shortest lease: several messages have to get through in that time.
+pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
+/// A holder renews its lease so many times before it ends.
+const RENEWALS: u32 = 4;
+/// Before another attempt, after one that nobody took.
+const TRY_AGAIN: Duration = Duration::from_millis(100);
+
+/// A lock that one process of the network has at a time. Use it for work that must not be done twice
+/// at once, or to have one leader among many.
+///
+/// ```no_run
+/// use mosaik::{collections::{CollectionConfig, Lock, Map}, groups::ConsensusConfig};
+///
+/// # async fn bill_customers(_: &Map<String, u64>) {}
+/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// // Of the three nodes that open the lock, two must have met before anybody gets it.
+/// let consensus = ConsensusConfig::builder().with_min_voters(2).build()?;
+/// let config = CollectionConfig::default().with_consensus(consensus);
+/// let lock = Lock::new_with_config(network, "billing", config);
+/// let bills = Map::<String, u64>::writer(network, "bills");
+///
+/// let guard = lock.acquire().await?;
+/// // What is written carries the token, and has no effect once the next holder has written.
+/// let bills = bills.fenced(guard.token());
+/// tokio::select! {
+///     () = bill_customers(&bills) => guard.release().await?,
+///     () = guard.lost() => eprintln!("this node was cut off, and another one goes on"),
+/// }
+/// # Ok(())
+/// # }
+/// ```
+///
+/// The holder renews its lease by itself. If its process dies or is cut off from the others, somebody
+/// else gets the lock when the lease is over; [`Guard::lost`] resolves before that. A process that
+/// stands still cannot be told: see [`Token`] for what to do about it.
+///
+/// If the group continues from a copy that may lack commands, nobody new gets the lock for one lease.
+///
+/// Nodes that wait for the lock get it in no particular order.
+///
+/// **With the default settings, two nodes that cannot see each other can both have the lock.** Set
+/// `min_voters` to more than half of all nodes that open it, see [`CollectionConfig::with_consensus`].
+/// A group that is restored from a backup may give tokens again that it gave after the backup.
+///
+/// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or user, use
+/// [`Locks`](crate::collections::Locks). A node with a data directory erases a free lock when its last handle is
+/// dropped, unless another node has ever joined it or `min_voters` is set. Its tokens keep growing.
+#[derive(Clone)]
+pub struct Lock {
+    disposal: Option<Disposal>,
+    shared: Replicated<Lease>,
+    local: PeerId,
+    lease: Duration,
+}
+
+impl fmt::Debug for Lock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lock")
+            .field("group", self.group_id())
+            .field("holder", &self.holder())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Lock {
+    /// Opens a lock.
+    pub fn new(network: &Network, store_id: impl Into<StoreId>) -> Self {
+        Self::new_with_config(network, store_id, CollectionConfig::default())
+    }
+
+    /// Opens a lock, with settings. With [`CollectionConfig::without_vote`], a process can use or watch
+    /// a lock that others keep alive.
+    pub fn new_with_config(
+        network: &Network,
+        store_id: impl Into<StoreId>,
+        config: impl Into<CollectionConfig>,
+    ) -> Self {
+        let config = config.into();
+        warn_if_it_can_form_twice(&config.consensus, "two nodes can have the same lock");
+        let opening = Opening::new(store_id.into(), config);
+        let of = ("one holder".to_owned(), Schema::none());
+        let shared = Replicated::open(network, Role::Writer, opening, of, Lease::default());
+        Self {
+            disposal: Disposal::new(network, &shared),
+            shared,
+            local: network.local().id(),
+            lease: LEASE,
+        }
+    }
+
+    /// Sets for how long a holder that is not heard of keeps the lock: 10 s by default, and at least 1
+    /// s. Applies to guards that this handle gives.
+    #[must_use]
+    pub fn with_lease(mut self, lease: Duration) -> Self {
+        self.lease = lease.max(MIN_LEASE);
+        self
+    }
+
+    /// Waits until this node has the lock.
+    ///
+    /// It goes on waiting while no majority can be reached, and logs why; to give up instead, select on
+    /// [`When::stalled`]. Whoever stops waiting does not get the lock. Fails if the network closes, the
+    /// lock has stopped on this node, or this node has no ticket.
+    pub async fn acquire(&self) -> Result<Guard, Error<()>> {
+        self.shared
+            .wait_for("a lock", self.attempt().wait(&self.shared))
+            .await
+    }
+
+    /// Takes the lock if nobody has it.
+    pub async fn try_acquire(&self) -> Result<Option<Guard>, Error<()>> {
+        self.attempt().once().await
+    }
+
+    fn attempt(&self) -> Attempt {
+        let target = Target::Single(self.shared.clone(), self.disposal.clone());
+        Attempt::new(target, self.local, self.lease)
+    }
+
+    /// The node that has the lock, as far as this one knows. For a lock that stands for leadership,
+    /// this is the leader.
+    pub fn holder(&self) -> Option<PeerId> {
+        let held = self.shared.store.read().state.held.clone()?;
+        PeerId::try_from(held.value()).ok()
+    }
+
+    /// Futures that wait for a condition. [`When::updated`] also resolves when the lock has another
+    /// holder.
+    pub const fn when(&self) -> &When {
+        &self.shared.when
+    }
+
+    /// The id of the group that keeps the lock.
+    pub fn group_id(&self) -> &GroupId {
+        self.shared.id()
+    }
+
+    /// How this node sees the group that keeps the lock.
+    pub fn status(&self) -> GroupStatus {
+        self.shared.status()
+    }
+
+    lifecycle!(member);
+    lifecycle!(writer);
+}
+
+/// One attempt to get a lock. When it is dropped, it does not have it any more, whatever has become of
+/// its messages.
+pub(in crate::collections) struct Attempt {
+    target: Target,
+    name: Digest,
+    holder: PeerId,
+    lease: Duration,
+    /// Whether it has the lock, or may get it.
+    is_on: bool,
+}
+
+/// Resolves when the lock was given back.
+type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
+
+/// What an attempt has got: the token, and until when nobody else can have the lock.
+type Held = (u64, Instant);
+
+impl Attempt {
+    pub(in crate::collections) fn new(target: Target, holder: PeerId, lease: Duration) -> Self {
+        Self {
+            target,
+            name: Digest::random(),
+            holder,
+            lease,
+            is_on: false,
+        }
+    }
+
+    /// Tries whenever the lock is free, until it succeeds. `shared` is the target's collection.
+    pub(in crate::collections) async fn wait<S: State>(
+        mut self,
+        shared: &Replicated<S>,
+    ) -> Result<Guard, Error<()>> {
+        loop {
+            let updated = shared.when.updated();
+            if self.target.is_free() || self.target.token(self.name().0).is_some() {
+                match self.acquire().await {
+                    Ok(Some(held)) => return Ok(Guard::new(self, held)),
+                    // Free, but leases from before a recovery are still being waited out.
+                    Ok(None) if shared.is_waiting_out(self.lease) => {
+                        tokio::time::sleep(TRY_AGAIN).await;
+                        continue;
+                    }
+                    Ok(None) => {}
+                    Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
+                        tokio::time::sleep(TRY_AGAIN).await;
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            updated.await;
+        }
+    }
+
+    /// Tries once.
+    pub(in crate::collections) async fn once(mut self) -> Result<Option<Guard>, Error<()>> {
+        let held = self.acquire().await?;
+        Ok(held.map(|held| Guard::new(self, held)))
+    }
+
+    fn name(&self) -> Raw<'_> {
+        Raw(&self.name.as_bytes()[..16])
+    }
+
+    /// Until when a lease that was asked for at this moment lasts, though a leader's clock may be set
+    /// forward meanwhile.
+    fn until(&self, asked: Instant) -> Instant {
+        asked + timers::surely(self.lease)
+    }
+
+    /// Takes the lock if it is free.
+    async fn acquire(&mut self) -> Result<Option<Held>, Error<()>> {
+        if let Target::Single(shared, Some(disposal)) = &self.target {
+            disposal.lift(shared).await?;
+        }
+        let asked = Instant::now();
+        let held = self.request().await?;
+        // The lease counts from the request, which may have spent most of it waiting for a leader.
+        // Asking again renews it.
+        if held.is_some() && asked.elapsed() > self.lease / RENEWALS {
+            return self.request().await;
+        }
+        Ok(held)
+    }
+
+    async fn request(&mut self) -> Result<Option<Held>, Error<()>> {
+        let asked = Instant::now();
+        self.is_on = true;
+        let acquired = self.target.submit(LeaseOperation::Acquire {
+            attempt: self.name(),
+            holder: Raw(self.holder.as_bytes()),
+            lease: timers::millis(self.lease),
+        });
+        acquired.await?;
+        // Its lease may be over already.
+        let token = self.target.token(self.name().0);
+        self.is_on = token.is_some();
+        if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
+            disposal.cover(token).await;
+        }
+        Ok(token.map(|token| (token, self.until(asked))))
+    }
+
+    /// What gives the lock back, each time that it is called.
+    fn release(&self) -> impl Fn() -> Released + Send + 'static {
+        let (target, name) = (self.target.clone(), self.name);
+        move || {
+            let operation = LeaseOperation::Release(Raw(&name.as_bytes()[..16]));
+            Box::pin(target.submit(operation)) as Released
+        }
+    }
+
+    /// Renews the lease until that is not possible any more.
+    async fn keep(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
+        let attempt = &name.as_bytes()[..16];
+        loop {
+            let until = *held.borrow();
+            let next = Instant::now() + lease / RENEWALS;
+            tokio::time::sleep_until(next.min(until)).await;
+            let asked = Instant::now();
+            if asked >= until {
+                return;
+            }
+            let operation = LeaseOperation::Renew(Raw(attempt), timers::millis(lease));
+            let renewed = target.submit(operation);
+            match tokio::time::timeout_at(until, renewed).await {
+                Ok(Ok(version)) if version.applied() => {
+                    held.send_replace(asked + timers::surely(lease));
+                }
+                // Somebody may have it already, or nobody can be asked in time.
+                Ok(Ok(_)) | Err(_) => return,
+                // It may have been renewed, and may still be.
+                Ok(Err(error)) => tracing::debug!(lock = ?target.id(), %error, "not renewed"),
+            }
+        }
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if self.is_on {
+            // It is on its way, behind whatever was asked for before.
+            give_back_aside(self.target.tasks(), self.release());
+        }
+    }
+}
+
+/// Shows that this node has a [`Lock`]. Others can have it when the guard is dropped.
+#[must_use = "the lock is released when its guard is dropped"]
+pub struct Guard {
+    attempt: Attempt,
+    token: Token,
+    /// Until when nobody else can have the lock. Closed when it is lost.
+    held: watch::Receiver<Instant>,
+    _keeping: AbortOnDropHandle<()>,
+}
+
+impl Guard {
+    fn new(attempt: Attempt, (number, until): Held) -> Self {
+        let (keeps, held) = watch::channel(until);
+        let keeping = Attempt::keep(attempt.target.clone(), attempt.name, attempt.lease, keeps);
+        let keeping = attempt.target.tasks().spawn_owned(keeping);
+        let lock = attempt.target.id();
+        Self {
+            attempt,
+            token: Token { lock, number },
+            held,
+            _keeping: keeping,
+        }
+    }
+
+    /// Tells this holder apart from those before and after it.
+    pub const fn token(&self) -> Token {
+        self.token
+    }
+
+    /// Whether nobody else can have the lock, as far as this node knows.
+    pub fn is_held(&self) -> bool {
+        // A process that stood still may ask before its tasks have gone on.
+        self.held.has_changed().is_ok() && Instant::now() < *self.held.borrow()
+    }
+
+    /// Resolves when the lock is lost, because the lease could not be renewed or the network has closed.
+    /// Nobody else has it before that, unless this process stood still.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+        let mut held = self.held.clone();
+        async move { while held.changed().await.is_ok() {} }
+    }
+
+    /// Gives the lock back, and returns when others can have it. Does nothing if it was lost. If it fails,
+    /// others can have the lock when the lease is over.
+    pub async fn release(mut self) -> Result<(), Error<()>> {
+        let released = give_back(self.attempt.release()).await;
+        self.attempt.is_on = false;
+        released.map(drop)
+    }
+}
+
+impl fmt::Debug for Guard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Guard")
+            .field("token", &self.token)
+            .field("is_held", &self.is_held())
+            .finish_non_exhaustive()
+    }
+}

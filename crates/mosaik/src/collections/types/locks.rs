@@ -1,0 +1,117 @@
+//! [`Locks`]: any number of named locks in one group.
+
+use {
+    super::lock::{Attempt, LEASE, MIN_LEASE},
+    crate::{
+        collections::{
+            CollectionConfig, Error, Guard, StoreId, When,
+            config::warn_if_it_can_form_twice,
+            lifecycle::lifecycle,
+            lock_target::Target,
+            replicated::{Opening, Replicated, Role},
+            state::{Leases, Schema},
+        },
+        groups::GroupStatus,
+        network::Network,
+        util::{GroupId, PeerId},
+    },
+    core::time::Duration,
+};
+
+/// Any number of named locks that share one group, such as one for each order.
+///
+/// Each name behaves like a [`Lock`](crate::collections::Lock), with the same leases, fencing tokens and need for
+/// `min_voters`. Acquiring one takes a single commit, and a free name takes no space.
+///
+/// ```no_run
+/// use mosaik::collections::Locks;
+///
+/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let orders = Locks::new(network, "orders");
+/// let guard = orders.acquire("order 17").await?;
+/// println!("shipping with token {}", guard.token());
+/// guard.release().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Locks {
+    shared: Replicated<Leases>,
+    local: PeerId,
+    lease: Duration,
+}
+
+impl Locks {
+    /// Opens a set of locks.
+    pub fn new(network: &Network, store_id: impl Into<StoreId>) -> Self {
+        Self::new_with_config(network, store_id, CollectionConfig::default())
+    }
+
+    /// Opens a set of locks, with settings.
+    pub fn new_with_config(
+        network: &Network,
+        store_id: impl Into<StoreId>,
+        config: impl Into<CollectionConfig>,
+    ) -> Self {
+        let config = config.into();
+        warn_if_it_can_form_twice(&config.consensus, "two nodes can have the same lock");
+        let opening = Opening::new(store_id.into(), config);
+        let of = ("one holder per name".to_owned(), Schema::none());
+        Self {
+            shared: Replicated::open(network, Role::Writer, opening, of, Leases::default()),
+            local: network.local().id(),
+            lease: LEASE,
+        }
+    }
+
+    /// Sets the lease of this handle's guards: 10 s by default, and at least 1 s.
+    #[must_use]
+    pub fn with_lease(mut self, lease: Duration) -> Self {
+        self.lease = lease.max(MIN_LEASE);
+        self
+    }
+
+    /// Waits until this node holds the named lock. See [`Lock::acquire`](crate::collections::Lock::acquire).
+    pub async fn acquire(&self, name: impl AsRef<[u8]>) -> Result<Guard, Error<()>> {
+        let attempt = Attempt::new(self.target(name), self.local, self.lease);
+        self.shared
+            .wait_for("a lock", attempt.wait(&self.shared))
+            .await
+    }
+
+    /// Takes the named lock if it is free.
+    pub async fn try_acquire(&self, name: impl AsRef<[u8]>) -> Result<Option<Guard>, Error<()>> {
+        Attempt::new(self.target(name), self.local, self.lease)
+            .once()
+            .await
+    }
+
+    /// The node that holds the named lock, as far as this one knows.
+    pub fn holder(&self, name: impl AsRef<[u8]>) -> Option<PeerId> {
+        let id = self.group_id().derive(name.as_ref());
+        let content = self.shared.store.read();
+        PeerId::try_from(content.state.holder(id.as_bytes())?).ok()
+    }
+
+    /// Futures that wait for a condition.
+    pub const fn when(&self) -> &When {
+        &self.shared.when
+    }
+
+    /// The id of the group that keeps the locks.
+    pub fn group_id(&self) -> &GroupId {
+        self.shared.id()
+    }
+
+    /// How this node sees the group that keeps the locks.
+    pub fn status(&self) -> GroupStatus {
+        self.shared.status()
+    }
+
+    lifecycle!(member);
+    lifecycle!(writer);
+
+    fn target(&self, name: impl AsRef<[u8]>) -> Target {
+        Target::Named(self.shared.clone(), self.group_id().derive(name.as_ref()))
+    }
+}

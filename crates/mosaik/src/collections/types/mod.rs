@@ -1,0 +1,10 @@
+//! The handles of each kind of collection. Their replicated state is in `state`.
+
+pub(super) mod cell;
+pub(super) mod lock;
+pub(super) mod locks;
+pub(super) mod map;
+pub(super) mod once;
+pub(super) mod queue;
+pub(super) mod set;
+pub(super) mod vec;

@@ -1,0 +1,101 @@
+//! [`Once`]: a replicated value that is written once.
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
+            config::warn_if_it_can_form_twice,
+            error::Refusal,
+            handle::{handle, single},
+            replicated::{Opening, Replicated, Role},
+            state::{Item, OnceKind, Raw, Schema, Single, SingleOperation},
+            type_names,
+            value::Encoded,
+        },
+        network::Network,
+    },
+    core::{future::Future, marker::PhantomData},
+};
+
+/// A replicated value that is written once and stays for ever.
+///
+/// Of several writers, the first one is heard. [`Version::applied`] tells each of them whether it was
+/// that one.
+///
+/// ```no_run
+/// use mosaik::collections::{CollectionConfig, Once};
+/// use mosaik::groups::ConsensusConfig;
+///
+/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// // Of the three nodes that write, two must have met before anything is written.
+/// let consensus = ConsensusConfig::builder().with_min_voters(2).build()?;
+/// let config = CollectionConfig::default().with_consensus(consensus);
+/// let genesis = Once::<String>::writer_with_config(network, "ledger.genesis", config);
+/// genesis.when().online().await;
+/// genesis.write("mine".to_owned()).await?;
+/// println!("it is {}", genesis.await_value().await);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// **With the default settings, two writers that cannot see each other can each write a value.** One
+/// of the two is replaced when they meet, see [`CollectionConfig::with_consensus`].
+///
+/// See [the module](super) for what all collections have in common.
+pub struct Once<T: Value, const IS_WRITER: bool = WRITER> {
+    shared: Replicated<Single<OnceKind>>,
+    types: PhantomData<fn() -> T>,
+}
+
+/// A [`Once`] that is only read here.
+pub type OnceReader<T> = Once<T, READER>;
+/// A [`Once`] that is written here.
+pub type OnceWriter<T> = Once<T, WRITER>;
+
+handle!(Once [T: Value] [T] T);
+single!(Once, OnceReader, OnceKind, "value");
+
+impl OnceKind {
+    /// Says what the value is worth, where that is less than it seems.
+    fn tell(role: Role, config: &CollectionConfig) {
+        if role == Role::Writer {
+            let what = "a value that is written once can be written twice";
+            warn_if_it_can_form_twice(&config.consensus, what);
+        }
+    }
+}
+
+impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
+    /// Resolves with the value as soon as there is one.
+    pub async fn await_value(&self) -> T {
+        loop {
+            let updated = self.when().updated();
+            if let Some(value) = self.read() {
+                return value;
+            }
+            updated.await;
+        }
+    }
+}
+
+impl<T: Value> Once<T, WRITER> {
+    /// Sets the value if there is none. [`Version::applied`] tells whether there was none.
+    pub fn write(
+        &self,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        let encoded = Encoded::default().value(&value);
+        let operation = encoded
+            .as_ref()
+            .map(|it| SingleOperation::Write(Raw(it.nth(0))));
+        self.shared.submit(value, operation.map_err(Refusal::clone))
+    }
+
+    /// The same as [`Once::write`].
+    pub fn set(
+        &self,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        self.write(value)
+    }
+}

@@ -1,0 +1,400 @@
+//! [`PriorityQueue`]: a replicated priority queue.
+
+#![allow(
+    clippy::needless_pass_by_value,
+    reason = "programs give the priorities and values away that they write"
+)]
+#![allow(clippy::type_complexity, reason = "an entry has three parts")]
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
+            error::Refusal,
+            handle::handle,
+            replicated::{Opening, Replicated, Role},
+            state::{Item, Places, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
+            type_names,
+            value::Encoded,
+        },
+        network::Network,
+    },
+    core::{
+        borrow::Borrow,
+        future::Future,
+        hash::Hash,
+        marker::PhantomData,
+        ops::{Bound, RangeBounds},
+    },
+};
+
+/// A replicated priority queue: entries with a key each, in the order of their priorities.
+///
+/// Entries of the same priority are in the order in which they got it. A queue with a capacity takes
+/// no new entries while it is full; [`Version::applied`] tells whether one was taken.
+///
+/// ```no_run
+/// use mosaik::collections::PriorityQueue;
+/// use std::time::Duration;
+///
+/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let jobs = PriorityQueue::<u8, u64, String>::writer(network, "jobs");
+/// jobs.when().online().await;
+/// jobs.insert(1, 4711, "send the invoice".to_owned()).await?;
+/// // Of several workers, one gets it. If that one dies, another one does.
+/// if let Some(job) = jobs.claim(Duration::from_secs(30)).await? {
+///     println!("{}", job.value());
+///     job.done().await?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+///
+/// See [the module](super) for what all collections have in common.
+pub struct PriorityQueue<
+    P: OrderedKey,
+    K: Key,
+    V: Value,
+    const CAP: u64 = { u64::MAX },
+    const IS_WRITER: bool = WRITER,
+> {
+    pub(in crate::collections) shared: Replicated<Queue<P>>,
+    types: PhantomData<fn() -> (P, K, V)>,
+}
+
+/// A [`PriorityQueue`] that is only read here.
+pub type PriorityQueueReader<P, K, V, const CAP: u64 = { u64::MAX }> =
+    PriorityQueue<P, K, V, CAP, READER>;
+/// A [`PriorityQueue`] that is written here.
+pub type PriorityQueueWriter<P, K, V, const CAP: u64 = { u64::MAX }> =
+    PriorityQueue<P, K, V, CAP, WRITER>;
+/// A [`PriorityQueue`] of at most `CAP` entries.
+pub type BoundedPriorityQueue<P, K, V, const CAP: u64, const IS_WRITER: bool = WRITER> =
+    PriorityQueue<P, K, V, CAP, IS_WRITER>;
+/// A [`PriorityQueue`] of any number of entries.
+pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = WRITER> =
+    PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER>;
+
+handle!(PriorityQueue [P: OrderedKey, K: Key, V: Value, const CAP: u64] [P, K, V, CAP] (P, K, V));
+
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
+    PriorityQueue<P, K, V, CAP, IS_WRITER>
+{
+    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+        let opening = Opening::new(store, config);
+        let empty = Queue::new(Places::of::<K>(&opening.secret), CAP);
+        let (priority, key) = (type_names::exact::<P>(), type_names::exact::<K>());
+        let room = match CAP {
+            u64::MAX => String::new(),
+            _ => format!(", at most {CAP}"),
+        };
+        let of = format!("{priority}, {key}, {}{room}", type_names::rough::<V>());
+        Self {
+            shared: Replicated::open(network, role, opening, (of, Schema::of::<V>()), empty),
+            types: PhantomData,
+        }
+    }
+
+    /// Opens the queue to read it.
+    pub fn reader(
+        network: &Network,
+        store_id: impl Into<StoreId>,
+    ) -> PriorityQueueReader<P, K, V, CAP> {
+        Self::reader_with_config(network, store_id, CollectionConfig::default())
+    }
+
+    /// Opens the queue to read it, with settings.
+    pub fn reader_with_config(
+        network: &Network,
+        store_id: impl Into<StoreId>,
+        config: impl Into<CollectionConfig>,
+    ) -> PriorityQueueReader<P, K, V, CAP> {
+        PriorityQueue::open(network, store_id.into(), config.into(), Role::Reader)
+    }
+
+    pub(in crate::collections) fn entry(
+        shared: &Replicated<Queue<P>>,
+        _: u64,
+        item: &Item,
+    ) -> Option<(P, K, V)> {
+        let queued = Queued::of(item)?;
+        Some((
+            shared.key(queued.priority)?,
+            shared.key(item.key())?,
+            shared.value(item.schema(), queued.value)?,
+        ))
+    }
+
+    /// Number of entries.
+    pub fn len(&self) -> usize {
+        self.shared.len()
+    }
+
+    /// Whether there is no entry.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Number of entries that the queue has room for.
+    pub const fn capacity(&self) -> u64 {
+        CAP
+    }
+
+    /// Whether there is an entry with this key.
+    pub fn contains_key<Q>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        self.shared.find::<K, Q>(key).is_some()
+    }
+
+    /// The value of this key.
+    pub fn get<Q>(&self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let item = self.shared.find::<K, Q>(key)?;
+        self.shared.value(item.schema(), Queued::of(&item)?.value)
+    }
+
+    /// The priority of this key.
+    pub fn get_priority<Q>(&self, key: &Q) -> Option<P>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let item = self.shared.find::<K, Q>(key)?;
+        self.shared.key(Queued::of(&item)?.priority)
+    }
+
+    /// The entry with the lowest priority, and of those the one that has had it for longest.
+    pub fn get_min(&self) -> Option<(P, K, V)> {
+        let first = self.shared.store.read().state.first().cloned();
+        first.and_then(|item| Self::entry(&self.shared, 0, &item))
+    }
+
+    /// The entry with the highest priority, and of those the one that has had it for longest.
+    pub fn get_max(&self) -> Option<(P, K, V)> {
+        let first = self.shared.store.read().state.first_of_highest().cloned();
+        first.and_then(|item| Self::entry(&self.shared, 0, &item))
+    }
+
+    /// The highest priority of any entry.
+    pub fn max_priority(&self) -> Option<P> {
+        self.get_max().map(|(priority, ..)| priority)
+    }
+
+    /// The lowest priority of any entry.
+    pub fn min_priority(&self) -> Option<P> {
+        self.get_min().map(|(priority, ..)| priority)
+    }
+
+    /// All entries, as they are at the time of the call, the lowest priority first.
+    pub fn iter(&self) -> impl Iterator<Item = (P, K, V)> {
+        self.iter_asc()
+    }
+
+    /// All entries, as they are at the time of the call, the lowest priority first.
+    pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> {
+        let items = self.shared.store.frozen().order.into_iter();
+        items.filter_map(|(_, item)| Self::entry(&self.shared, 0, &item))
+    }
+
+    /// All entries, as they are at the time of the call, the highest priority first. Entries of the
+    /// same priority are in the reverse order, too.
+    pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> {
+        let items = self.shared.store.frozen().order.into_iter().rev();
+        items.filter_map(|(_, item)| Self::entry(&self.shared, 0, &item))
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
+    /// Adds an entry, or replaces the one with the same key. Has no effect if the key is new and the
+    /// queue is full, see [`Version::applied`].
+    pub fn insert(
+        &self,
+        priority: P,
+        key: K,
+        value: V,
+    ) -> impl Future<Output = Result<Version, Error<(P, K, V)>>>
+    + Send
+    + Sync
+    + 'static
+    + use<P, K, V, CAP> {
+        let encoded = Encoded::default().key(&priority);
+        let encoded = encoded.and_then(|it| it.key(&key)?.value(&value));
+        let operation = encoded
+            .as_ref()
+            .map(|it| QueueOperation::Insert(pushed(it, 0)));
+        self.shared
+            .submit((priority, key, value), operation.map_err(Refusal::clone))
+    }
+
+    /// Adds several entries, all at once. Has no effect if there is no room for all of them, see
+    /// [`Version::applied`].
+    pub fn extend<I>(
+        &self,
+        items: I,
+    ) -> impl Future<Output = Result<Version, Error<Vec<(P, K, V)>>>>
+    + Send
+    + Sync
+    + 'static
+    + use<P, K, V, CAP, I>
+    where
+        I: IntoIterator<Item = (P, K, V)>,
+    {
+        let entries: Vec<(P, K, V)> = items.into_iter().collect();
+        let encoded = entries
+            .iter()
+            .try_fold(Encoded::default(), |it, (priority, key, value)| {
+                it.key(priority)?.key(key)?.value(value)
+            });
+        let operation = encoded.as_ref().map(|it| {
+            let each = (0..entries.len()).map(|nth| pushed(it, nth));
+            QueueOperation::Extend(each.collect())
+        });
+        self.shared
+            .submit_some(entries, operation.map_err(Refusal::clone))
+    }
+
+    /// Changes the priority of a key. [`Version::applied`] tells whether it was there.
+    pub fn update_priority(
+        &self,
+        key: &K,
+        new_priority: P,
+    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
+    {
+        let encoded = Encoded::default().key(key);
+        let encoded = encoded.and_then(|it| it.key(&new_priority));
+        let operation = encoded.as_ref().map(|it| QueueOperation::SetPriority {
+            key: Raw(it.nth(0)),
+            priority: Raw(it.nth(1)),
+        });
+        self.shared
+            .submit(key.clone(), operation.map_err(Refusal::clone))
+    }
+
+    /// Changes the value of a key. [`Version::applied`] tells whether it was there.
+    pub fn update_value(
+        &self,
+        key: &K,
+        new_value: V,
+    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
+    {
+        let encoded = Encoded::default().key(key);
+        let encoded = encoded.and_then(|it| it.value(&new_value));
+        let operation = encoded.as_ref().map(|it| QueueOperation::SetValue {
+            key: Raw(it.nth(0)),
+            value: Raw(it.nth(1)),
+        });
+        self.shared
+            .submit(key.clone(), operation.map_err(Refusal::clone))
+    }
+
+    /// Changes the value of a key, or removes the entry, if the current value is as expected.
+    /// [`Version::applied`] tells whether it was.
+    pub fn compare_exchange_value(
+        &self,
+        key: &K,
+        expected: V,
+        new: Option<V>,
+    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
+    {
+        let there = self.shared.find::<K, K>(key);
+        let queued = there.as_ref().and_then(Queued::of);
+        let current = there.as_ref().zip(queued);
+        let current = current.map(|(item, queued)| (item.schema(), queued.value));
+        let encoded = Encoded::default()
+            .key(key)
+            .and_then(|it| it.option(new.as_ref()))
+            .and_then(|it| Ok((it, self.shared.expected(current, Some(&expected))?)));
+        let operation = encoded
+            .as_ref()
+            .map(|(it, expected)| QueueOperation::Exchange {
+                key: Raw(it.nth(0)),
+                expected: Raw(expected.as_deref().unwrap_or_default()),
+                new: new.is_some().then(|| Raw(it.nth(1))),
+            });
+        self.shared
+            .submit(key.clone(), operation.map_err(Refusal::clone))
+    }
+
+    /// Removes all entries.
+    pub fn clear(
+        &self,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P, K, V, CAP>
+    {
+        self.shared.submit((), Ok(QueueOperation::Clear))
+    }
+
+    /// Removes the entry with this key. [`Version::applied`] tells whether there was one: of several
+    /// nodes that remove the same entry at the same time, it does so to one.
+    pub fn remove(
+        &self,
+        key: &K,
+    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
+    {
+        let encoded = Encoded::default().key(key);
+        let operation = encoded
+            .as_ref()
+            .map(|it| QueueOperation::Remove(Raw(it.nth(0))));
+        self.shared
+            .submit(key.clone(), operation.map_err(Refusal::clone))
+    }
+
+    /// Removes the entries with these keys, all at once. [`Version::applied`] tells whether there was
+    /// any.
+    pub fn remove_keys<I>(
+        &self,
+        keys: I,
+    ) -> impl Future<Output = Result<Version, Error<Vec<K>>>>
+    + Send
+    + Sync
+    + 'static
+    + use<P, K, V, CAP, I>
+    where
+        I: IntoIterator<Item = K>,
+    {
+        let keys: Vec<K> = keys.into_iter().collect();
+        let encoded = keys.iter().try_fold(Encoded::default(), Encoded::key);
+        let operation = encoded
+            .as_ref()
+            .map(|it| QueueOperation::RemoveMany(it.iter().map(Raw).collect()));
+        self.shared
+            .submit_some(keys, operation.map_err(Refusal::clone))
+    }
+
+    /// Removes the entries whose priorities are in this range. [`Version::applied`] tells whether
+    /// there was any.
+    pub fn remove_range<R>(
+        &self,
+        range: R,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P, K, V, CAP, R>
+    where
+        R: RangeBounds<P>,
+    {
+        let encode = |bound: Bound<&P>| match bound {
+            Bound::Included(priority) => Encoded::default().key(priority).map(Bound::Included),
+            Bound::Excluded(priority) => Encoded::default().key(priority).map(Bound::Excluded),
+            Bound::Unbounded => Ok(Bound::Unbounded),
+        };
+        let from = encode(range.start_bound());
+        let encoded = from.and_then(|from| Ok((from, encode(range.end_bound())?)));
+        let operation = encoded.as_ref().map(|(from, to)| {
+            let (from, to) = (from.as_ref(), to.as_ref());
+            QueueOperation::RemoveRange(from.map(|it| Raw(it.nth(0))), to.map(|it| Raw(it.nth(0))))
+        });
+        self.shared.submit((), operation.map_err(Refusal::clone))
+    }
+}
+
+/// The entry that was put in as this one: a priority, a key, and a value after them.
+fn pushed(encoded: &Encoded, nth: usize) -> Pushed<'_> {
+    Pushed {
+        priority: Raw(encoded.nth(3 * nth)),
+        key: Raw(encoded.nth(3 * nth + 1)),
+        value: Raw(encoded.nth(3 * nth + 2)),
+    }
+}

@@ -1,0 +1,243 @@
+//! [`Set`]: a replicated set.
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, Error, Key, READER, StoreId, Version, WRITER,
+            error::Refusal,
+            handle::handle,
+            replicated::{Opening, Replicated, Role},
+            state::{
+                Entry, Item, Keyed, KeyedOperation, Places, Raw, Schema, SetKind, timers::millis,
+            },
+            type_names,
+            value::Encoded,
+        },
+        network::Network,
+    },
+    core::{borrow::Borrow, future::Future, hash::Hash, marker::PhantomData, time::Duration},
+};
+
+/// A replicated set.
+///
+/// ```no_run
+/// use mosaik::collections::Set;
+///
+/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let taken = Set::<u32>::writer(network, "seats.taken");
+/// taken.when().online().await;
+/// // Of all who ask for a seat at the same time, one gets it.
+/// let is_mine = taken.insert(17).await?.applied();
+/// # Ok(())
+/// # }
+/// ```
+///
+/// See [the module](super) for what all collections have in common.
+pub struct Set<T: Key, const IS_WRITER: bool = WRITER> {
+    pub(in crate::collections) shared: Replicated<Keyed<SetKind>>,
+    types: PhantomData<fn() -> T>,
+}
+
+/// A [`Set`] that is only read here.
+pub type SetReader<T> = Set<T, READER>;
+/// A [`Set`] that is written here.
+pub type SetWriter<T> = Set<T, WRITER>;
+
+handle!(Set [T: Key] [T] T);
+
+impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
+    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+        let opening = Opening::new(store, config);
+        let empty = Keyed::new(Places::of::<T>(&opening.secret));
+        let of = (type_names::exact::<T>(), Schema::none());
+        Self {
+            shared: Replicated::open(network, role, opening, of, empty),
+            types: PhantomData,
+        }
+    }
+
+    fn entry(shared: &Replicated<Keyed<SetKind>>, _: u64, item: &Item) -> Option<T> {
+        shared.key(item.key())
+    }
+
+    /// Opens the set to read it.
+    pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> SetReader<T> {
+        Self::reader_with_config(network, store_id, CollectionConfig::default())
+    }
+
+    /// Opens the set to read it, with settings.
+    pub fn reader_with_config(
+        network: &Network,
+        store_id: impl Into<StoreId>,
+        config: impl Into<CollectionConfig>,
+    ) -> SetReader<T> {
+        Set::open(network, store_id.into(), config.into(), Role::Reader)
+    }
+
+    /// Number of values.
+    pub fn len(&self) -> usize {
+        self.shared.len()
+    }
+
+    /// Whether there is no value.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Whether the set has this value.
+    pub fn contains<Q>(&self, value: &Q) -> bool
+    where
+        T: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        self.shared.find::<T, Q>(value).is_some()
+    }
+
+    /// How long a value stays, as of the latest write. `None` if it is not there, or stays until it is
+    /// removed.
+    pub fn ttl<Q>(&self, value: &Q) -> Option<Duration>
+    where
+        T: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let item = self.shared.find::<T, Q>(value)?;
+        let left = self.shared.store.read().state.left(item.key());
+        left.map(Duration::from_millis)
+    }
+
+    /// Whether the set has this value, as of the latest write anywhere. See
+    /// [`Map::get_strong`](crate::collections::Map::get_strong).
+    pub async fn contains_strong<Q>(&self, value: &Q) -> Result<bool, Error<()>>
+    where
+        T: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        self.refreshed().await?;
+        Ok(self.contains(value))
+    }
+
+    /// Whether `other` has all values of this set.
+    pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
+        let (ours, theirs) = (self.shared.store.frozen(), other.shared.store.frozen());
+        let has = |item: &Item| theirs.table.get(item.key()).is_some();
+        ours.table.len() <= theirs.table.len() && ours.table.iter().all(has)
+    }
+
+    /// All values, as they are at the time of the call, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = T> {
+        let items = self.shared.store.frozen().table.into_items();
+        items.filter_map(|item| self.shared.key(item.key()))
+    }
+}
+
+impl<T: Key> Set<T, WRITER> {
+    /// Removes all values.
+    pub fn clear(
+        &self,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+        self.shared.submit((), Ok(KeyedOperation::Clear))
+    }
+
+    /// Adds a value. [`Version::applied`] tells whether it was not there before.
+    pub fn insert(
+        &self,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        let encoded = Encoded::default().key(&value);
+        let operation = encoded
+            .as_ref()
+            .map(|it| KeyedOperation::Insert(entry(it.nth(0))));
+        self.shared.submit(value, operation.map_err(Refusal::clone))
+    }
+
+    /// Adds a value, and removes it when `ttl` is over. Has no effect if it is there already, see
+    /// [`Version::applied`]; [`Set::set_ttl`] has it stay for longer. How time is counted is said at
+    /// [`Map::insert_with_ttl`](crate::collections::Map::insert_with_ttl).
+    pub fn insert_with_ttl(
+        &self,
+        value: T,
+        ttl: Duration,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        let encoded = Encoded::default().key(&value);
+        let operation = encoded.as_ref().map(|it| {
+            let ttl = Some(millis(ttl));
+            KeyedOperation::Insert(Entry {
+                ttl,
+                ..entry(it.nth(0))
+            })
+        });
+        self.shared.submit(value, operation.map_err(Refusal::clone))
+    }
+
+    /// Has a value stay for as long as `ttl` says from now on; `None`: until it is removed.
+    /// [`Version::applied`] tells whether it was there.
+    pub fn set_ttl(
+        &self,
+        value: &T,
+        ttl: Option<Duration>,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        let encoded = Encoded::default().key(value);
+        let operation = encoded
+            .as_ref()
+            .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
+        self.shared
+            .submit(value.clone(), operation.map_err(Refusal::clone))
+    }
+
+    /// Adds several values, all at once. [`Version::applied`] tells whether any of them was not there
+    /// before.
+    pub fn extend<I>(
+        &self,
+        values: I,
+    ) -> impl Future<Output = Result<Version, Error<Vec<T>>>> + Send + Sync + 'static + use<T, I>
+    where
+        I: IntoIterator<Item = T>,
+    {
+        let values: Vec<T> = values.into_iter().collect();
+        let encoded = values.iter().try_fold(Encoded::default(), Encoded::key);
+        let operation = encoded
+            .as_ref()
+            .map(|it| KeyedOperation::Extend(it.iter().map(entry).collect()));
+        self.shared
+            .submit_some(values, operation.map_err(Refusal::clone))
+    }
+
+    /// Removes a value. [`Version::applied`] tells whether it was there.
+    pub fn remove<Q: Borrow<T>>(
+        &self,
+        value: &Q,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T, Q> {
+        let value = value.borrow();
+        let encoded = Encoded::default().key(value);
+        let operation = encoded
+            .as_ref()
+            .map(|it| KeyedOperation::Remove(Raw(it.nth(0))));
+        self.shared
+            .submit(value.clone(), operation.map_err(Refusal::clone))
+    }
+
+    /// Removes several values, all at once. [`Version::applied`] tells whether any of them was there.
+    pub fn remove_many<I>(
+        &self,
+        values: I,
+    ) -> impl Future<Output = Result<Version, Error<Vec<T>>>> + Send + Sync + 'static + use<T, I>
+    where
+        I: IntoIterator<Item = T>,
+    {
+        let values: Vec<T> = values.into_iter().collect();
+        let encoded = values.iter().try_fold(Encoded::default(), Encoded::key);
+        let operation = encoded
+            .as_ref()
+            .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));
+        self.shared
+            .submit_some(values, operation.map_err(Refusal::clone))
+    }
+}
+
+const fn entry(key: &[u8]) -> Entry<'_> {
+    Entry {
+        key: Raw(key),
+        value: Raw(&[]),
+        ttl: None,
+    }
+}

@@ -1,0 +1,258 @@
+//! [`Vec`]: a replicated vector.
+
+use {
+    crate::{
+        collections::{
+            CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
+            error::Refusal,
+            handle::handle,
+            replicated::{Opening, Replicated, Role},
+            state::{Item, List, ListOperation, Raw, Schema},
+            type_names,
+            value::Encoded,
+        },
+        network::Network,
+    },
+    core::{future::Future, marker::PhantomData},
+    std::vec::Vec as StdVec,
+};
+
+/// A replicated vector.
+///
+/// ```no_run
+/// use mosaik::collections::Vec;
+///
+/// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// let messages = Vec::<String>::writer(network, "chat.messages");
+/// messages.when().online().await;
+/// messages.push_back("hello".to_owned()).await?;
+/// for message in messages.iter() {
+///     println!("{message}");
+/// }
+/// # Ok(())
+/// # }
+/// ```
+///
+/// An index means what it means when the write is committed. If others write at the same time, that
+/// can be another value than this node has shown there.
+///
+/// See [the module](super) for what all collections have in common.
+pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
+    shared: Replicated<List>,
+    types: PhantomData<fn() -> T>,
+}
+
+/// A [`Vec`] that is only read here.
+pub type VecReader<T> = Vec<T, READER>;
+/// A [`Vec`] that is written here.
+pub type VecWriter<T> = Vec<T, WRITER>;
+
+handle!(Vec [T: Value] [T] (u64, T));
+
+impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
+    fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
+        let opening = Opening::new(store, config);
+        let of = (type_names::rough::<T>(), Schema::of::<T>());
+        Self {
+            shared: Replicated::open(network, role, opening, of, List::default()),
+            types: PhantomData,
+        }
+    }
+
+    /// Opens the vector to read it.
+    pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> Self {
+        Self::reader_with_config(network, store_id, CollectionConfig::default())
+    }
+
+    /// Opens the vector to read it, with settings.
+    pub fn reader_with_config(
+        network: &Network,
+        store_id: impl Into<StoreId>,
+        config: impl Into<CollectionConfig>,
+    ) -> Self {
+        Self::open(network, store_id.into(), config.into(), Role::Reader)
+    }
+
+    fn entry(shared: &Replicated<List>, index: u64, item: &Item) -> Option<(u64, T)> {
+        Some((index, shared.value(item.schema(), item.value())?))
+    }
+
+    fn value(&self, item: &Item) -> Option<T> {
+        self.shared.value(item.schema(), item.value())
+    }
+
+    fn item(&self, of: impl FnOnce(&List) -> Option<&Item>) -> Option<T> {
+        let item = of(&self.shared.store.read().state).cloned();
+        item.and_then(|item| self.value(&item))
+    }
+
+    /// Number of values.
+    pub fn len(&self) -> usize {
+        self.shared.len()
+    }
+
+    /// Whether there is no value.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The last value.
+    pub fn back(&self) -> Option<T> {
+        self.item(|list| list.0.back())
+    }
+
+    /// The last value.
+    pub fn last(&self) -> Option<T> {
+        self.back()
+    }
+
+    /// The first value.
+    pub fn front(&self) -> Option<T> {
+        self.item(|list| list.0.front())
+    }
+
+    /// The first value.
+    pub fn head(&self) -> Option<T> {
+        self.front()
+    }
+
+    /// The value at this index.
+    pub fn get(&self, index: u64) -> Option<T> {
+        self.item(|list| list.0.get(usize::try_from(index).ok()?))
+    }
+
+    /// All values in order, as they are at the time of the call.
+    pub fn iter(&self) -> impl Iterator<Item = T> {
+        let items = self.shared.store.frozen().0.into_iter();
+        items.filter_map(|item| self.value(&item))
+    }
+
+    /// Whether the vector has this value. Takes longer the longer the vector is.
+    pub fn contains(&self, value: &T) -> bool {
+        self.index_of(value).is_some()
+    }
+
+    /// The index of the first value that is equal to this one. Takes longer the longer the vector is.
+    pub fn index_of(&self, value: &T) -> Option<u64> {
+        let list = self.shared.store.frozen();
+        let is_same = self.shared.is_same(value)?;
+        let index = list.0.iter().position(is_same);
+        index.map(|index| index as u64)
+    }
+}
+
+/// Where a value is put.
+#[derive(Clone, Copy)]
+enum Place {
+    Back,
+    Front,
+    At(u64),
+}
+
+impl<T: Value> Vec<T, WRITER> {
+    /// Removes all values.
+    pub fn clear(
+        &self,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+        self.shared.submit((), Ok(ListOperation::Clear))
+    }
+
+    /// Adds a value at the end.
+    pub fn push_back(
+        &self,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        self.put(value, Place::Back)
+    }
+
+    /// Adds a value at the beginning.
+    pub fn push_front(
+        &self,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        self.put(value, Place::Front)
+    }
+
+    /// Exchanges the values at two indices. Has no effect if one of them is out of range, see
+    /// [`Version::applied`].
+    pub fn swap(
+        &self,
+        i: u64,
+        j: u64,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+        self.shared.submit((), Ok(ListOperation::Swap(i, j)))
+    }
+
+    /// Inserts a value at this index and moves those that follow. Has no effect if the index is
+    /// greater than the length, see [`Version::applied`].
+    pub fn insert(
+        &self,
+        index: u64,
+        value: T,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        self.put(value, Place::At(index))
+    }
+
+    /// Adds several values at the end, all at once. They may take up to 16 MiB together.
+    pub fn extend<I>(
+        &self,
+        entries: I,
+    ) -> impl Future<Output = Result<Version, Error<StdVec<T>>>> + Send + Sync + 'static + use<T, I>
+    where
+        I: IntoIterator<Item = T>,
+    {
+        let values: StdVec<T> = entries.into_iter().collect();
+        let encoded = values.iter().try_fold(Encoded::default(), Encoded::value);
+        let operation = encoded
+            .as_ref()
+            .map(|it| ListOperation::Extend(it.iter().map(Raw).collect()));
+        self.shared
+            .submit_some(values, operation.map_err(Refusal::clone))
+    }
+
+    /// Removes the last value. [`Version::applied`] tells whether there was one.
+    pub fn pop_back(
+        &self,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+        self.shared.submit((), Ok(ListOperation::PopBack))
+    }
+
+    /// Removes the first value. [`Version::applied`] tells whether there was one.
+    pub fn pop_front(
+        &self,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+        self.shared.submit((), Ok(ListOperation::PopFront))
+    }
+
+    /// Removes the value at this index and moves those that follow. [`Version::applied`] tells whether
+    /// there was one.
+    pub fn remove(
+        &self,
+        index: u64,
+    ) -> impl Future<Output = Result<Version, Error<u64>>> + Send + Sync + 'static + use<T> {
+        self.shared.submit(index, Ok(ListOperation::Remove(index)))
+    }
+
+    /// Removes all values but the first `len`. [`Version::applied`] tells whether there were more.
+    pub fn truncate(
+        &self,
+        len: usize,
+    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+        self.shared
+            .submit((), Ok(ListOperation::Truncate(len as u64)))
+    }
+
+    fn put(
+        &self,
+        value: T,
+        place: Place,
+    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+        let encoded = Encoded::default().value(&value);
+        let operation = encoded.as_ref().map(|it| match place {
+            Place::Back => ListOperation::PushBack(Raw(it.nth(0))),
+            Place::Front => ListOperation::PushFront(Raw(it.nth(0))),
+            Place::At(index) => ListOperation::Insert(index, Raw(it.nth(0))),
+        });
+        self.shared.submit(value, operation.map_err(Refusal::clone))
+    }
+}

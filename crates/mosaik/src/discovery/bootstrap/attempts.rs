@@ -1,0 +1,198 @@
+//! [`Attempts`]: whom this node has tried to meet, and what stands between them. For people who wonder why nodes
+//! do not find each other.
+
+use {
+    crate::{
+        discovery::Error,
+        peer::version::date,
+        tickets::Denial,
+        transport::{LinkError, close},
+        util::PeerId,
+    },
+    chrono::{DateTime, Utc},
+    core::fmt,
+    iroh::EndpointAddr,
+    mosaik_primitives::time::UnixMillis,
+    parking_lot::Mutex,
+    std::collections::VecDeque,
+};
+
+/// Peers that are remembered, those who were tried last.
+const PEERS: usize = 256;
+
+/// How a node got to know of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum FoundBy {
+    /// The program named it.
+    Address,
+    /// It runs on the same machine, for the same user.
+    Machine,
+    /// It answered by multicast DNS in the local network.
+    Multicast,
+    /// It published itself in the DHT.
+    Dht,
+}
+
+/// What keeps this node and a peer from each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// No connection came about. Contains the transport's reason.
+    Unreachable(String),
+    /// It answered, and is in a network with another name.
+    OtherNetwork,
+    /// It refused this node for another reason.
+    Refused(String),
+    /// This node does not accept its tickets. Contains the reason.
+    TicketRefusedHere(String),
+    /// It does not accept this node's tickets. Its log says why.
+    TicketRefusedThere,
+    /// The clocks differ so much that neither believes what the other says.
+    Clocks {
+        /// What its clock showed.
+        theirs: DateTime<Utc>,
+        /// What this node's clock showed then.
+        ours: DateTime<Utc>,
+    },
+}
+
+/// An attempt to meet a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Attempt {
+    /// The peer, and where it was said to be.
+    pub address: EndpointAddr,
+    /// How this node got to know of it.
+    pub found_by: FoundBy,
+    /// What the last attempt failed on; `None` while none has failed.
+    pub obstacle: Option<Obstacle>,
+}
+
+impl Attempt {
+    /// An attempt that is under way.
+    pub const fn new(address: EndpointAddr, found_by: FoundBy) -> Self {
+        Self {
+            address,
+            found_by,
+            obstacle: None,
+        }
+    }
+}
+
+/// The newest attempts, one a peer.
+#[derive(Debug, Default)]
+pub(in crate::discovery) struct Attempts(Mutex<VecDeque<Attempt>>);
+
+impl Attempts {
+    /// An attempt begins.
+    pub(in crate::discovery) fn begin(&self, address: &EndpointAddr, found_by: FoundBy) {
+        let mut attempts = self.0.lock();
+        let before = attempts.iter().position(|at| at.address.id == address.id);
+        let before = before.and_then(|at| attempts.remove(at));
+        if attempts.len() == PEERS {
+            attempts.pop_front();
+        }
+        let mut attempt = Attempt::new(address.clone(), found_by);
+        attempt.obstacle = before.and_then(|before| before.obstacle);
+        attempts.push_back(attempt);
+    }
+
+    /// The last attempt to meet a peer ended: with an obstacle, or without.
+    pub(in crate::discovery) fn ended(&self, peer: &PeerId, obstacle: Option<Obstacle>) {
+        let mut attempts = self.0.lock();
+        if let Some(attempt) = attempts.iter_mut().find(|at| at.address.id == *peer) {
+            attempt.obstacle = obstacle;
+        }
+    }
+
+    pub(in crate::discovery) fn clocks_differ(
+        &self,
+        peer: &PeerId,
+        theirs: UnixMillis,
+        ours: UnixMillis,
+    ) {
+        let (theirs, ours) = (date(theirs.0), date(ours.0));
+        self.ended(peer, Some(Obstacle::Clocks { theirs, ours }));
+    }
+
+    pub(in crate::discovery) fn all(&self) -> Vec<Attempt> {
+        self.0.lock().iter().cloned().collect()
+    }
+}
+
+impl Obstacle {
+    /// What an error of discovery says; `None` where it says nothing of the peer.
+    pub fn of(error: &Error) -> Option<Self> {
+        Some(match error {
+            Error::DifferentNetwork { .. } => Self::OtherNetwork,
+            Error::Link(link) => return Self::of_link(link),
+            Error::Other(other) if other.is::<Denial>() => {
+                Self::TicketRefusedHere(other.to_string())
+            }
+            Error::Cancelled => return None,
+            other => Self::Refused(other.to_string()),
+        })
+    }
+
+    pub(super) fn of_link(error: &LinkError) -> Option<Self> {
+        let reason = error.refusal();
+        Some(match error {
+            LinkError::OwnId | LinkError::Shutdown => return None,
+            _ if reason == Some(close::DifferentNetwork::REASON) => Self::OtherNetwork,
+            _ if reason == Some(close::NotAllowed::REASON) => Self::TicketRefusedThere,
+            LinkError::Refused(_) => Self::Refused(error.to_string()),
+            _ => Self::Unreachable(error.to_string()),
+        })
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable(why) => write!(f, "no connection: {why}"),
+            Self::OtherNetwork => f.write_str("it is in a network with another name"),
+            Self::Refused(why) => write!(f, "refused: {why}"),
+            Self::TicketRefusedHere(why) => {
+                write!(f, "this node does not accept its tickets: {why}")
+            }
+            Self::TicketRefusedThere => f.write_str("it does not accept this node's tickets"),
+            Self::Clocks { theirs, ours } => write!(
+                f,
+                "the clocks differ: there it is {}, here {}",
+                theirs.format("%FT%TZ"),
+                ours.format("%FT%TZ")
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, iroh::SecretKey};
+
+    #[test]
+    fn the_last_attempts_are_kept_one_a_peer() {
+        let attempts = Attempts::default();
+        let peer = |n: usize| {
+            let mut seed = [0; 32];
+            seed[..8].copy_from_slice(&n.to_le_bytes());
+            SecretKey::from_bytes(&seed).public()
+        };
+        for n in 0..=PEERS {
+            attempts.begin(&peer(n).into(), FoundBy::Dht);
+        }
+        attempts.ended(&peer(5), Some(Obstacle::OtherNetwork));
+        attempts.begin(&peer(5).into(), FoundBy::Machine);
+        let all = attempts.all();
+        assert_eq!(all.len(), PEERS);
+        let last = all.last().unwrap();
+        assert_eq!(
+            (last.address.id, last.found_by),
+            (peer(5), FoundBy::Machine)
+        );
+        assert_eq!(last.obstacle, Some(Obstacle::OtherNetwork), "until it ends");
+        attempts.ended(&peer(5), None);
+        assert_eq!(attempts.all().last().unwrap().obstacle, None);
+    }
+}

@@ -1,0 +1,292 @@
+//! [`Mainline`]: BitTorrent's DHT, or one of one's own that speaks its protocol.
+
+use {
+    super::{
+        keys::{Place, Slot},
+        nodes,
+        settings::Access,
+        table::{Dht, Table, Unreachable},
+    },
+    core::{
+        net::{SocketAddr, SocketAddrV4},
+        time::Duration,
+    },
+    futures::{Stream, StreamExt, future::join_all},
+    n0_mainline::{Id, MutableItem, SigningKey},
+    std::{path::PathBuf, thread},
+    tokio::{sync::oneshot, time::timeout},
+    tracing::subscriber::NoSubscriber,
+};
+
+/// Nodes that are there for others to start with.
+const PUBLIC_NODES: [&str; 4] = [
+    "router.bittorrent.com:6881",
+    "dht.transmissionbt.com:6881",
+    "dht.libtorrent.org:25401",
+    "relay.pkarr.org:6881",
+];
+/// Whatever takes longer is given up.
+const NAMES_WITHIN: Duration = Duration::from_secs(5);
+const START_WITHIN: Duration = Duration::from_secs(15);
+const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+/// Different contents of one slot that are looked at.
+const VALUES: usize = 16;
+/// Addresses of one place that are looked at.
+const ADDRESSES: usize = 4_096;
+/// Nobody can fill a slot anew after this: nodes of the DHT keep the value that has the highest number.
+const LAST: i64 = i64::MAX;
+
+/// A client of the DHT, with a thread of its own.
+pub(super) struct Mainline {
+    dht: n0_mainline::Dht,
+    data_dir: Option<PathBuf>,
+    /// Ends the thread when it is dropped.
+    _running: oneshot::Sender<()>,
+}
+
+impl Dht for Access {
+    type Table = Mainline;
+
+    async fn connect(&self) -> Result<Mainline, Unreachable> {
+        let private = &self.settings.private_nodes;
+        let data_dir = self.data_dir.clone().filter(|_| private.is_empty());
+        let mut addresses = nodes::blocking(data_dir.clone(), nodes::load).await;
+        let names: Vec<&str> = if private.is_empty() {
+            PUBLIC_NODES.to_vec()
+        } else {
+            private.iter().map(String::as_str).collect()
+        };
+        addresses.extend(resolve(&names).await);
+        if addresses.is_empty() {
+            return Err(Unreachable::NoNames(names.join(", ")));
+        }
+        let (dht, running) = start(addresses).await?;
+        match timeout(START_WITHIN, dht.bootstrapped()).await {
+            Ok(Ok(true)) => Ok(Mainline {
+                dht,
+                data_dir,
+                _running: running,
+            }),
+            _ => Err(Unreachable::Silent),
+        }
+    }
+}
+
+impl Table for Mainline {
+    async fn put(&self, slot: &Slot, value: &[u8]) -> bool {
+        let key = SigningKey::from_bytes(slot.signing.as_bytes());
+        let item = MutableItem::new(&key, value, LAST, None);
+        let put = timeout(ANSWER_WITHIN, self.dht.put_mutable(item, None)).await;
+        match put {
+            Ok(Ok(_)) => return true,
+            Ok(Err(error)) => tracing::debug!(%error, "not stored in the DHT"),
+            Err(_) => tracing::debug!("not stored in the DHT in time"),
+        }
+        false
+    }
+
+    async fn get(&self, slot: &Slot) -> Vec<Vec<u8>> {
+        let key = SigningKey::from_bytes(slot.signing.as_bytes()).verifying_key();
+        let Ok(items) = self.dht.get_mutable(key.as_bytes(), None, None).await else {
+            return Vec::new();
+        };
+        let values = items.map(|item| vec![item.value().to_vec()]);
+        collect(values, VALUES).await
+    }
+
+    async fn announce(&self, place: Place, port: u16) -> bool {
+        let announce = self.dht.announce_peer(Id::from(place.0), Some(port));
+        match timeout(ANSWER_WITHIN, announce).await {
+            Ok(Ok(_)) => return true,
+            Ok(Err(error)) => tracing::debug!(%error, "not announced in the DHT"),
+            Err(_) => tracing::debug!("not announced in the DHT in time"),
+        }
+        false
+    }
+
+    async fn peers(&self, place: Place) -> Vec<SocketAddrV4> {
+        match self.dht.get_peers(Id::from(place.0)).await {
+            Ok(peers) => collect(peers, ADDRESSES).await,
+            Err(_) => Vec::new(),
+        }
+    }
+
+    async fn close(&self) {
+        if self.data_dir.is_some()
+            && let Ok(Ok(known)) = timeout(NAMES_WITHIN, self.dht.to_bootstrap()).await
+        {
+            let save = move |data_dir: &_| nodes::save(data_dir, &known);
+            nodes::blocking(self.data_dir.clone(), save).await;
+        }
+    }
+}
+
+/// All different items of a stream of answers, up to a number, until its end or for as long as one waits.
+async fn collect<T: Ord>(answers: impl Stream<Item = Vec<T>>, most: usize) -> Vec<T> {
+    let mut items = Vec::new();
+    let mut answers = core::pin::pin!(answers);
+    let read = async {
+        while let Some(answer) = answers.next().await {
+            items.extend(answer);
+            if items.len() >= most {
+                items.sort_unstable();
+                items.dedup();
+                items.truncate(most);
+            }
+        }
+    };
+    // What came until then is as good.
+    let _ = timeout(ANSWER_WITHIN, read).await;
+    items.sort_unstable();
+    items.dedup();
+    items
+}
+
+/// The IPv4 addresses behind names; the protocol has no others.
+async fn resolve(names: &[&str]) -> Vec<SocketAddrV4> {
+    let resolved = names.iter().map(|name| async move {
+        let addresses = timeout(NAMES_WITHIN, tokio::net::lookup_host(*name)).await;
+        let addresses = addresses.into_iter().flatten().flatten();
+        let addresses = addresses.filter_map(|address| match address {
+            SocketAddr::V4(address) => Some(address),
+            SocketAddr::V6(_) => None,
+        });
+        addresses.collect::<Vec<_>>()
+    });
+    join_all(resolved).await.concat()
+}
+
+/// Starts a client that knows these nodes.
+///
+/// It has a thread of its own, where nobody listens to its logs: without an internet it would report an error a
+/// second. What comes of it is in [`DhtStatus`](super::DhtStatus).
+async fn start(
+    nodes: Vec<SocketAddrV4>,
+) -> Result<(n0_mainline::Dht, oneshot::Sender<()>), Unreachable> {
+    let (running, ended) = oneshot::channel::<()>();
+    let (started, client) = oneshot::channel();
+    let run = move || {
+        let _unheard = tracing::subscriber::set_default(NoSubscriber::default());
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let runtime = match runtime {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                // Whoever asked may have gone; so below.
+                let _ = started.send(Err(error));
+                return;
+            }
+        };
+        runtime.block_on(async {
+            // Any port: the usual one may be wanted by a program for BitTorrent.
+            let _ = started.send(
+                n0_mainline::Dht::builder()
+                    .bootstrap(&nodes)
+                    .port(0)
+                    .build(),
+            );
+            // Nothing is ever sent: this resolves when the sender is dropped.
+            let _ = ended.await;
+        });
+    };
+    let failed = |error: std::io::Error| Unreachable::Client(error.to_string());
+    let thread = thread::Builder::new().name("mosaik-dht".to_owned());
+    thread.spawn(run).map_err(failed)?;
+    let client = client.await.map_err(std::io::Error::other);
+    let dht = client.flatten().map_err(failed)?;
+    Ok((dht, running))
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            Network, NetworkId,
+            discovery::{
+                Config,
+                bootstrap::dht::keys::{Epoch, Keys, SlotId},
+            },
+            network::Preset,
+            peer::version::unix_micros,
+        },
+        mosaik_primitives::{Digest, time::UnixMillis},
+        n0_mainline::Testnet,
+    };
+
+    fn access(dht: &Testnet) -> Access {
+        let builder = Config::builder().with_private_dht(dht.bootstrap.iter().cloned());
+        builder.dht(None)
+    }
+
+    #[tokio::test]
+    async fn what_one_client_leaves_others_find() {
+        let dht = Testnet::new(20).await.unwrap();
+        let [one, other] = [access(&dht), access(&dht)]
+            .map(|access| async move { access.connect().await.expect("its nodes answer") });
+        let (one, other) = tokio::join!(one, other);
+        let keys = Keys::new(&NetworkId::from("net"), None);
+        let epoch = Epoch::at(UnixMillis(0));
+        let slot = keys.slot(SlotId {
+            epoch,
+            number: 2_000,
+        });
+        assert_eq!(other.get(&slot).await, Vec::<Vec<u8>>::new());
+        assert!(one.put(&slot, &[7; 996]).await);
+        assert!(one.announce(keys.place(epoch), 2_000).await);
+        assert_eq!(other.get(&slot).await, [vec![7; 996]]);
+        let peers = other.peers(keys.place(epoch)).await;
+        let ports: Vec<u16> = peers.iter().map(SocketAddrV4::port).collect();
+        assert_eq!(ports, [2_000]);
+    }
+
+    /// The stranger takes the slots of those who were there before, and floods the place with others.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn nodes_find_each_other_though_a_stranger_has_taken_slots() {
+        let dht = Testnet::new(20).await.unwrap();
+        let network = NetworkId::from(Digest::random());
+        let keys = Keys::new(&network, None);
+        let place = || keys.place(Epoch::at(UnixMillis(unix_micros() / 1_000)));
+        let start = async || {
+            let nodes = dht.bootstrap.iter().cloned();
+            let discovery = Config::builder().with_private_dht(nodes);
+            let builder = Network::builder(network).with_preset(Preset::Isolated);
+            builder.with_discovery(discovery).build().await.unwrap()
+        };
+        let stranger = access(&dht).connect().await.unwrap();
+        let mut nodes = vec![start().await];
+        while stranger.peers(place()).await.is_empty() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        let epoch = Epoch::at(UnixMillis(unix_micros() / 1_000));
+        let taken = stranger.peers(place()).await;
+        let numbers = taken.iter().map(SocketAddrV4::port).chain(3_000..3_040);
+        for number in numbers {
+            let slot = keys.slot(SlotId { epoch, number });
+            assert!(stranger.put(&slot, b"mine").await);
+            assert!(stranger.announce(place(), number).await);
+        }
+        for _ in 0..9 {
+            nodes.push(start().await);
+        }
+        let all_known = || {
+            let mut counts = nodes
+                .iter()
+                .map(|node| node.discovery().catalog().peers_count());
+            counts.all(|count| count == 9)
+        };
+        let met = async {
+            while !all_known() {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let factor = std::env::var("TIME_FACTOR").ok();
+        let factor = factor.and_then(|factor| factor.parse::<f64>().ok());
+        let patience = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0));
+        timeout(patience, met).await.expect("they meet");
+        for node in nodes {
+            node.close().await;
+        }
+    }
+}

@@ -1,0 +1,345 @@
+//! [`Record`]: what a node publishes of itself.
+
+use {
+    super::keys::{Keys, SlotId},
+    crate::{
+        peer::{PeerEntryVersion, signature::Statement},
+        util::NetworkId,
+    },
+    bytes::Bytes,
+    core::{
+        net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+        time::Duration,
+    },
+    iroh::{EndpointAddr, RelayUrl, SecretKey, Signature, TransportAddr},
+    mosaik_primitives::{
+        Digest,
+        codec::{self, BoundedDecodeError, Versioned},
+        time::UnixMillis,
+    },
+    serde::{Deserialize, Serialize},
+};
+
+/// Addresses of one record. More than a few are ports of the same machine.
+const ADDRESSES: usize = 8;
+/// The longest URL of a relay, bytes.
+const URL_BYTES: usize = 200;
+/// Makes the key stream of every record another one.
+const NONCE_BYTES: usize = 16;
+
+/// Where a node can be reached.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) address: EndpointAddr,
+    pub(super) issued: UnixMillis,
+}
+
+/// A record and its signature.
+#[derive(Serialize, Deserialize)]
+struct Signed {
+    record: Bytes,
+    signature: Signature,
+}
+
+impl Versioned for Signed {
+    const VERSION: u16 = 1;
+}
+
+/// Why what was in a slot is of no use.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RecordError {
+    #[error("not a record: {0}")]
+    Malformed(#[from] BoundedDecodeError),
+    #[error("not signed by its peer for this slot")]
+    Signature,
+    #[error("too old, or dated ahead")]
+    Date,
+    #[error("no address that can be used from here")]
+    Nowhere,
+}
+
+impl Record {
+    /// What a slot takes (BEP 44), less the length that is stored with it.
+    pub(super) const MAX_BYTES: usize = 996;
+    /// Whoever runs publishes again much earlier. As much is allowed for clocks that are ahead: where clocks
+    /// differ, the nodes find that out when they meet, and say so.
+    const LIFETIME: Duration = Duration::from_hours(2);
+
+    /// The record as it is put into a slot.
+    pub(super) fn seal(
+        &self,
+        keys: &Keys,
+        slot: SlotId,
+        network: &NetworkId,
+        secret: &SecretKey,
+    ) -> Vec<u8> {
+        let record = codec::try_serialize(self).expect("a record in memory always encodes");
+        let digest = signed_digest(keys, slot, &record);
+        let signature = Statement::Record.sign(secret, network, PeerEntryVersion::NONE, &digest);
+        let signed = Signed { record, signature }.to_versioned();
+        let signed = signed.expect("a record in memory always encodes");
+        let random = Digest::random();
+        let mut bytes = random.as_bytes()[..NONCE_BYTES].to_vec();
+        bytes.extend_from_slice(&signed);
+        crypt(keys, slot, &mut bytes);
+        bytes
+    }
+
+    /// Reads what was in a slot. Without `private`, addresses that only mean something in somebody's own
+    /// network are left out: a stranger could have this node knock at doors inside of it.
+    pub(super) fn open(
+        bytes: &[u8],
+        keys: &Keys,
+        slot: SlotId,
+        network: &NetworkId,
+        now: UnixMillis,
+        private: bool,
+    ) -> Result<Self, RecordError> {
+        if bytes.len() > Self::MAX_BYTES || bytes.len() < NONCE_BYTES {
+            let (len, max) = (bytes.len(), Self::MAX_BYTES);
+            return Err(BoundedDecodeError::TooLarge { len, max }.into());
+        }
+        let mut bytes = bytes.to_vec();
+        crypt(keys, slot, &mut bytes);
+        let signed = Signed::from_versioned(&bytes[NONCE_BYTES..], Self::MAX_BYTES)?;
+        let record: Self = codec::decode_bounded(&signed.record, Self::MAX_BYTES)?;
+        let digest = signed_digest(keys, slot, &signed.record);
+        let peer = record.address.id;
+        let (signature, version) = (&signed.signature, PeerEntryVersion::NONE);
+        if !Statement::Record.verify(signature, network, &peer, version, &digest) {
+            return Err(RecordError::Signature);
+        }
+        if u128::from(now.0.abs_diff(record.issued.0)) > Self::LIFETIME.as_millis() {
+            return Err(RecordError::Date);
+        }
+        let address = outside(&record.address, private).ok_or(RecordError::Nowhere)?;
+        Ok(Self { address, ..record })
+    }
+}
+
+/// Takes any bytes for what is in a slot, and for what its signature covers.
+#[cfg(fuzzing)]
+pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
+    let network = NetworkId::from("fuzz");
+    let keys = Keys::new(&network, None);
+    let now = UnixMillis(0);
+    let slot = SlotId {
+        epoch: super::keys::Epoch::at(now),
+        number: 2_000,
+    };
+    let secret = SecretKey::from_bytes(&[1; 32]);
+    let open = |bytes: &[u8]| Record::open(bytes, &keys, slot, &network, now, false);
+    let is_taken = open(bytes).is_ok();
+    let Ok(mut record) = codec::decode_bounded::<Record>(bytes, Record::MAX_BYTES) else {
+        return is_taken;
+    };
+    record.address.id = secret.public();
+    record.issued = now;
+    let Some(address) = outside(&record.address, false) else {
+        return true;
+    };
+    let sealed = record.seal(&keys, slot, &network, &secret);
+    if sealed.len() <= Record::MAX_BYTES {
+        let opened = open(&sealed).expect("what was sealed is opened");
+        assert_eq!(opened.address, address, "it changed on the way");
+    }
+    true
+}
+
+/// A record is good for its slot only, so that copies of it fill no others.
+fn signed_digest(keys: &Keys, slot: SlotId, record: &[u8]) -> Digest {
+    keys.slot(slot).signing.hashed().derive(record)
+}
+
+/// Encrypts what follows the nonce, or decrypts it: `XOR` with blake3's output under a key that the network's
+/// nodes know. Whether the record is genuine, its signature says.
+fn crypt(keys: &Keys, slot: SlotId, bytes: &mut [u8]) {
+    let (nonce, text) = bytes.split_at_mut(NONCE_BYTES);
+    let mut hasher = blake3::Hasher::new_keyed(keys.slot(slot).cipher.as_bytes());
+    hasher.update(nonce);
+    let mut stream = vec![0; text.len()];
+    hasher.finalize_xof().fill(&mut stream);
+    for (byte, key) in text.iter_mut().zip(stream) {
+        *byte ^= key;
+    }
+}
+
+/// A node's address as others see it from outside of its own network; `None` where it has none.
+pub(super) fn outside(address: &EndpointAddr, private: bool) -> Option<EndpointAddr> {
+    let usable = |address: &&SocketAddr| private || is_public(address.ip());
+    let addresses = address.ip_addrs().filter(usable).take(ADDRESSES);
+    let relay =
+        |url: &&RelayUrl| url.as_str().len() <= URL_BYTES && (private || is_public_relay(url));
+    let relay = address.relay_urls().find(relay);
+    let addresses = addresses.copied().map(TransportAddr::Ip);
+    let relay = relay.cloned().map(TransportAddr::Relay);
+    let outside = EndpointAddr::from_parts(address.id, addresses.chain(relay));
+    (!outside.is_empty()).then_some(outside)
+}
+
+/// Whether a relay is said to be somewhere else than in a private network.
+fn is_public_relay(url: &RelayUrl) -> bool {
+    let Some(host) = url.host_str() else {
+        return false;
+    };
+    let host = host.trim_matches(['[', ']']).trim_end_matches('.');
+    match host.parse() {
+        Ok(address) => is_public(address),
+        Err(_) => {
+            url.scheme() == "https"
+                && host.contains('.')
+                && !host.split('.').any(|part| part == "local")
+        }
+    }
+}
+
+/// Whether an address means the same everywhere (IANA's registries of special-purpose addresses).
+pub(super) fn is_public(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(address) => is_public_v4(address),
+        IpAddr::V6(address) => is_public_v6(address),
+    }
+}
+
+fn is_public_v4(address: Ipv4Addr) -> bool {
+    let [a, b, c, _] = address.octets();
+    let is_special = address.is_private()
+        || address.is_loopback()
+        || address.is_link_local()
+        || address.is_documentation()
+        // Of one's own network, of carriers' networks, for protocols and for benchmarks.
+        || a == 0
+        || (a == 100 && b & 0xc0 == 64)
+        || (a == 192 && b == 0 && c == 0)
+        || (a == 198 && b & 0xfe == 18)
+        // For groups, reserved, and for everybody.
+        || a >= 224;
+    !is_special
+}
+
+fn is_public_v6(address: Ipv6Addr) -> bool {
+    let [first, second, ..] = address.segments();
+    // Global unicast, without documentation and without tunnels that lead to any IPv4 address.
+    first & 0xe000 == 0x2000
+        && !(first == 0x2001 && (second == 0xdb8 || second == 0))
+        && first != 0x2002
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::discovery::bootstrap::dht::keys::Epoch};
+
+    const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
+
+    fn secret(n: u8) -> SecretKey {
+        SecretKey::from_bytes(&[n; 32])
+    }
+
+    fn address(addresses: &[&str]) -> EndpointAddr {
+        let addresses = addresses.iter().map(|text| match text.parse() {
+            Ok(address) => TransportAddr::Ip(address),
+            Err(_) => TransportAddr::Relay(text.parse().unwrap()),
+        });
+        EndpointAddr::from_parts(secret(1).public(), addresses)
+    }
+
+    fn slot(number: u16) -> SlotId {
+        let epoch = Epoch::at(NOW);
+        SlotId { epoch, number }
+    }
+
+    #[test]
+    fn a_record_is_good_for_its_network_slot_and_time_only() {
+        let network = NetworkId::from("net");
+        let keys = Keys::new(&network, None);
+        let address = address(&["8.8.8.8:7", "https://relay.example.org/"]);
+        let record = Record {
+            address,
+            issued: NOW,
+        };
+        let bytes = record.seal(&keys, slot(2_000), &network, &secret(1));
+        let open = |bytes: &[u8], keys: &Keys, number, hours: u64| {
+            let now = UnixMillis(NOW.0 + hours * 3_600_000);
+            Record::open(bytes, keys, slot(number), &network, now, false)
+        };
+        assert_eq!(open(&bytes, &keys, 2_000, 1).unwrap(), record);
+        assert!(open(&bytes, &keys, 2_001, 1).is_err(), "copied elsewhere");
+        assert!(matches!(
+            open(&bytes, &keys, 2_000, 3),
+            Err(RecordError::Date)
+        ));
+        let others = Keys::new(&network, Some(&Digest::from("secret")));
+        assert!(open(&bytes, &others, 2_000, 1).is_err());
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1;
+            assert!(open(&damaged, &keys, 2_000, 1).is_err(), "byte {at}");
+            assert!(open(&bytes[..at], &keys, 2_000, 1).is_err(), "{at} bytes");
+        }
+        let forged = record.seal(&keys, slot(2_000), &network, &secret(2));
+        assert!(matches!(
+            open(&forged, &keys, 2_000, 1),
+            Err(RecordError::Signature)
+        ));
+        let peer = secret(1).public();
+        let is_told = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
+        assert!(!is_told(peer.as_bytes()) && !is_told(b"relay.example.org"));
+    }
+
+    #[test]
+    fn the_largest_record_fits_a_slot() {
+        let long = format!("https://{}.org/", "a".repeat(URL_BYTES - 13));
+        let addresses: Vec<String> = (0..20)
+            .map(|n| format!("[2a00:ffff:ffff:ffff:ffff:ffff:ffff:{n}]:65535"))
+            .chain([long])
+            .collect();
+        let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
+        let address = outside(&address(&addresses), false).unwrap();
+        assert_eq!(address.ip_addrs().count(), ADDRESSES);
+        assert_eq!(address.relay_urls().count(), 1);
+        let network = NetworkId::from("net");
+        let keys = Keys::new(&network, None);
+        let record = Record {
+            address,
+            issued: UnixMillis(u64::MAX),
+        };
+        let bytes = record.seal(&keys, slot(2_000), &network, &secret(1));
+        assert!(bytes.len() <= Record::MAX_BYTES, "{} bytes", bytes.len());
+    }
+
+    #[test]
+    fn what_means_something_at_home_only_is_neither_told_nor_believed() {
+        for private in [
+            "127.0.0.1:1",
+            "10.1.2.3:1",
+            "172.16.0.1:1",
+            "192.168.1.1:1",
+            "169.254.169.254:80",
+            "100.64.0.1:1",
+            "0.0.0.0:1",
+            "224.0.0.251:5353",
+            "255.255.255.255:1",
+            "[::1]:1",
+            "[fe80::1]:1",
+            "[fd00::1]:1",
+            "[::ffff:10.0.0.1]:1",
+            "[2002:a00:1::1]:1",
+            "http://relay.example.org/",
+            "https://192.168.1.1/",
+            "https://[fd00::1]/",
+            "https://printer.local/",
+            "https://localhost/",
+        ] {
+            let address = address(&[private]);
+            assert_eq!(outside(&address, false), None, "{private}");
+            assert_eq!(outside(&address, true), Some(address), "{private}");
+        }
+        for public in [
+            "8.8.8.8:1",
+            "[2a00:1450::1]:1",
+            "https://relay.example.org/",
+        ] {
+            assert!(outside(&address(&[public]), false).is_some(), "{public}");
+        }
+    }
+}

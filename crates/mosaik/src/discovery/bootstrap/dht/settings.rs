@@ -1,0 +1,74 @@
+//! [`Settings`]: what a program says about the DHT.
+
+use {
+    super::keys::Keys,
+    crate::{transport::Preset, util::NetworkId},
+    core::fmt,
+    mosaik_primitives::Digest,
+    std::path::PathBuf,
+};
+
+/// What a program has set.
+#[derive(Clone, Default)]
+pub(in crate::discovery) struct Settings {
+    /// Known to the network's nodes only, if there is one.
+    pub(in crate::discovery) secret: Option<Digest>,
+    /// The nodes of a DHT of one's own, `host:port`. Where there are none, BitTorrent's DHT is used.
+    pub(in crate::discovery) private_nodes: Vec<String>,
+    /// Whether this node looks for others without being found itself.
+    pub(in crate::discovery) is_silent: bool,
+}
+
+impl Settings {
+    /// Says what cannot work.
+    pub(in crate::discovery) fn validate(&self) -> Result<(), String> {
+        let is_address = |node: &&String| {
+            let parts = node.rsplit_once(':');
+            parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+        };
+        match self.private_nodes.iter().find(|node| !is_address(node)) {
+            Some(node) => Err(format!(
+                "`{node}` is not a DHT node like 10.0.0.7:6881 or dht.example.org:6881"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings")
+            .field("has_secret", &self.secret.is_some())
+            .field("private_nodes", &self.private_nodes)
+            .field("is_silent", &self.is_silent)
+            .finish()
+    }
+}
+
+/// How a node uses the DHT.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Access {
+    pub(super) settings: Settings,
+    /// Where nodes of the DHT are remembered.
+    pub(super) data_dir: Option<PathBuf>,
+}
+
+impl Access {
+    pub(in crate::discovery) fn new(settings: Settings, data_dir: Option<PathBuf>) -> Self {
+        Self { settings, data_dir }
+    }
+
+    /// Whether a network with this preset looks for peers in a DHT: a public one only if it reaches that far.
+    pub(in crate::discovery) const fn is_used(&self, preset: Preset) -> bool {
+        preset.has_dht() || self.is_private()
+    }
+
+    /// Whether the DHT is one's own.
+    pub(super) const fn is_private(&self) -> bool {
+        !self.settings.private_nodes.is_empty()
+    }
+
+    pub(super) fn keys(&self, network: &NetworkId) -> Keys {
+        Keys::new(network, self.settings.secret.as_ref())
+    }
+}

@@ -1,0 +1,214 @@
+//! Getting to know peers by their address: bootstrap, `dial`, the rendezvous directory, mDNS, the DHT.
+
+use {
+    super::settling::{Settling, Step},
+    crate::{
+        discovery::{
+            Error, FoundBy, Obstacle, Place, SharedKey,
+            io::{gossip::Gossip, lookup::Hints, transport::Transport},
+            state::State,
+        },
+        peer::{PeerInfo, SignedPeerEntry},
+        transport::{links::LinkError, tasks::Tasks},
+        util::PeerId,
+    },
+    backon::{BackoffBuilder, ExponentialBuilder},
+    iroh::EndpointAddr,
+    parking_lot::Mutex,
+    std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration},
+};
+
+/// Between attempts to reach a peer, at first and at most.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Attempts to reach a peer that the program named once.
+const ATTEMPTS: usize = 8;
+/// Attempts to reach one that something else names as long as it is there: those who do not answer give way
+/// to others.
+const ATTEMPTS_AT_A_TIME: usize = 1;
+/// Peers named by others than the program that are being reached at one time.
+const PENDING: usize = 64;
+
+/// Introduces this node to peers. Cheap to clone.
+#[derive(Clone)]
+pub(in crate::discovery) struct Introducer {
+    pub(in crate::discovery) state: Arc<State>,
+    pub(in crate::discovery) transport: Transport,
+    pub(in crate::discovery) gossip: Gossip,
+    pub(in crate::discovery) hints: Hints,
+    pub(in crate::discovery) tasks: Tasks,
+    pub(in crate::discovery) settling: Settling,
+    /// Peers that others than the program named and that are being reached.
+    pub(in crate::discovery) pending: Arc<Mutex<HashSet<PeerId>>>,
+}
+
+impl Introducer {
+    /// Keeps a bootstrap peer known for as long as the network runs: one that comes late, or
+    /// comes back, is found as well.
+    pub(in crate::discovery) fn keep(&self, address: EndpointAddr) {
+        let introducer = self.clone();
+        self.hints.put(address.clone());
+        self.state.attempts.begin(&address, FoundBy::Address);
+        let mut first = Some(self.settling.begin());
+        self.tasks.spawn(async move {
+            let patience = patience().without_max_times();
+            let mut catalog = introducer.state.watch();
+            loop {
+                introducer.reach(&address, patience, first.take()).await;
+                if !introducer.state.knows(&address.id) {
+                    // It was met, but its entry was refused, because the clocks differ for example.
+                    tokio::time::sleep(RETRY_MAX).await;
+                }
+                // Ends with the network; this node itself never leaves its catalog.
+                let gone = catalog.wait_for(|catalog| catalog.get_signed(&address.id).is_none());
+                if gone.await.is_err() {
+                    return;
+                }
+            }
+        });
+    }
+
+    /// Tries a few times to reach a peer, in the background.
+    pub(in crate::discovery) fn try_to_reach(&self, address: EndpointAddr) {
+        let introducer = self.clone();
+        self.hints.put(address.clone());
+        self.state.attempts.begin(&address, FoundBy::Address);
+        let first = Some(self.settling.begin());
+        self.tasks.spawn(async move {
+            let patience = patience().with_max_times(ATTEMPTS);
+            introducer.reach(&address, patience, first).await;
+        });
+    }
+
+    /// As [`Introducer::try_to_reach`], for peers that others than the program named: each once
+    /// at a time, and not too many. Whoever names them does so again while they are not known.
+    /// Says whether this is an attempt.
+    pub(in crate::discovery) fn found(&self, address: EndpointAddr, by: FoundBy) -> bool {
+        let peer = address.id;
+        let mut pending = self.pending.lock();
+        // A stranger can fill the DHT with peers that do not answer.
+        let most = if by == FoundBy::Dht {
+            PENDING / 2
+        } else {
+            PENDING
+        };
+        if self.state.knows(&peer) || pending.len() >= most || !pending.insert(peer) {
+            return false;
+        }
+        drop(pending);
+        let introducer = self.clone();
+        self.hints.put(address.clone());
+        self.state.attempts.begin(&address, by);
+        let first = Some(self.settling.begin());
+        self.tasks.spawn(async move {
+            let patience = patience().with_max_times(ATTEMPTS_AT_A_TIME);
+            introducer.reach(&address, patience, first).await;
+            introducer.pending.lock().remove(&peer);
+        });
+        true
+    }
+
+    /// Reaches a peer, unless it is known, within the given attempts. `first` lasts until the first
+    /// of them has ended.
+    async fn reach(
+        &self,
+        address: &EndpointAddr,
+        patience: ExponentialBuilder,
+        mut first: Option<Step>,
+    ) {
+        if address.id == self.transport.links().local_id() {
+            return self.look_at_own(address);
+        }
+        let mut delays = patience.build();
+        let mut chances = self.transport.links().chances();
+        while !self.state.knows(&address.id) {
+            let met = self.meet(address.clone()).await;
+            drop(first.take());
+            match met {
+                Ok(()) | Err(Error::Link(LinkError::OwnId | LinkError::Shutdown)) => return,
+                Err(error) => {
+                    tracing::debug!(peer = %address.id.fmt_short(), %error, "not reached");
+                }
+            }
+            match delays.next() {
+                Some(delay) => tokio::select! {
+                    () = tokio::time::sleep(delay) => {}
+                    Ok(()) = chances.changed() => delays = patience.build(),
+                },
+                None => return,
+            }
+        }
+    }
+
+    /// This node was given its own id as that of a peer. A list of beacons is often the same for
+    /// all, themselves included; but at an address that is not this node's there is another process.
+    fn look_at_own(&self, address: &EndpointAddr) {
+        let Some(endpoint) = self.transport.links().endpoint() else {
+            return;
+        };
+        let ports: Vec<u16> = endpoint
+            .bound_sockets()
+            .iter()
+            .map(SocketAddr::port)
+            .collect();
+        let mut given = address.ip_addrs().peekable();
+        if given.peek().is_some() && given.all(|given| !ports.contains(&given.port())) {
+            tracing::warn!(
+                ?address,
+                "a configured peer has this node's own id: if it is another process, both use the \
+                 same key and cannot connect (was an identity copied, or a secret used twice?)"
+            );
+        }
+    }
+
+    /// Exchanges entries with a peer and merges its catalog.
+    pub(in crate::discovery) async fn meet(&self, address: EndpointAddr) -> Result<(), Error> {
+        let peer = address.id;
+        self.hints.put(address.clone());
+        let entry = self.who_are_you(address).await.inspect_err(|error| {
+            self.state.attempts.ended(&peer, Obstacle::of(error));
+        })?;
+        self.state.attempts.ended(&peer, None);
+        self.state.feed(entry);
+        let compared = self.state.sync_with(&peer).await;
+        // Only now is it known how large the network is, and so whether that is urgent.
+        self.state.want_neighbor(peer);
+        match compared {
+            Ok(true) => {
+                self.settling.compared();
+                Ok(())
+            }
+            Ok(false) => Err(Error::Link(LinkError::Timeout)),
+            Err(_) => Err(Error::Cancelled),
+        }
+    }
+
+    /// The entry of a peer that may be so new that only the peer itself can tell.
+    pub(in crate::discovery) async fn resolve(&self, peer: PeerId) -> Result<(), Error> {
+        let entry = self.who_are_you(peer.into()).await?;
+        self.state.feed(entry);
+        Ok(())
+    }
+
+    /// Asks a peer for its entry, on behalf of a node that takes part in the network.
+    async fn who_are_you(&self, address: EndpointAddr) -> Result<SignedPeerEntry, Error> {
+        let stays_out = |first: SharedKey| Error::Other(first.to_string().into());
+        if let Place::After(first) = &*self.state.place().borrow() {
+            return Err(stays_out(first.clone()));
+        }
+        let entry = self.transport.who_are_you(address).await?;
+        self.state.takes_part().await.map_err(stays_out)?;
+        let peer = PeerInfo::signed(Arc::new(entry.clone()), None);
+        let admitted = self.state.gate.admit(&peer).await;
+        admitted.map_err(|why| Error::Other(Box::new(why)))?;
+        Ok(entry)
+    }
+}
+
+fn patience() -> ExponentialBuilder {
+    ExponentialBuilder::new()
+        .with_min_delay(RETRY_MIN)
+        .with_max_delay(RETRY_MAX)
+        .with_factor(2.0)
+        .with_jitter()
+}

@@ -1,0 +1,8 @@
+//! Finds the first peers: by address, in the rendezvous directory, by mDNS and in the DHT.
+
+pub(super) mod attempts;
+pub(super) mod dht;
+pub(super) mod introduce;
+pub(super) mod mdns;
+pub(super) mod rendezvous;
+pub(super) mod settling;

@@ -1,0 +1,235 @@
+//! [`Lives`]: whether another process uses this node's key at the same time.
+//!
+//! A node that starts again with its key is a new life of the same peer, and its entries take the
+//! place of those of the last. Two lives at once, of a copied identity or a secret that was given
+//! twice, would do that to each other for ever, and each would get messages that are meant for the
+//! other. So an entry names another life that its own has seen: whoever finds itself named by
+//! another life knows that both are there, which no clock and no count could tell. The one that
+//! began later then leaves the field to the other, for a while at a time.
+//!
+//! A node that goes on from a data directory looks for the other before it publishes anything: see
+//! [`twin`](super::twin).
+
+use {
+    crate::peer::{Life, PeerEntry, PeerEntryVersion},
+    core::fmt,
+    iroh::EndpointAddr,
+    std::time::Duration,
+    tokio::time::Instant,
+};
+
+/// How long the later of two lives keeps its entry to itself before it tries again: the other may
+/// have ended without a word.
+pub(in crate::discovery) const YIELD: Duration = Duration::from_mins(1);
+
+/// Another process that uses this node's key: an identity was copied, or a secret used twice.
+///
+/// See [`Discovery::shared_key`](crate::discovery::Discovery::shared_key).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SharedKey {
+    /// Where the other process listens.
+    pub address: EndpointAddr,
+    /// Whether it was started before this node, according to the clocks of both.
+    pub was_first: bool,
+}
+
+/// This node's place among the processes that use its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// Nobody could be asked yet whether there is another.
+    Unknown,
+    /// It was there first, or there is no other.
+    First,
+    /// This one was there first, and goes on.
+    After(SharedKey),
+}
+
+/// This life, and what it knows of others.
+#[derive(Debug)]
+pub(in crate::discovery) struct Lives {
+    mine: Life,
+    /// The last one seen, be it over or not.
+    other: Option<Life>,
+    /// The newest of its versions.
+    latest: PeerEntryVersion,
+    /// Whether the own entry that names it was published.
+    named: bool,
+    yields_until: Option<Instant>,
+    /// Whether this other life was first, as both have found out without their clocks.
+    decided: Option<(Life, bool)>,
+}
+
+/// What an entry of this node's key, signed by another life, changes.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::discovery) struct Reading {
+    /// The own entry has to name this life.
+    pub(in crate::discovery) name: Option<Life>,
+    /// The own entry is to be published again in a while, and not before.
+    pub(in crate::discovery) yields: bool,
+    /// The other life goes on, which was not known.
+    pub(in crate::discovery) shared: Option<SharedKey>,
+}
+
+impl SharedKey {
+    /// Reports it, each once.
+    pub(in crate::discovery) fn warn(&self) {
+        let addresses: Vec<_> = self.address.ip_addrs().collect();
+        let peer = self.address.id.fmt_short();
+        if self.was_first {
+            tracing::warn!(
+                %peer,
+                ?addresses,
+                "another process with the same key was started before this node, so other nodes \
+                 may not find this one: give each node its own key (was an identity copied, or a \
+                 secret used twice?)"
+            );
+        } else {
+            tracing::warn!(
+                %peer,
+                ?addresses,
+                "another process has started with this node's key, and may receive messages meant \
+                 for this node: give each node its own key (was an identity copied, or a secret \
+                 used twice?)"
+            );
+        }
+    }
+}
+
+impl fmt::Display for SharedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let when = if self.was_first { "before" } else { "after" };
+        write!(
+            f,
+            "another process with this node's key was started {when} it and is running"
+        )?;
+        let mut separator = " at ";
+        for address in self.address.ip_addrs() {
+            write!(f, "{separator}{address}")?;
+            separator = ", ";
+        }
+        f.write_str(": was a data directory copied, or a secret key used twice?")
+    }
+}
+
+impl Lives {
+    pub(in crate::discovery) fn new(mine: Life) -> Self {
+        Self {
+            mine,
+            other: None,
+            latest: PeerEntryVersion::default(),
+            named: false,
+            yields_until: None,
+            decided: None,
+        }
+    }
+
+    /// Notes which of the two lives was first.
+    pub(in crate::discovery) const fn decide(&mut self, other: Life, was_first: bool) {
+        self.decided = Some((other, was_first));
+    }
+
+    fn is_after(&self, other: Life) -> bool {
+        match self.decided {
+            Some((life, was_first)) if life == other => was_first,
+            _ => other < self.mine,
+        }
+    }
+
+    /// The newest version of a life that is known to go on.
+    pub(in crate::discovery) const fn latest(&self) -> PeerEntryVersion {
+        self.latest
+    }
+
+    /// Takes note of an entry that another life has signed.
+    pub(in crate::discovery) fn read(&mut self, entry: &PeerEntry, now: Instant) -> Reading {
+        let life = entry.life();
+        let mut reading = Reading::default();
+        if self.other != Some(life) {
+            self.other = Some(life);
+            self.named = false;
+            self.yields_until = None;
+            self.latest = PeerEntryVersion::default();
+            reading.name = Some(life);
+        }
+        let is_news = entry.update_version() > self.latest;
+        if is_news && entry.other_life() == Some(self.mine) {
+            self.latest = entry.update_version();
+            let is_known = self.yields_until.is_some();
+            reading.yields = self.is_after(life);
+            // Also where it does not yield: it tells that the other life is known to go on.
+            self.yields_until = Some(now + YIELD);
+            reading.shared = (!is_known).then(|| SharedKey {
+                address: entry.address().clone(),
+                was_first: self.is_after(life),
+            });
+        }
+        reading
+    }
+
+    /// The own entry, which names what it has to, was published.
+    pub(in crate::discovery) const fn published(&mut self) {
+        self.named = self.other.is_some();
+    }
+
+    /// Whether the own entry is not to be published, for the sake of a life that was there first.
+    pub(in crate::discovery) fn yields(&self, now: Instant) -> bool {
+        let is_later = self.other.is_some_and(|other| self.is_after(other));
+        is_later && self.named && self.yields_until.is_some_and(|until| now < until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, iroh::SecretKey, mosaik_primitives::UniqueId};
+
+    fn entry(life: Life, other: Option<Life>) -> PeerEntry {
+        let address = EndpointAddr::new(SecretKey::from_bytes(&[1; 32]).public());
+        let entry = PeerEntry::starting_now(UniqueId::from("net"), address).living(life);
+        match other {
+            Some(other) => entry.naming_life(other),
+            None => entry,
+        }
+    }
+
+    fn life(began_ms: u64) -> Life {
+        Life::begun_at(began_ms)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_earlier_life_that_is_over_is_named_and_nothing_more() {
+        let mut lives = Lives::new(life(2));
+        let last = entry(life(1), None);
+        assert_eq!(lives.read(&last, Instant::now()).name, Some(life(1)));
+        lives.published();
+        // However often it comes back, and though it was seen by a third.
+        assert_eq!(lives.read(&last, Instant::now()), Reading::default());
+        let third = entry(life(1), Some(life(9)));
+        assert_eq!(lives.read(&third, Instant::now()), Reading::default());
+        assert!(!lives.yields(Instant::now()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn of_two_lives_at_once_both_learn_it_and_the_later_yields_for_a_while() {
+        let (mut first, mut second) = (Lives::new(life(1)), Lives::new(life(2)));
+        let now = Instant::now();
+        assert_eq!(first.read(&entry(life(2), None), now).name, Some(life(2)));
+        first.published();
+        let told = second.read(&entry(life(1), Some(life(2))), now);
+        assert_eq!(told.name, Some(life(1)));
+        assert!(told.shared.is_some_and(|shared| shared.was_first));
+        assert!(!second.yields(now), "the other does not know yet");
+        second.published();
+        assert!(second.yields(now));
+
+        let told = first.read(&entry(life(2), Some(life(1))), now);
+        assert!(told.shared.is_some_and(|shared| !shared.was_first));
+        assert!(!first.yields(now), "it was there first");
+
+        let later = now + YIELD;
+        assert!(!second.yields(later), "the other may be gone");
+        let again = second.read(&entry(life(1), Some(life(2))), later);
+        assert!(again.yields && again.shared.is_none(), "it is told once");
+        assert!(second.yields(later));
+    }
+}

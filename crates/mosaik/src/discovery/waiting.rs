@@ -1,0 +1,415 @@
+//! Says once, at `warn`, why something still waits for others: whom it waits for, and who is there
+//! instead.
+//!
+//! ```text
+//! producer   Waiting::for_consumers(&discovery, stream, online)   .begins() when a program waits
+//! consumer   waiting::for_producers(&discovery, stream, online)   when it is made
+//! caller     waiting::for_handlers(&discovery, function, online)  when it is made
+//! group      waiting::for_members(&discovery, membership, ..)     when it is joined
+//! ```
+//!
+//! Each starts a task that ends quietly when what was waited for is there within three seconds, or
+//! when nobody waits any more.
+
+use {
+    crate::{
+        discovery::{Attempt, Catalog, Discovery},
+        peer::{Difference, Membership, PeerEntry},
+        primitives::Datum,
+        util::{FunctionId, StreamId},
+    },
+    core::fmt::Write,
+    mosaik_primitives::ShortFmtExt,
+    std::{
+        collections::{BTreeMap, BTreeSet},
+        sync::{Arc, Once},
+        time::Duration,
+    },
+    tokio::sync::watch,
+};
+
+/// What takes longer is explained.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Streams that are named in one explanation.
+const NAMED: usize = 8;
+
+/// What is waited for.
+#[derive(Clone, Copy, Debug)]
+enum Need {
+    Consumers(StreamId),
+    Producers(StreamId),
+    Handlers(FunctionId),
+    Members(Membership),
+}
+
+/// A producer that may have to wait for its first consumers. Most programs that produce without
+/// any do not wait, and have nothing explained.
+#[derive(Clone, Debug)]
+pub(crate) struct Waiting(Arc<Waits>);
+
+#[derive(Debug)]
+struct Waits {
+    begun: Once,
+    discovery: Discovery,
+    stream: StreamId,
+    online: watch::Receiver<bool>,
+}
+
+impl Waiting {
+    /// `online` says when there are enough consumers.
+    pub(crate) fn for_consumers(
+        discovery: &Discovery,
+        stream: StreamId,
+        online: watch::Receiver<bool>,
+    ) -> Self {
+        Self(Arc::new(Waits {
+            begun: Once::new(),
+            discovery: discovery.clone(),
+            stream,
+            online,
+        }))
+    }
+
+    /// A program waits from now on, if the producer is offline.
+    pub(crate) fn begins(&self) {
+        let Waits {
+            begun,
+            discovery,
+            stream,
+            online,
+        } = &*self.0;
+        if !*online.borrow() {
+            let need = Need::Consumers(*stream);
+            begun.call_once(|| {
+                explain(discovery, need, PATIENCE, online.clone(), |online| *online);
+            });
+        }
+    }
+}
+
+/// Tells others what a stream is called that is named by the type of its datum.
+pub(crate) fn name_by_type<D: Datum>(discovery: &Discovery, stream: &StreamId) {
+    if *stream == D::derived_stream_id() {
+        discovery.name_stream(core::any::type_name::<D>());
+    }
+}
+
+/// A consumer waits for the first producers of its stream; `online` says when there are enough.
+pub(crate) fn for_producers(
+    discovery: &Discovery,
+    stream: StreamId,
+    online: watch::Receiver<bool>,
+) {
+    explain(
+        discovery,
+        Need::Producers(stream),
+        PATIENCE,
+        online,
+        |online| *online,
+    );
+}
+
+/// A caller waits for the first handlers of its function; `online` says when there are enough.
+pub(crate) fn for_handlers(
+    discovery: &Discovery,
+    function: FunctionId,
+    online: watch::Receiver<bool>,
+) {
+    let need = Need::Handlers(function);
+    explain(discovery, need, PATIENCE, online, |online| *online);
+}
+
+/// A group waits for its members; `is_formed` says when there are enough. Nothing is logged during
+/// the `usual` time that forming takes, or if `is_forming` returns `false` afterwards.
+///
+/// Others are told enough of the group that they can see in what theirs differs.
+pub(crate) fn for_members<T: Send + Sync + 'static>(
+    discovery: &Discovery,
+    membership: Membership,
+    usual: Duration,
+    state: watch::Receiver<T>,
+    is_formed: fn(&T) -> bool,
+    is_forming: impl FnOnce() -> bool + Send + 'static,
+) {
+    discovery.describe_group(membership);
+    let need = move || is_forming().then_some(Need::Members(membership));
+    explain_if(discovery, need, PATIENCE + usual, state, is_formed);
+}
+
+fn explain<T: Send + Sync + 'static>(
+    discovery: &Discovery,
+    need: Need,
+    patience: Duration,
+    state: watch::Receiver<T>,
+    is_met: fn(&T) -> bool,
+) {
+    explain_if(discovery, move || Some(need), patience, state, is_met);
+}
+
+/// `need` is asked when the patience is over, and returns `None` if there is nothing to explain.
+fn explain_if<T: Send + Sync + 'static>(
+    discovery: &Discovery,
+    need: impl FnOnce() -> Option<Need> + Send + 'static,
+    patience: Duration,
+    mut state: watch::Receiver<T>,
+    is_met: fn(&T) -> bool,
+) {
+    // A program may wait outside the runtime, where nothing can be started.
+    if is_met(&state.borrow()) || tokio::runtime::Handle::try_current().is_err() {
+        return;
+    }
+    let catalog = discovery.catalog_watch();
+    let (tasks, discovery) = (discovery.tasks().clone(), discovery.clone());
+    tasks.spawn(async move {
+        // An error says that who waited has gone.
+        let met = state.wait_for(is_met);
+        if tokio::time::timeout(patience, met).await.is_err()
+            && let Some(need) = need()
+        {
+            let mut seen = explanation(&catalog.borrow(), need);
+            seen += &obstacles(&discovery.attempts());
+            tracing::warn!("{seen}");
+        }
+    });
+}
+
+/// What is waited for, and what is seen instead.
+fn explanation(catalog: &Catalog, need: Need) -> String {
+    let mut text = match need {
+        Need::Consumers(stream) => format!("waiting for consumers of {}: ", name(catalog, &stream)),
+        Need::Producers(stream) => format!("waiting for producers of {}: ", name(catalog, &stream)),
+        Need::Handlers(function) => {
+            format!("waiting for handlers of function {}: ", function.short())
+        }
+        Need::Members(group) => format!(
+            "waiting for members of a group that takes {} to form: ",
+            group.min_voters
+        ),
+    };
+    let others = catalog.peers_count();
+    if others == 0 {
+        text += "nobody else of this network was found (is its name the same on both sides, and can \
+                 they reach each other?)";
+        return text;
+    }
+    let written = match need {
+        Need::Consumers(stream) => consumers(&mut text, catalog, stream),
+        Need::Producers(stream) => producers(&mut text, catalog, stream),
+        Need::Handlers(function) => handlers(&mut text, catalog, &function),
+        Need::Members(group) => members(&mut text, catalog, &group),
+    };
+    written.expect("text takes what is written to it");
+    text
+}
+
+/// What stands between this node and others that it has found.
+fn obstacles(attempts: &[Attempt]) -> String {
+    let failed = attempts.iter().filter_map(|attempt| {
+        let obstacle = attempt.obstacle.as_ref()?;
+        Some(format!(
+            "; not met: {}, {obstacle}",
+            attempt.address.id.fmt_short()
+        ))
+    });
+    failed.take(NAMED).collect()
+}
+
+fn consumers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fmt::Result {
+    let others = catalog.peers_count();
+    match catalog.wanting(stream).count() {
+        0 => write!(
+            text,
+            "{} of this network, none of which consumes it",
+            found(others)
+        ),
+        some => write!(
+            text,
+            "{some} of {others} others of this network consume it, or may, and are not subscribed \
+             (another type, no ticket, or not what `require` and `online_when` ask for?)"
+        ),
+    }
+}
+
+fn producers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fmt::Result {
+    let others = catalog.peers_count();
+    let produce = |peer: &&PeerEntry| peer.streams().contains(&stream);
+    let some = catalog.peers().filter(produce).count();
+    if some > 0 {
+        return write!(
+            text,
+            "{some} of {others} others of this network produce it, and this is not subscribed \
+             (another type, no ticket, or not what `require` and `online_when` ask for?)"
+        );
+    }
+    write!(
+        text,
+        "{} of this network, none of which produces it",
+        found(others)
+    )?;
+    let produced: BTreeSet<&StreamId> = catalog.peers().flat_map(PeerEntry::streams).collect();
+    if produced.is_empty() {
+        return Ok(());
+    }
+    let names = produced.iter().take(NAMED).map(|id| name(catalog, id));
+    let names: Vec<String> = names.collect();
+    write!(text, "; they produce {}", names.join(", "))?;
+    match produced.len().saturating_sub(NAMED) {
+        0 => Ok(()),
+        more => write!(text, " and {more} more"),
+    }
+}
+
+fn handlers(text: &mut String, catalog: &Catalog, function: &FunctionId) -> core::fmt::Result {
+    let others = catalog.peers_count();
+    let answer = |peer: &&PeerEntry| peer.functions().contains(function);
+    match catalog.peers().filter(answer).count() {
+        0 => write!(
+            text,
+            "{} of this network, none of which answers it (other types, or other tickets asked for?)",
+            found(others)
+        ),
+        some => write!(
+            text,
+            "{some} of {others} others of this network answer it, and are not called (no ticket, or not \
+             what `require` and `online_when` ask for?)"
+        ),
+    }
+}
+
+fn members(text: &mut String, catalog: &Catalog, group: &Membership) -> core::fmt::Result {
+    let others = catalog.peers_count();
+    let mut members = 0;
+    let mut different: BTreeMap<Difference, usize> = BTreeMap::new();
+    for peer in catalog.peers() {
+        let differences: BTreeSet<_> = peer.memberships().map(|of| group.difference(of)).collect();
+        if differences.contains(&None) {
+            members += 1;
+        } else if let Some(Some(nearest)) = differences.first() {
+            *different.entry(*nearest).or_default() += 1;
+        }
+    }
+    write!(text, "{}, {members} in this group", found(others))?;
+    for (difference, peers) in different {
+        let (min, max) = (group.min_voters, group.max_voters);
+        match difference {
+            Difference::Voters(their_min, their_max) => write!(
+                text,
+                "; {peers} with the same key but min_voters {their_min} and max_voters {their_max}, \
+                 where this has {min} and {max}"
+            ),
+            Difference::Machine => write!(
+                text,
+                "; {peers} with the same key but another state machine"
+            ),
+            Difference::Settings => write!(
+                text,
+                "; {peers} with the same key but other heartbeats, panic policy or ticket validators"
+            ),
+            Difference::Key => write!(text, "; {peers} in groups with another key"),
+        }?;
+    }
+    Ok(())
+}
+
+fn found(others: usize) -> String {
+    if others == 1 {
+        "found 1 other".to_owned()
+    } else {
+        format!("found {others} others")
+    }
+}
+
+/// What anybody calls the stream, else its id.
+fn name(catalog: &Catalog, stream: &StreamId) -> String {
+    let named = catalog.iter().find_map(|entry| entry.stream_name(stream));
+    named.map_or_else(|| stream.short().to_string(), |name| format!("`{name}`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            GroupKey, NetworkId, SecretKey,
+            groups::{ConsensusConfig, GroupConfig, NoOp},
+        },
+        iroh::EndpointAddr,
+    };
+
+    fn entry(n: u8) -> PeerEntry {
+        let peer = SecretKey::from_bytes(&[n; 32]).public();
+        PeerEntry::starting_now(NetworkId::from("net"), EndpointAddr::new(peer))
+    }
+
+    /// What a node sees that knows these others.
+    fn sees(others: impl IntoIterator<Item = PeerEntry>) -> Catalog {
+        let local = entry(0).sign(&SecretKey::from_bytes(&[0; 32])).unwrap();
+        let mut catalog = Catalog::new(Arc::new(local));
+        for other in others {
+            catalog.put_unsigned(Arc::new(other)).unwrap();
+        }
+        catalog
+    }
+
+    #[test]
+    fn it_says_who_is_there_instead() {
+        let stream = StreamId::from("readings");
+        let need = Need::Producers(stream);
+        let nobody = explanation(&sees([]), need);
+        assert!(nobody.contains("nobody else of this network"), "{nobody}");
+
+        let other = entry(1).add_streams("reading").naming_stream("reading");
+        let unnamed = entry(2).add_streams("x");
+        let others = explanation(&sees([other, unnamed]), need);
+        assert!(
+            others.contains("found 2 others of this network, none"),
+            "{others}"
+        );
+        assert!(others.contains("they produce `reading`") || others.contains(", `reading`"));
+        assert!(others.contains(&StreamId::from("x").short().to_string()));
+
+        let there = explanation(&sees([entry(1).add_streams(stream)]), need);
+        assert!(
+            there.contains("1 of 1 others of this network produce it"),
+            "{there}"
+        );
+        let function = FunctionId::from("f");
+        let nobody = explanation(&sees([entry(1)]), Need::Handlers(function));
+        assert!(nobody.contains("none of which answers it"), "{nobody}");
+        let there = explanation(&sees([entry(1)]), Need::Consumers(stream));
+        assert!(there.contains("none of which consumes it"), "{there}");
+    }
+
+    #[test]
+    fn it_says_in_what_groups_differ() {
+        let config = |key: &str, min_voters| {
+            let consensus = ConsensusConfig {
+                min_voters,
+                ..ConsensusConfig::default()
+            };
+            GroupConfig::new(GroupKey::from(key), consensus, &NoOp, Vec::new())
+        };
+        let member = |n, config: &GroupConfig| {
+            let entry = entry(n).add_groups(*config.group_id());
+            entry.describing_group(config.membership())
+        };
+        let mine = config("key", 3);
+        let need = Need::Members(mine.membership());
+        let others = [
+            member(1, &mine),
+            member(2, &config("key", 2)),
+            member(3, &config("other", 3)),
+            entry(4),
+        ];
+        let text = explanation(&sees(others), need);
+        for part in [
+            "a group that takes 3 to form",
+            "found 4 others, 1 in this group",
+            "1 with the same key but min_voters 2",
+            "where this has 3",
+            "1 in groups with another key",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! [`Renewal`]: has a node always show a ticket that is good.
+
+use {
+    crate::{discovery::Discovery, network::Network, peer::Ticket, tickets::Expiration},
+    core::{fmt, time::Duration},
+    mosaik_primitives::{Digest, UniqueId},
+    tokio_util::task::AbortOnDropHandle,
+};
+
+/// The longest wait in one piece. The wall clock goes on while a machine sleeps, so it is looked at again.
+const PIECE: Duration = Duration::from_secs(10);
+/// Waits after the first failure, and after the last of many.
+const RETRY: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_mins(1);
+
+/// Gets a node its tickets, each before the one before ends, as long as it is kept.
+///
+/// ```no_run
+/// use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Expiration, JwtTicketBuilder, Renewal};
+///
+/// # fn example(network: &mosaik::Network, key: EdDsaSigningKey) {
+/// let (peer, tickets) = (network.local().id(), JwtTicketBuilder::new(key));
+/// // A real program asks whoever issues tickets.
+/// let renewal = Renewal::start(network, move || {
+///     let until = Expiration::after(ChronoDuration::hours(1));
+///     let ticket = tickets.clone().expires_at(until).build(&peer);
+///     async move { Ok::<_, std::io::Error>((ticket, until)) }
+/// });
+/// # }
+/// ```
+///
+/// A ticket is renewed when about two thirds of its time are over, not at the same moment by all nodes that
+/// started together. The next one takes the place of the last in a single update of the node's entry, so
+/// what the ticket allows goes on. If renewing fails, a warning is logged and it is tried again, soon at
+/// first and then every minute.
+#[must_use = "tickets are renewed as long as it is kept"]
+pub struct Renewal {
+    _task: AbortOnDropHandle<()>,
+}
+
+impl fmt::Debug for Renewal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Renewal").finish_non_exhaustive()
+    }
+}
+
+impl Renewal {
+    /// Gets the first ticket at once. `issue` gets a ticket, and says until when it is good.
+    pub fn start<F, T, E>(network: &Network, issue: F) -> Self
+    where
+        F: FnMut() -> T + Send + 'static,
+        T: Future<Output = Result<(Ticket, Expiration), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        let discovery = network.discovery().clone();
+        let task = network
+            .discovery()
+            .tasks()
+            .spawn_owned(renew(discovery, issue));
+        Self { _task: task }
+    }
+}
+
+async fn renew<F, T, E>(discovery: Discovery, mut issue: F)
+where
+    F: FnMut() -> T + Send,
+    T: Future<Output = Result<(Ticket, Expiration), E>> + Send,
+    E: fmt::Display + Send,
+{
+    let mut shown: Option<(UniqueId, Expiration)> = None;
+    let mut failures = 0;
+    loop {
+        let next = match issue().await {
+            Ok((ticket, until)) => {
+                let (id, last) = (ticket.id(), shown.map(|(id, _)| id));
+                discovery.update_local(|entry| {
+                    let entry = entry.add_ticket(ticket);
+                    let last = last.filter(|last| *last != id);
+                    last.into_iter()
+                        .fold(entry, crate::peer::PeerEntry::remove_ticket)
+                });
+                shown = Some((id, until));
+                failures = 0;
+                match until.remaining() {
+                    Some(left) => early(left.to_std().unwrap_or_default(), chance()),
+                    None => return,
+                }
+            }
+            Err(why) => {
+                let left = shown.and_then(|(_, until)| until.remaining());
+                let left = left.map_or(0, |left| left.num_seconds());
+                tracing::warn!(%why, left_s = left, "this node's ticket could not be renewed");
+                failures += 1;
+                again(failures, chance())
+            }
+        };
+        let at =
+            Expiration::after(chrono::Duration::from_std(next).unwrap_or(chrono::Duration::MAX));
+        while let Some(left) = at.remaining().filter(|left| !left.is_zero()) {
+            tokio::time::sleep(left.to_std().unwrap_or_default().min(PIECE)).await;
+        }
+    }
+}
+
+/// When a ticket is renewed that is good for so long: `chance` is from 0 to 1.
+fn early(left: Duration, chance: f64) -> Duration {
+    // One that is hardly good for anything is no reason to ask all the time.
+    left.mul_f64(0.6 + 0.1 * chance).max(RETRY / 4)
+}
+
+/// When it is tried again after so many failures in a row.
+fn again(failures: u32, chance: f64) -> Duration {
+    let wait = RETRY.saturating_mul(1 << (failures - 1).min(10));
+    wait.min(RETRY_MAX).mul_f64(0.75 + 0.5 * chance)
+}
+
+fn chance() -> f64 {
+    f64::from(Digest::random().as_bytes()[0]) / 255.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tickets_are_renewed_early_and_failures_are_not_repeated_without_a_pause() {
+        let hour = Duration::from_hours(1);
+        assert_eq!(early(hour, 0.0), Duration::from_mins(36));
+        assert_eq!(early(hour, 1.0), Duration::from_mins(42));
+        assert!(early(Duration::ZERO, 0.0) > Duration::ZERO);
+        let waits: Vec<_> = (1..100).map(|failures| again(failures, 0.5)).collect();
+        assert!(waits.is_sorted() && waits[0] == RETRY && waits[98] == RETRY_MAX);
+    }
+}

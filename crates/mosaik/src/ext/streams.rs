@@ -1,0 +1,61 @@
+//! Opens declared streams on a [`Network`].
+
+use crate::{
+    network::Network,
+    primitives::Datum,
+    streams::{ConsumerDef, ProducerDef, StreamDef, consumer, producer},
+};
+
+/// Opens the producer of one stream. Implemented by the types that `stream!` declares.
+pub trait StreamProducer {
+    /// The producer's type.
+    type Producer;
+
+    /// Returns the stream's producer. If the network already has one, that one is returned.
+    fn producer(network: &Network) -> Self::Producer;
+
+    /// Returns the producer once it is online.
+    fn online_producer(
+        network: &Network,
+    ) -> impl Future<Output = Self::Producer> + Send + Sync + 'static;
+}
+
+/// Opens consumers of one stream. Implemented by the types that `stream!` declares.
+pub trait StreamConsumer {
+    /// The consumer's type.
+    type Consumer;
+
+    /// A new consumer.
+    fn consumer(network: &Network) -> Self::Consumer;
+
+    /// Returns a new consumer once it is online.
+    fn online_consumer(
+        network: &Network,
+    ) -> impl Future<Output = Self::Consumer> + Send + Sync + 'static;
+}
+
+/// The producer type of a stream definition.
+pub type ProducerOf<S> = <S as StreamProducer>::Producer;
+
+/// The consumer type of a stream definition.
+pub type ConsumerOf<S> = <S as StreamConsumer>::Consumer;
+
+impl<T: Datum> ProducerDef<T> {
+    /// A builder of the producer.
+    pub fn open<'s>(&self, network: &'s Network) -> producer::Builder<'s, T> {
+        let def = self
+            .stream_id
+            .map_or_else(StreamDef::new, StreamDef::with_stream_id);
+        network.streams().producer_of(def)
+    }
+}
+
+impl<T: Datum> ConsumerDef<T> {
+    /// A builder of a consumer.
+    pub fn open<'s>(&self, network: &'s Network) -> consumer::Builder<'s, T> {
+        let def = self
+            .stream_id
+            .map_or_else(StreamDef::new, StreamDef::with_stream_id);
+        network.streams().consumer_of(def)
+    }
+}

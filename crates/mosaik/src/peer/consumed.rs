@@ -1,0 +1,186 @@
+//! [`Consumed`]: which streams a peer consumes, as its entry tells the producers that start.
+//!
+//! A producer that has just started looks here for the consumers that were there before it: they
+//! are to get its first item. What it reads is a hint about whom to wait for, for a moment, and
+//! says nothing about who may subscribe.
+
+use {
+    crate::util::StreamId,
+    mosaik_primitives::UniqueId,
+    mosaik_protocol::catalog::Topic,
+    serde::{Deserialize, Serialize},
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+/// Streams that one entry lists: some 1 KiB, so that most entries still fit a gossip message.
+const LISTED: usize = 256;
+
+/// The same in a large network, where whoever does not list a stream does not find its producers.
+const LISTED_IN_CROWD: usize = 16_384;
+
+/// The first bytes of a stream's id. Two streams that share them cost a producer a short wait.
+type Prefix = [u8; 4];
+
+/// The streams that a peer consumes, each with its number of consumers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Consumed {
+    /// All of them.
+    Listed(BTreeSet<(Prefix, u32)>),
+    /// More than an entry lists.
+    Many,
+}
+
+/// The consumers of this node, counted, and what its entry says of them.
+///
+/// What is opened is told at once. What is closed is told later, and together, so that a program
+/// that opens and closes consumers all the time does not publish an entry for each.
+#[derive(Debug, Default)]
+pub(crate) struct Consumers {
+    open: BTreeMap<StreamId, u32>,
+    told: BTreeMap<StreamId, u32>,
+    /// Functions that are called.
+    sought: BTreeMap<UniqueId, u32>,
+}
+
+impl Default for Consumed {
+    fn default() -> Self {
+        Self::Listed(BTreeSet::new())
+    }
+}
+
+impl Consumed {
+    /// How many consumers of the stream the peer has; `None` where it does not say.
+    pub(crate) fn consumers_of(&self, stream: &StreamId) -> Option<u32> {
+        let Self::Listed(streams) = self else {
+            return None;
+        };
+        let prefix = prefix(stream);
+        let same = streams.range((prefix, 0)..=(prefix, u32::MAX));
+        Some(same.fold(0, |sum, (_, count)| sum.saturating_add(*count)))
+    }
+
+    pub(crate) fn topics(&self) -> impl Iterator<Item = Topic> {
+        let listed = match self {
+            Self::Listed(streams) => Some(streams),
+            Self::Many => None,
+        };
+        let listed = listed.into_iter().flatten();
+        listed.map(|(prefix, _)| Topic(*prefix))
+    }
+}
+
+impl Consumers {
+    /// Counts a consumer; whether that is more than was told.
+    pub(crate) fn open(&mut self, stream: StreamId) -> bool {
+        let open = self.open.entry(stream).or_default();
+        *open = open.saturating_add(1);
+        let told = self.told.entry(stream).or_default();
+        let is_news = *open > *told;
+        *told = (*told).max(*open);
+        is_news
+    }
+
+    /// One consumer less; whether something is told that is not so any more.
+    pub(crate) fn close(&mut self, stream: &StreamId) -> bool {
+        let Some(open) = self.open.get_mut(stream) else {
+            return false;
+        };
+        *open -= 1;
+        if *open == 0 {
+            self.open.remove(stream);
+        }
+        true
+    }
+
+    /// Tells what is so now.
+    pub(crate) fn catch_up(&mut self) {
+        self.told.clone_from(&self.open);
+    }
+
+    /// Counts a caller of a function; whether it is the first.
+    pub(crate) fn seek(&mut self, function: UniqueId) -> bool {
+        let callers = self.sought.entry(function).or_default();
+        *callers = callers.saturating_add(1);
+        *callers == 1
+    }
+
+    /// One caller less; whether it was the last.
+    pub(crate) fn seek_no_more(&mut self, function: &UniqueId) -> bool {
+        let Some(callers) = self.sought.get_mut(function) else {
+            return false;
+        };
+        *callers -= 1;
+        *callers == 0 && self.sought.remove(function).is_some()
+    }
+
+    /// What the entry says. In a large network it also lists the functions that are called, as streams
+    /// without consumers: there, handlers and callers find each other only if both name them.
+    pub(crate) fn told(&self, in_crowd: bool) -> Consumed {
+        let streams = self.told.iter().map(|(id, count)| (prefix(id), *count));
+        if !in_crowd {
+            return if self.told.len() > LISTED {
+                Consumed::Many
+            } else {
+                Consumed::Listed(streams.collect())
+            };
+        }
+        let functions = self.sought.keys().map(|id| (prefix(id), 0));
+        Consumed::Listed(streams.chain(functions).take(LISTED_IN_CROWD).collect())
+    }
+}
+
+fn prefix(stream: &StreamId) -> Prefix {
+    let prefix = stream.as_bytes().first_chunk();
+    *prefix.expect("a digest has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_opened_is_told_at_once_and_what_is_closed_when_it_is_time() {
+        let (one, other) = (StreamId::from("one"), StreamId::from("other"));
+        let mut consumers = Consumers::default();
+        assert!(consumers.open(one) && consumers.open(one));
+        assert_eq!(consumers.told(false).consumers_of(&one), Some(2));
+        assert_eq!(consumers.told(false).consumers_of(&other), Some(0));
+        assert!(consumers.close(&one) && !consumers.close(&other));
+        assert!(!consumers.open(one), "it was never taken back");
+        assert!(consumers.close(&one) && consumers.close(&one));
+        assert_eq!(consumers.told(false).consumers_of(&one), Some(2));
+        consumers.catch_up();
+        assert_eq!(consumers.told(false), Consumed::default());
+        assert!(!consumers.close(&one), "none is left");
+    }
+
+    #[test]
+    fn whoever_consumes_more_than_an_entry_lists_says_that_it_may_consume_any() {
+        let mut consumers = Consumers::default();
+        for n in 0..LISTED as u64 {
+            consumers.open(StreamId::hash(&n.to_le_bytes()));
+        }
+        assert_eq!(
+            consumers.told(false).consumers_of(&StreamId::zero()),
+            Some(0)
+        );
+        assert_eq!(consumers.told(true), consumers.told(false));
+        consumers.open(StreamId::from("one more"));
+        assert_eq!(consumers.told(false).consumers_of(&StreamId::zero()), None);
+        let last = StreamId::from("one more");
+        assert_eq!(consumers.told(true).consumers_of(&last), Some(1));
+    }
+
+    #[test]
+    fn in_a_large_network_a_caller_lists_its_function_and_no_producer_waits_for_it() {
+        let function = UniqueId::from("f");
+        let mut consumers = Consumers::default();
+        assert!(consumers.seek(function) && !consumers.seek(function));
+        assert_eq!(consumers.told(false), Consumed::default());
+        let told = consumers.told(true);
+        assert!(told.topics().eq([Topic::from(&function)]));
+        assert_eq!(told.consumers_of(&function), Some(0));
+        assert!(!consumers.seek_no_more(&function) && consumers.seek_no_more(&function));
+        assert_eq!(consumers.told(true), Consumed::default());
+    }
+}

@@ -1,0 +1,33 @@
+//! [`Life`]: identifies one run of a node.
+
+use {
+    super::version::unix_micros,
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+};
+
+/// One run of a node with its key. The earlier is the lesser.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub(crate) struct Life {
+    /// By the node's own clock, milliseconds since the Unix epoch.
+    began_ms: u64,
+    nonce: u32,
+}
+
+impl Life {
+    #[cfg(test)]
+    pub(crate) const fn begun_at(began_ms: u64) -> Self {
+        Self { began_ms, nonce: 7 }
+    }
+
+    pub(crate) fn begin() -> Self {
+        let random = Digest::random();
+        let nonce = random.as_bytes().first_chunk();
+        Self {
+            began_ms: unix_micros() / 1_000,
+            nonce: u32::from_le_bytes(*nonce.expect("a digest has 32 bytes")),
+        }
+    }
+}

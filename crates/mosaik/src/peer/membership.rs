@@ -1,0 +1,190 @@
+//! [`Membership`]: what a peer tells of a group that it is in, for those whose group does not form.
+//!
+//! Members that disagree about anything are in different groups, whose ids have nothing in common. So
+//! a peer also tells parts of what makes up the id, of which others can see where they differ. All are
+//! cut hashes, and none helps more to guess a key than the group's id does, which has to be told.
+
+use {
+    crate::util::GroupId,
+    mosaik_primitives::Digest,
+    serde::{Deserialize, Serialize},
+    std::collections::BTreeSet,
+};
+
+/// Groups of which an entry tells more than the id.
+const TOLD: usize = 32;
+
+type Part = [u8; 4];
+
+/// A group that a peer is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct Membership {
+    group: Part,
+    key: Part,
+    machine: Part,
+    pub(crate) min_voters: u32,
+    pub(crate) max_voters: u32,
+}
+
+/// How the group of a peer differs from one of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Difference {
+    /// The same key, and other numbers of voters: the peer's least and greatest.
+    Voters(u32, u32),
+    /// The same key, and another state machine or state synchronisation.
+    Machine,
+    /// The same key, and another timing, panic policy or ticket validator.
+    Settings,
+    /// Another key.
+    Key,
+}
+
+impl Membership {
+    pub(crate) fn new(
+        group: &GroupId,
+        key_fingerprint: &Digest,
+        machine: &Digest,
+        min_voters: u32,
+        max_voters: u32,
+    ) -> Self {
+        Self {
+            group: part(group),
+            key: part(&key_fingerprint.derive("membership")),
+            machine: part(machine),
+            min_voters,
+            max_voters,
+        }
+    }
+
+    /// `None` where both are the same group.
+    pub(crate) fn difference(&self, theirs: &Self) -> Option<Difference> {
+        if self.group == theirs.group {
+            return None;
+        }
+        let voters = |of: &Self| (of.min_voters, of.max_voters);
+        Some(if self.key != theirs.key {
+            Difference::Key
+        } else if voters(self) != voters(theirs) {
+            Difference::Voters(theirs.min_voters, theirs.max_voters)
+        } else if self.machine != theirs.machine {
+            Difference::Machine
+        } else {
+            Difference::Settings
+        })
+    }
+}
+
+/// The groups that an entry tells more of.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Memberships(BTreeSet<Membership>);
+
+impl Memberships {
+    /// Adds one, in the place of those of groups that were left; whether that made a difference.
+    pub(crate) fn add(&mut self, membership: Membership, groups: &BTreeSet<GroupId>) -> bool {
+        if self.0.contains(&membership) {
+            return false;
+        }
+        if self.0.len() >= TOLD {
+            let present: BTreeSet<Part> = groups.iter().map(part).collect();
+            self.0.retain(|known| present.contains(&known.group));
+        }
+        self.0.len() < TOLD && self.0.insert(membership)
+    }
+
+    /// Those of groups that the peer is still in.
+    pub(crate) fn of<'a>(
+        &'a self,
+        groups: &BTreeSet<GroupId>,
+    ) -> impl Iterator<Item = &'a Membership> + use<'a> {
+        let present: BTreeSet<Part> = groups.iter().map(part).collect();
+        let told = self.0.iter().take(TOLD);
+        told.filter(move |membership| present.contains(&membership.group))
+    }
+}
+
+/// The groups in which a peer is only an observer.
+///
+/// Observers need no bond with each other, of which there would be as many as the square of their
+/// number; so each must be able to tell the others before it has one with them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Observed(BTreeSet<Part>);
+
+impl Observed {
+    pub(crate) fn contains(&self, group: &GroupId) -> bool {
+        self.0.contains(&part(group))
+    }
+
+    /// Whether that made a difference.
+    pub(crate) fn set(&mut self, group: &GroupId, observes: bool) -> bool {
+        if observes {
+            self.0.insert(part(group))
+        } else {
+            self.0.remove(&part(group))
+        }
+    }
+}
+
+fn part(digest: &Digest) -> Part {
+    let part = digest.as_bytes().first_chunk();
+    *part.expect("a digest has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            GroupKey,
+            groups::{ConsensusConfig, GroupConfig, NoOp},
+        },
+    };
+
+    fn config(key: &str, change: impl FnOnce(&mut ConsensusConfig)) -> GroupConfig {
+        let mut consensus = ConsensusConfig::default();
+        change(&mut consensus);
+        GroupConfig::new(GroupKey::from(key), consensus, &NoOp, Vec::new())
+    }
+
+    #[test]
+    fn it_shows_in_what_two_groups_differ_and_not_by_what_they_are_made() {
+        let mine = config("key", |_| {});
+        let difference = |other: &GroupConfig| {
+            let (mine, other) = (mine.membership(), other.membership());
+            assert_eq!(
+                mine.difference(&other).is_none(),
+                other.difference(&mine).is_none()
+            );
+            mine.difference(&other)
+        };
+        assert_eq!(difference(&config("key", |_| {})), None);
+        let voters = config("key", |consensus| consensus.min_voters = 3);
+        assert_eq!(difference(&voters), Some(Difference::Voters(3, 5)));
+        let timing = config("key", |consensus| consensus.max_missed_heartbeats = 3);
+        assert_eq!(difference(&timing), Some(Difference::Settings));
+        assert_eq!(difference(&config("other", |_| {})), Some(Difference::Key));
+
+        let told = serde_json::to_string(&mine.membership()).unwrap();
+        let secret = serde_json::to_string(&mine.key().secret().as_bytes()[..4]).unwrap();
+        assert!(!told.contains(&secret[..]));
+    }
+
+    #[test]
+    fn what_is_told_of_a_group_ends_with_it() {
+        let (one, other) = (config("one", |_| {}), config("other", |_| {}));
+        let mut told = Memberships::default();
+        let both = BTreeSet::from([*one.group_id(), *other.group_id()]);
+        assert!(told.add(one.membership(), &both));
+        assert!(!told.add(one.membership(), &both));
+        assert_eq!(told.of(&both).count(), 1);
+        assert_eq!(told.of(&BTreeSet::from([*other.group_id()])).count(), 0);
+        for n in 1..TOLD {
+            let more = config(&n.to_string(), |_| {});
+            assert!(told.add(more.membership(), &both));
+        }
+        // There is no room but that of groups which the peer has left.
+        assert!(told.add(other.membership(), &both));
+        assert_eq!(told.of(&both).count(), 2);
+    }
+}

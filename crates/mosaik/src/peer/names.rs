@@ -1,0 +1,82 @@
+//! [`Names`]: what streams are called, for people who look at a peer.
+//!
+//! A stream's id is a hash, which tells a person nothing. A peer that knows the text it was made
+//! from may say it. Whoever reads a name hashes it again, so a peer can keep a name to itself but
+//! not give a stream another's.
+
+use {
+    crate::util::StreamId,
+    serde::{Deserialize, Serialize},
+    std::collections::BTreeSet,
+};
+
+/// Names that an entry carries, and looked at in one that came.
+const NAMES: usize = 16;
+/// The longest, bytes. Longer ones are not told.
+const NAME_BYTES: usize = 64;
+
+/// Texts that the ids of streams were made from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Names(BTreeSet<String>);
+
+impl Names {
+    /// Adds the name of a stream; `is_used` says which of the others are still of use when room is
+    /// short. Whether it was added.
+    pub(crate) fn add(&mut self, name: &str, is_used: impl Fn(&StreamId) -> bool) -> bool {
+        if !is_printable(name) || self.0.contains(name) {
+            return false;
+        }
+        if self.0.len() >= NAMES {
+            self.0.retain(|name| is_used(&id(name)));
+        }
+        self.0.len() < NAMES && self.0.insert(name.to_owned())
+    }
+
+    /// What the stream is called, if the peer told.
+    pub(crate) fn of(&self, stream: &StreamId) -> Option<&str> {
+        let mut names = self.0.iter().take(NAMES).map(String::as_str);
+        names.find(|name| is_printable(name) && id(name) == *stream)
+    }
+}
+
+/// Text is hashed as it is; a type's path is too.
+fn id(name: &str) -> StreamId {
+    StreamId::hash(name.as_bytes())
+}
+
+/// A name must not move a terminal's cursor, nor fill its screen.
+fn is_printable(name: &str) -> bool {
+    !name.is_empty() && name.len() <= NAME_BYTES && !name.chars().any(char::is_control)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_has_the_name_that_its_id_was_made_from_and_no_other() {
+        let mut names = Names::default();
+        assert!(names.add("readings", |_| true) && !names.add("readings", |_| true));
+        assert_eq!(names.of(&StreamId::from("readings")), Some("readings"));
+        assert_eq!(names.of(&StreamId::from("others")), None);
+        for unfit in ["", "two\nlines", "\u{1b}[2J", &"x".repeat(NAME_BYTES + 1)] {
+            assert!(!names.add(unfit, |_| true), "{unfit:?}");
+            let told = Names([unfit.to_owned()].into());
+            assert_eq!(told.of(&StreamId::from(unfit)), None, "{unfit:?}");
+        }
+    }
+
+    #[test]
+    fn names_of_streams_that_are_not_used_make_room() {
+        let mut names = Names::default();
+        for n in 0..NAMES {
+            assert!(names.add(&n.to_string(), |_| true));
+        }
+        assert!(!names.add("new", |_| true));
+        let first = StreamId::from("0");
+        assert!(names.add("new", |stream| *stream == first));
+        assert_eq!(names.of(&first), Some("0"));
+        assert_eq!(names.of(&StreamId::from("1")), None);
+    }
+}

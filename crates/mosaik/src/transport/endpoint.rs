@@ -1,0 +1,176 @@
+//! The transport under the links: the endpoint's settings for each preset.
+
+use {
+    super::{
+        ALPN,
+        address_book::AddressBook,
+        handshake,
+        links::Others,
+        preset::Preset,
+        relay::{Everywhere, Gate, Relays},
+    },
+    crate::util::PeerId,
+    core::{
+        net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+        time::Duration,
+    },
+    iroh::{
+        Endpoint, RelayMode, SecretKey,
+        endpoint::{
+            BindError, BindOpts, IdleTimeout, InvalidSocketAddr, MtuDiscoveryConfig,
+            PortmapperConfig, QuicTransportConfig, VarInt, presets,
+        },
+        tls::CaTlsConfig,
+    },
+    mosaik_primitives::Limits,
+    rustls_pki_types::CertificateDer,
+    std::collections::BTreeSet,
+};
+
+/// Bytes written to a connection and not yet acknowledged, all sub-streams together.
+const SEND_WINDOW_BYTES: u64 = 16 << 20;
+/// Bytes received on a connection that nobody has read, but for what the sub-streams of a link
+/// make room for that this side has opened or accepted: what a stranger can make us hold.
+pub(super) const UNREAD_BYTES: u64 = 4 << 20;
+/// Datagrams received on a connection that nobody has read; the oldest go first. Probes have nine
+/// bytes and are read at once, but gossip connections read none.
+const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
+/// Sub-streams of protocols that keep a connection of their own (gossip); a link on which one is
+/// opened is closed.
+const UNI_STREAMS: u32 = 256;
+/// A connection that hears nothing at all ends by then, used or not.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Round trip assumed before one was measured: what a lost first packet waits for, and how long
+/// closing waits for a peer that is gone (some three times this, three times).
+const fn initial_rtt(preset: Preset) -> Duration {
+    Duration::from_millis(match preset {
+        Preset::Isolated | Preset::Local => 30,
+        Preset::Lan => 60,
+        // RFC 9002, section 6.2.2.
+        Preset::Internet => 333,
+    })
+}
+
+/// The settings of the endpoint.
+pub(crate) struct Settings<'w> {
+    pub(crate) secret_key: &'w SecretKey,
+    pub(crate) preset: Preset,
+    pub(crate) addresses: &'w BTreeSet<SocketAddr>,
+    pub(crate) limits: &'w Limits,
+    pub(crate) relay_roots: &'w [CertificateDer<'static>],
+    pub(crate) mode: &'w RelayMode,
+    pub(crate) relays: &'w Relays,
+    /// The way to the relays.
+    pub(crate) gate: Option<&'w Gate>,
+    pub(crate) others: &'w Others,
+}
+
+/// Binds the endpoint; where no address is given, to a port that follows from the node's key if that
+/// is free. So a node that starts again with its key is found where it was.
+pub(crate) async fn bind<E>(settings: &Settings<'_>) -> Result<Endpoint, E>
+where
+    E: From<BindError> + From<InvalidSocketAddr>,
+{
+    if settings.addresses.is_empty() {
+        let port = port_of(&settings.secret_key.public());
+        if let Ok(endpoint) = bind_to::<E>(settings, port).await {
+            return Ok(endpoint);
+        }
+    }
+    bind_to(settings, 0).await
+}
+
+/// A port above those that Linux gives to sockets that ask for none in particular.
+fn port_of(peer: &PeerId) -> u16 {
+    const FIRST: u16 = 61_000;
+    let [high, low, ..] = *mosaik_primitives::Digest::hash(peer.as_bytes()).as_bytes();
+    FIRST + u16::from_le_bytes([high, low]) % (u16::MAX - FIRST)
+}
+
+async fn bind_to<E>(settings: &Settings<'_>, port: u16) -> Result<Endpoint, E>
+where
+    E: From<BindError> + From<InvalidSocketAddr>,
+{
+    // The same map, so that it can be seen and changed which are used.
+    let relays = match settings.mode {
+        RelayMode::Disabled => RelayMode::Disabled,
+        _ => RelayMode::Custom(settings.relays.used().clone()),
+    };
+    let mut builder = Endpoint::builder(presets::Minimal)
+        .crypto_provider(handshake::crypto())
+        .secret_key(settings.secret_key.clone())
+        .alpns(vec![ALPN.to_vec()])
+        .relay_mode(relays)
+        .portmapper_config(portmapper(settings.preset))
+        .transport_config(quic(settings.limits, settings.preset))
+        .hooks(settings.others.clone())
+        .address_lookup(AddressBook);
+    if let Some(everywhere) = Everywhere::new(settings.mode) {
+        builder = builder.address_lookup(everywhere);
+    }
+    if let Some(proxy) = settings.gate.and_then(|gate| gate.url().ok()) {
+        builder = builder.proxy_url(proxy.into());
+    }
+    if !settings.relay_roots.is_empty() {
+        let roots = settings.relay_roots.iter().cloned();
+        builder = builder.ca_tls_config(CaTlsConfig::default().with_extra_roots(roots));
+    }
+    if !settings.addresses.is_empty() {
+        builder = builder.clear_ip_transports();
+        for address in settings.addresses {
+            builder = builder.bind_addr(*address)?;
+        }
+    } else if settings.preset.is_loopback() {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        builder = builder.clear_ip_transports().bind_addr(address)?;
+    } else {
+        // As the transport does by itself: IPv6 where there is any.
+        let optional = BindOpts::default().set_is_required(false);
+        builder = builder
+            .bind_addr(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))?
+            .bind_addr_with_opts(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), optional)?;
+    }
+    Ok(builder.bind().await?)
+}
+
+fn portmapper(preset: Preset) -> PortmapperConfig {
+    match preset {
+        Preset::Internet => PortmapperConfig::default(),
+        _ => PortmapperConfig::Disabled,
+    }
+}
+
+/// Looks for packets as large as the transport takes in: fewer packets for the same bytes.
+fn mtu_discovery() -> MtuDiscoveryConfig {
+    let mut config = MtuDiscoveryConfig::default();
+    config.upper_bound(1472);
+    config
+}
+
+/// Every bound that QUIC itself enforces on what a peer can make us hold.
+///
+/// How often peers acknowledge is not set, though fewer acknowledgements make every answer faster:
+/// noq 1.6.0 writes the frame that asks for it without checking that its packet has room, and
+/// panics where it has none.
+fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
+    let window = VarInt::from_u32(limits.substream_window_bytes);
+    // More than a peer may have: one that is too many is refused by name, and would wait for ever
+    // otherwise. The transport grants new ones when an eighth of them has ended.
+    let substreams = limits.substreams_per_peer;
+    let substreams = substreams.saturating_add(substreams / 4 + 16);
+    QuicTransportConfig::builder()
+        .stream_receive_window(window)
+        // Links add the window of every sub-stream that this side has opened or accepted, so that
+        // one which stands still slows no other. It bounds all else: sub-streams that wait to be
+        // accepted, and those that nobody looks at.
+        .receive_window(VarInt::from_u64(UNREAD_BYTES).unwrap_or(VarInt::MAX))
+        .datagram_receive_buffer_size(Some(UNREAD_DATAGRAM_BYTES))
+        .send_window(SEND_WINDOW_BYTES)
+        .max_concurrent_bidi_streams(VarInt::from_u32(substreams))
+        .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS))
+        .initial_rtt(initial_rtt(preset))
+        .mtu_discovery_config(Some(mtu_discovery()))
+        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
+        .build()
+}

@@ -1,0 +1,318 @@
+//! A request and its answer, for whoever has to know whether the request was carried out.
+//!
+//! [`Links::open`] begins a conversation: where the answer is lost, it begins another one. A request
+//! that changes something must not be sent twice like that. It goes out whole, in one go, and whoever
+//! serves it begins only when it has all of it ([`Incoming::begin`]). So this side can tell three
+//! ends without an answer apart: see [`Unanswered`].
+//!
+//! A sub-stream carries one request at a time. When it has been answered, the sub-stream can be kept as
+//! a [`Line`] for the next one, which spares opening another.
+//!
+//! ```text
+//! first request     header, see `header`                      │ body
+//! further ones      length u32 BE │ greeting                  │ body
+//! answer            length u32 BE │ 0 │ reply                 │ whatever the protocol says
+//! ```
+//!
+//! Dropping the future, or the [`Answering`], stops the sub-stream, by which the other side knows
+//! that nobody waits any more.
+//!
+//! [`Incoming::begin`]: super::Incoming::begin
+
+use {
+    super::{
+        conn::LinkUse,
+        error::LinkError,
+        header::{Answer, Header, Protocol, ReadBodyError},
+        reader::Reader,
+        table::Links,
+    },
+    crate::transport::close::{
+        self, DifferentNetwork, HandshakeTimeout, InvalidAlpn, Reason, Success, TooManyConnections,
+    },
+    bytes::{Buf, BufMut, Bytes, BytesMut},
+    core::{
+        sync::atomic::{AtomicBool, Ordering},
+        time::Duration,
+    },
+    iroh::{
+        EndpointAddr,
+        endpoint::{ConnectionError, ReadError, ReadExactError, SendStream, VarInt, WriteError},
+    },
+    mosaik_primitives::Digest,
+};
+
+/// Requests on a sub-stream after which it is looked at whether its link is still the preferred one.
+const LOOK_EVERY: u32 = 64;
+
+/// What is asked of a peer.
+#[derive(Clone, Debug)]
+pub(crate) struct Request<'c> {
+    pub(crate) protocol: Protocol,
+    pub(crate) resource: Digest,
+    /// What the peer sees before it decides whether it takes the request.
+    pub(crate) greeting: Bytes,
+    /// Follows without waiting for the decision.
+    pub(crate) body: Bytes,
+    /// Set as soon as the peer may have all of it. Whoever gives up before then knows that the peer has
+    /// not begun.
+    pub(crate) is_sent: &'c AtomicBool,
+}
+
+/// Why there is no answer.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Unanswered {
+    /// The peer has not got all of the request, and has not begun.
+    #[error("not sent: {0}")]
+    NotSent(LinkError),
+    /// The peer has not begun, and says why.
+    #[error("refused: {0:?}")]
+    Refused(Reason),
+    /// The peer may have begun, or even have done everything.
+    #[error("no answer: {0}")]
+    Unknown(LinkError),
+}
+
+/// How a peer ends a sub-stream: the application's error code, of 62 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Ended {
+    code: u32,
+    /// Requests that were begun on it, modulo 2^30.
+    requests: u32,
+}
+
+impl Ended {
+    const MODULUS: u32 = 1 << 30;
+
+    pub(super) const fn new(reason: Reason, requests: u32) -> Self {
+        Self {
+            code: reason.code,
+            requests: requests % Self::MODULUS,
+        }
+    }
+
+    pub(super) fn to_code(self) -> VarInt {
+        let code = u64::from(self.requests) << 32 | u64::from(self.code);
+        VarInt::from_u64(code).unwrap_or(VarInt::MAX)
+    }
+
+    const fn from_code(code: VarInt) -> Self {
+        let code = code.into_inner();
+        Self {
+            code: code as u32,
+            requests: (code >> 32) as u32,
+        }
+    }
+
+    /// Whether the request of this number was not begun. One that is refused is not, also where the
+    /// refusal was not taken in time.
+    const fn is_before(self, request: u32) -> bool {
+        let is_unused =
+            self.code == Success::REASON.code && self.requests != request % Self::MODULUS;
+        is_unused || self.code == HandshakeTimeout::REASON.code
+    }
+}
+
+/// A sub-stream on which requests follow each other.
+#[derive(Debug)]
+pub(crate) struct Line {
+    send: SendStream,
+    recv: Reader,
+    link: LinkUse,
+    /// Requests that were sent.
+    requests: u32,
+}
+
+/// A request that the peer answers.
+#[derive(Debug)]
+pub(crate) struct Answering {
+    /// What it said first.
+    pub(crate) reply: Bytes,
+    line: Line,
+}
+
+impl Answering {
+    /// What follows.
+    pub(crate) const fn rest(&mut self) -> &mut Reader {
+        &mut self.line.recv
+    }
+
+    /// The same, for a peer that has much to say. The link is kept until the answer is there.
+    pub(crate) fn into_rest(self) -> (Reader, LinkUse) {
+        (self.line.recv, self.line.link.with_window())
+    }
+
+    /// For the next request, once the whole answer was read.
+    pub(crate) fn into_line(self) -> Line {
+        self.line
+    }
+}
+
+impl Links {
+    /// Sends a request, and resolves when the peer begins to answer it.
+    ///
+    /// Where there is no link, one is made, which may take `connect_within`. The answer may take as
+    /// long as the caller waits.
+    pub(crate) async fn ask(
+        &self,
+        addr: &EndpointAddr,
+        connect_within: Duration,
+        request: &Request<'_>,
+    ) -> Result<Answering, Unanswered> {
+        if let Some(link) = self.hold(&addr.id) {
+            match self.ask_on(link, request).await {
+                // The link was closed as unused while we wanted it.
+                Err(Unanswered::NotSent(_)) => {}
+                other => return other,
+            }
+        }
+        let link = tokio::time::timeout(connect_within, self.dial(addr.clone()))
+            .await
+            .unwrap_or(Err(LinkError::Timeout))
+            .map_err(Unanswered::NotSent)?;
+        self.ask_on(link, request).await
+    }
+
+    async fn ask_on(&self, link: LinkUse, request: &Request<'_>) -> Result<Answering, Unanswered> {
+        let limits = self.limits();
+        let (len, max) = (request.greeting.len(), limits.greeting_bytes);
+        if len > max {
+            let error = LinkError::GreetingTooLarge { len, max };
+            return Err(Unanswered::NotSent(error));
+        }
+        let header = Header {
+            protocol: request.protocol,
+            network: *self.network_id(),
+            resource: request.resource,
+            greeting: request.greeting.clone(),
+        };
+        let opened = link.connection().open_bi().await;
+        let (send, recv) = opened.map_err(|error| Unanswered::NotSent(error.into()))?;
+        let line = Line {
+            send,
+            recv: Reader::new(recv),
+            link,
+            requests: 0,
+        };
+        line.exchange(header.encode(), request, limits.reply_bytes)
+            .await
+    }
+
+    /// Sends another request on a sub-stream that has answered the last.
+    pub(crate) async fn ask_again(
+        &self,
+        line: Line,
+        request: &Request<'_>,
+    ) -> Result<Answering, Unanswered> {
+        let mut greeting = BytesMut::with_capacity(4 + request.greeting.len());
+        greeting.put_u32(request.greeting.len() as u32);
+        greeting.put_slice(&request.greeting);
+        let reply_bytes = self.limits().reply_bytes;
+        line.exchange(greeting.freeze(), request, reply_bytes).await
+    }
+
+    /// Whether a sub-stream is on the link that new ones would use. Looked at now and then.
+    pub(crate) fn is_current(&self, line: &Line) -> bool {
+        if !line.requests.is_multiple_of(LOOK_EVERY) {
+            return true;
+        }
+        let best = self.best(&line.link.peer());
+        best.is_some_and(|best| std::sync::Arc::ptr_eq(&best, line.link.conn()))
+    }
+}
+
+impl Line {
+    /// Sends a request whose front is encoded, and waits for the beginning of the answer.
+    async fn exchange(
+        mut self,
+        front: Bytes,
+        request: &Request<'_>,
+        reply_bytes: usize,
+    ) -> Result<Answering, Unanswered> {
+        self.requests = self.requests.wrapping_add(1);
+        let mut chunks = [front, request.body.clone()];
+        let is_whole = match self.send.write_all_chunks(&mut chunks).await {
+            Ok(()) => {
+                request.is_sent.store(true, Ordering::Relaxed);
+                true
+            }
+            // Whoever has refused reads no more of it, and has said why.
+            Err(WriteError::Stopped(_)) => false,
+            Err(error) => {
+                let lost = LinkError::Lost(error.to_string().into());
+                return Err(Unanswered::NotSent(lost));
+            }
+        };
+        match answer(&mut self.recv, reply_bytes).await {
+            Ok(Answer::Accepted(reply)) => Ok(Answering { reply, line: self }),
+            Ok(Answer::Refused(reason)) => Err(Unanswered::Refused(reason)),
+            Err(error) if is_whole => Err(self.lost(&error)),
+            Err(_) => Err(Unanswered::NotSent(LinkError::Malformed)),
+        }
+    }
+
+    /// What a request has come to of which nothing was heard after it was sent.
+    fn lost(&self, error: &ReadBodyError) -> Unanswered {
+        let closed = match error {
+            ReadBodyError::Ended(ReadExactError::ReadError(ReadError::ConnectionLost(closed))) => {
+                Some(closed.clone())
+            }
+            ReadBodyError::Ended(ReadExactError::ReadError(ReadError::Reset(code)))
+                if Ended::from_code(*code).is_before(self.requests) =>
+            {
+                return Unanswered::NotSent(LinkError::refused(Success::REASON));
+            }
+            _ => self.link.connection().close_reason(),
+        };
+        let Some(closed) = closed else {
+            return Unanswered::Unknown(LinkError::Malformed);
+        };
+        if let ConnectionError::ApplicationClosed(close) = &closed {
+            let reason = close::known(close.error_code.into_inner());
+            // A peer closes a link as unused only if it serves nothing on it, and turns away those that
+            // it never served anything on.
+            if reason == Success::REASON {
+                return Unanswered::NotSent(closed.into());
+            }
+            let never_served = [
+                TooManyConnections::REASON,
+                InvalidAlpn::REASON,
+                DifferentNetwork::REASON,
+            ];
+            if never_served.contains(&reason) {
+                return Unanswered::Refused(reason);
+            }
+        }
+        Unanswered::Unknown(closed.into())
+    }
+}
+
+async fn answer(reader: &mut Reader, reply_bytes: usize) -> Result<Answer, ReadBodyError> {
+    let len = reader.take(4).await?.get_u32() as usize;
+    let max = 1 + reply_bytes;
+    if len > max {
+        return Err(ReadBodyError::TooLarge { len, max });
+    }
+    let body = reader.take(len).await?;
+    // What is no answer is as good as none.
+    Answer::decode(&body).ok_or(ReadBodyError::Ended(ReadExactError::FinishedEarly(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::transport::close::Cancelled};
+
+    #[test]
+    fn the_end_of_a_sub_stream_says_which_requests_were_begun() {
+        for requests in [1, 7, u32::MAX] {
+            let code = Ended::new(Success::REASON, requests).to_code();
+            let ended = Ended::from_code(code);
+            assert!(!ended.is_before(requests), "its answer may be lost");
+            assert!(ended.is_before(requests.wrapping_add(1)));
+        }
+        let refused = Ended::from_code(VarInt::from_u32(HandshakeTimeout::REASON.code));
+        assert!(refused.is_before(1) && refused.is_before(2));
+        let cancelled = Ended::from_code(Ended::new(Cancelled::REASON, 1).to_code());
+        assert!(!cancelled.is_before(2));
+    }
+}

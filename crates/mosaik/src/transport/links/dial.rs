@@ -1,0 +1,149 @@
+//! Dialling: one attempt a peer at a time, shared by all who wait for it.
+
+use {
+    super::{
+        conn::{Conn, LinkUse},
+        error::LinkError,
+        table::Links,
+    },
+    crate::{
+        transport::{ALPN, relay},
+        util::PeerId,
+    },
+    core::time::Duration,
+    futures::{FutureExt, StreamExt, future::Shared, stream::FuturesUnordered},
+    iroh::{
+        Endpoint, EndpointAddr,
+        endpoint::{ConnectError, Connection},
+    },
+    parking_lot::Mutex,
+    std::{collections::HashMap, sync::Arc},
+    tokio::{sync::oneshot, time::Instant},
+};
+
+/// Handshakes begun for one dial at most.
+const HANDSHAKES: usize = 3;
+/// When another one is begun, after the one before: at the earliest, and in times that handshakes take at
+/// present. On a machine that is busy they take long, and more of them would make it busier.
+const AGAIN: Duration = Duration::from_secs(2);
+const AGAIN_AFTER: u32 = 4;
+/// The time until then passes in steps, so that a machine on which timers come late waits for longer.
+const STEP: Duration = Duration::from_millis(50);
+
+type Outcome = Result<Arc<Conn>, LinkError>;
+
+/// The dials under way.
+#[derive(Default)]
+pub(super) struct Dials {
+    to: Mutex<HashMap<PeerId, Shared<oneshot::Receiver<Outcome>>>>,
+    /// How long handshakes take at present.
+    pace: Mutex<Duration>,
+}
+
+impl Dials {
+    /// Notes how long a handshake took that succeeded.
+    fn took(&self, time: Duration) {
+        let mut pace = self.pace.lock();
+        // One whose first packets were lost takes long too, and says nothing of the next: after a laptop has
+        // slept, other handshakes have to be begun as early as ever.
+        *pace = if pace.is_zero() {
+            time
+        } else {
+            time.min(*pace * 2)
+        };
+    }
+
+    /// Waits for as long as a handshake may take before another one is begun.
+    async fn patience(&self) {
+        let patience = AGAIN.max(*self.pace.lock() * AGAIN_AFTER);
+        for _ in 0..patience.as_millis() / STEP.as_millis() {
+            tokio::time::sleep(STEP).await;
+        }
+    }
+}
+
+impl Links {
+    /// Dials `addr`, or joins the dial to the same peer that is under way.
+    ///
+    /// The dial goes on when its caller stops waiting: another may have joined it.
+    pub(super) async fn dial(&self, addr: EndpointAddr) -> Result<LinkUse, LinkError> {
+        if addr.id == self.local_id() {
+            return Err(LinkError::OwnId);
+        }
+        if self.0.tasks.is_cancelled() {
+            return Err(LinkError::Shutdown);
+        }
+        let peer = addr.id;
+        let dial = {
+            let mut dials = self.0.dials.to.lock();
+            if let Some(dial) = dials.get(&peer) {
+                dial.clone()
+            } else {
+                let (done, dial) = oneshot::channel();
+                let dial = dial.shared();
+                dials.insert(peer, dial.clone());
+                let links = self.clone();
+                self.0.tasks.spawn_to_end(async move {
+                    let outcome = tokio::select! {
+                        biased;
+                        () = links.0.tasks.cancelled() => Err(LinkError::Shutdown),
+                        outcome = links.attempt(addr) => outcome,
+                    };
+                    links.0.dials.to.lock().remove(&peer);
+                    // Nobody may be waiting any more.
+                    let _ = done.send(outcome);
+                });
+                dial
+            }
+        };
+        dial.await
+            .unwrap_or(Err(LinkError::Shutdown))
+            .map(LinkUse::new)
+    }
+
+    async fn attempt(&self, addr: EndpointAddr) -> Outcome {
+        let peer = addr.id;
+        let endpoint = self.endpoint().ok_or(LinkError::Shutdown)?;
+        // The transport looks for other ways only once it has noticed that the last one is gone.
+        let addr = relay::everywhere(self.relays()).fold(addr, EndpointAddr::with_relay_url);
+        let connecting = connect(&self.0.dials, &endpoint, addr);
+        let outcome = tokio::time::timeout(self.0.limits.handshake_timeout, connecting).await;
+        // The peer may have dialled us meanwhile; any link serves.
+        if let Some(conn) = self.best(&peer) {
+            if let Ok(Ok(connection)) = outcome {
+                self.adopt(connection, true);
+            }
+            return Ok(self.best(&peer).unwrap_or(conn));
+        }
+        match outcome {
+            Ok(Ok(connection)) => self
+                .adopt(connection, true)
+                .ok_or_else(|| LinkError::Dial("too many links".into())),
+            Ok(Err(error)) => Err(LinkError::Dial(error.to_string().into())),
+            Err(_) => Err(LinkError::Timeout),
+        }
+    }
+}
+
+/// Connects. Whoever has the first packets of a handshake lost waits longer and longer before it sends them
+/// again, so another one is begun now and then: it finds a way that has appeared meanwhile at once.
+async fn connect(
+    dials: &Dials,
+    endpoint: &Endpoint,
+    addr: EndpointAddr,
+) -> Result<Connection, ConnectError> {
+    let begin = || async {
+        let begun = Instant::now();
+        let connection = endpoint.connect(addr.clone(), ALPN).await?;
+        dials.took(begun.elapsed());
+        Ok(connection)
+    };
+    let mut attempts = FuturesUnordered::from_iter([begin()]);
+    for _ in 1..HANDSHAKES {
+        tokio::select! {
+            Some(outcome) = attempts.next() => return outcome,
+            () = dials.patience() => attempts.push(begin()),
+        }
+    }
+    attempts.next().await.expect("there are some")
+}

@@ -1,0 +1,135 @@
+//! For whoever has to know something about each connection with a peer, and not only about the peer.
+
+use {
+    super::conn::Conn,
+    crate::util::PeerId,
+    parking_lot::Mutex,
+    std::sync::{Arc, Weak},
+};
+#[cfg(feature = "tdx")]
+use {
+    super::{
+        conn::LinkUse,
+        error::LinkError,
+        header::{Header, Protocol},
+        table::{Links, OpenOn, Opened, close},
+    },
+    crate::transport::close::Reason,
+    bytes::Bytes,
+    mosaik_primitives::Digest,
+};
+
+/// Is told of every new connection, before anything is served on it. It must not block.
+///
+/// If the peer has other connections, the new one can be held.
+pub(crate) type Watcher = dyn Fn(&PeerId, Option<&Hold>) + Send + Sync;
+
+/// As long as somebody has one, nothing happens on a connection but requests for evidence. Sub-streams that the
+/// peer opens wait, and this side opens its own on other connections.
+#[derive(Debug)]
+pub(crate) struct Hold(Arc<Conn>);
+
+impl Hold {
+    pub(super) fn new(conn: Arc<Conn>) -> Self {
+        conn.holds.send_modify(|holds| *holds += 1);
+        Self(conn)
+    }
+
+    #[cfg(feature = "tdx")]
+    pub(crate) fn link(&self) -> LinkUse {
+        LinkUse::new(Arc::clone(&self.0))
+    }
+}
+
+impl Clone for Hold {
+    fn clone(&self) -> Self {
+        Self::new(Arc::clone(&self.0))
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0.holds.send_modify(|holds| *holds -= 1);
+    }
+}
+
+impl Conn {
+    pub(super) fn is_held(&self) -> bool {
+        *self.holds.borrow() > 0
+    }
+
+    /// Waits while the connection is held. Whether it still exists then.
+    pub(super) async fn is_let_go(&self) -> bool {
+        if !self.is_held() {
+            return true;
+        }
+        let mut holds = self.holds.subscribe();
+        // The sender is this connection's.
+        let let_go = holds.wait_for(|holds| *holds == 0).await.is_ok();
+        let_go && self.is_open()
+    }
+}
+
+/// Those who are told, as long as somebody keeps them.
+#[derive(Default)]
+pub(super) struct Watchers(Mutex<Vec<Weak<Watcher>>>);
+
+impl Watchers {
+    pub(super) fn tell(&self, peer: &PeerId, hold: Option<&Hold>) {
+        // Called without the lock: a watcher may take locks of its own.
+        let all = self.0.lock().clone();
+        for watcher in all.iter().filter_map(Weak::upgrade) {
+            watcher(peer, hold);
+        }
+    }
+
+    #[cfg(feature = "tdx")]
+    fn add(&self, watcher: &Arc<Watcher>) {
+        let mut all = self.0.lock();
+        all.retain(|one| one.strong_count() > 0);
+        all.push(Arc::downgrade(watcher));
+    }
+}
+
+#[cfg(feature = "tdx")]
+impl LinkUse {
+    /// Ends the connection, and all that happens on it.
+    pub(crate) fn cut(&self, reason: impl Into<Reason>) {
+        close(self.connection(), reason.into());
+    }
+}
+
+#[cfg(feature = "tdx")]
+impl Links {
+    /// Calls `watcher` for every new connection, as long as somebody keeps it.
+    pub(crate) fn watch(&self, watcher: &Arc<Watcher>) {
+        self.0.watchers.add(watcher);
+    }
+
+    /// Every connection with a peer on which something may be served: those that are open and not held.
+    pub(crate) fn each(&self, peer: &PeerId) -> Vec<LinkUse> {
+        let table = self.0.table.lock();
+        let theirs = table.links.get(peer).into_iter().flatten();
+        let open = theirs.filter(|conn| conn.is_open() && !conn.is_held());
+        open.map(|conn| LinkUse::new(Arc::clone(conn))).collect()
+    }
+
+    /// As [`Links::open`], on this connection and no other.
+    pub(crate) async fn open_over(
+        &self,
+        link: LinkUse,
+        protocol: Protocol,
+        resource: Digest,
+    ) -> Result<Opened, LinkError> {
+        let header = Header {
+            protocol,
+            network: *self.network_id(),
+            resource,
+            greeting: Bytes::new(),
+        };
+        let opened = self.open_on(link, header.encode()).await;
+        opened.map_err(|error| match error {
+            OpenOn::ConnectionEnded(error) | OpenOn::Failed(error) => error,
+        })
+    }
+}

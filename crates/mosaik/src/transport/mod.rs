@@ -1,0 +1,25 @@
+//! Connections between nodes: the iroh endpoint, its relays, and the links that all protocols share.
+//!
+//! This layer knows peers only by id and address. Finding and admitting them is left to the layers
+//! above.
+
+pub(crate) mod address_book;
+pub(crate) mod close;
+pub(crate) mod endpoint;
+pub(crate) mod handshake;
+pub(crate) mod links;
+mod path;
+mod preset;
+pub(crate) mod relay;
+pub(crate) mod tasks;
+pub(crate) mod waking;
+
+pub use {
+    close::CloseReason,
+    links::LinkError,
+    path::PeerPath,
+    preset::{Preset, UnknownPreset},
+};
+
+/// The one application protocol of the shared connection of two nodes.
+pub(crate) const ALPN: &[u8] = b"/mosaik/1";

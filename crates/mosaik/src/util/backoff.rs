@@ -1,0 +1,143 @@
+//! How a consumer waits between attempts to reach a producer.
+
+use {core::time::Duration, std::time::Instant};
+
+/// Yields how long to wait before each further attempt; `None` gives up.
+pub trait Backoff {
+    /// Starts over. Called after an attempt that succeeded.
+    fn reset(&mut self) {}
+
+    /// How long to wait before the next attempt; `None` when there should be none.
+    fn next_backoff(&mut self) -> Option<Duration>;
+}
+
+impl<B: Backoff + ?Sized> Backoff for Box<B> {
+    fn reset(&mut self) {
+        (**self).reset();
+    }
+
+    fn next_backoff(&mut self) -> Option<Duration> {
+        (**self).next_backoff()
+    }
+}
+
+/// Exponential backoff: waits that grow by a factor, with jitter, up to a longest wait and a
+/// total time.
+#[derive(Clone, Debug)]
+pub struct ExponentialBackoff {
+    /// The next wait, before jitter.
+    pub current_interval: Duration,
+    /// The first wait.
+    pub initial_interval: Duration,
+    /// How much of each wait is jitter, 0 to 1: with 0.5, a wait is between 50 % and 150 % of
+    /// its nominal length.
+    pub randomization_factor: f64,
+    /// The factor by which each wait is longer than the previous one.
+    pub multiplier: f64,
+    /// The longest wait, before jitter.
+    pub max_interval: Duration,
+    /// When the first wait began; `None` before it and after a `reset`.
+    pub start_time: Option<Instant>,
+    /// Total time, counted from the first wait, after which there are no more attempts. `None`
+    /// sets no limit.
+    pub max_elapsed_time: Option<Duration>,
+}
+
+impl Default for ExponentialBackoff {
+    /// Starts at 500 ms and grows by a factor of 1.5 up to 60 s, with a jitter of 0.5, for 15
+    /// minutes.
+    fn default() -> Self {
+        let initial_interval = Duration::from_millis(500);
+        Self {
+            current_interval: initial_interval,
+            initial_interval,
+            randomization_factor: 0.5,
+            multiplier: 1.5,
+            max_interval: Duration::from_mins(1),
+            start_time: None,
+            max_elapsed_time: Some(Duration::from_mins(15)),
+        }
+    }
+}
+
+impl Backoff for ExponentialBackoff {
+    fn reset(&mut self) {
+        self.current_interval = self.initial_interval;
+        self.start_time = None;
+    }
+
+    fn next_backoff(&mut self) -> Option<Duration> {
+        if self.start_time.is_none() {
+            self.start_time = Some(Instant::now());
+            self.current_interval = self.initial_interval;
+        }
+        let elapsed = self
+            .start_time
+            .map_or(Duration::ZERO, |start| start.elapsed());
+        if self.max_elapsed_time.is_some_and(|max| elapsed >= max) {
+            return None;
+        }
+        let turn = self.current_interval.min(self.max_interval);
+        let longer = turn.as_secs_f64() * self.multiplier.max(1.0);
+        self.current_interval = Duration::try_from_secs_f64(longer)
+            .unwrap_or(self.max_interval)
+            .min(self.max_interval);
+        // Uniform between the share less and the share more.
+        let random = f64::from(mosaik_primitives::Digest::random().as_bytes()[0]) / 127.5 - 1.0;
+        let share = self.randomization_factor.clamp(0.0, 1.0);
+        Some(turn.mul_f64(share.mul_add(random, 1.0)))
+    }
+}
+
+/// Builds an [`ExponentialBackoff`].
+///
+/// Its methods change the builder in place, so they can be called in one expression or in
+/// several statements.
+#[derive(Clone, Debug, Default)]
+#[must_use = "a builder does nothing until it is built"]
+pub struct ExponentialBackoffBuilder(ExponentialBackoff);
+
+impl ExponentialBackoffBuilder {
+    /// Starts from the defaults.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// The first wait.
+    pub const fn with_initial_interval(&mut self, value: Duration) -> &mut Self {
+        self.0.initial_interval = value;
+        self
+    }
+
+    /// How much of each wait is jitter, 0 to 1.
+    pub const fn with_randomization_factor(&mut self, value: f64) -> &mut Self {
+        self.0.randomization_factor = value;
+        self
+    }
+
+    /// The factor by which each wait is longer than the previous one.
+    pub const fn with_multiplier(&mut self, value: f64) -> &mut Self {
+        self.0.multiplier = value;
+        self
+    }
+
+    /// The longest wait.
+    pub const fn with_max_interval(&mut self, value: Duration) -> &mut Self {
+        self.0.max_interval = value;
+        self
+    }
+
+    /// Total time after which there are no more attempts. `None` sets no limit.
+    pub const fn with_max_elapsed_time(&mut self, value: Option<Duration>) -> &mut Self {
+        self.0.max_elapsed_time = value;
+        self
+    }
+
+    /// The backoff.
+    pub fn build(&self) -> ExponentialBackoff {
+        ExponentialBackoff {
+            current_interval: self.0.initial_interval,
+            ..self.0.clone()
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! The identifiers that all layers share.
+
+use mosaik_primitives::{Digest, UniqueId};
+
+/// Identifies a network. Text is turned into an id by hashing (see [`Digest`]).
+pub type NetworkId = Digest;
+
+/// Identifies a node: its ed25519 public key.
+pub type PeerId = iroh::EndpointId;
+
+/// Identifies a stream.
+pub type StreamId = Digest;
+
+/// Identifies a function.
+pub type FunctionId = UniqueId;
+
+/// The id of a group, derived from its key and from everything that members must agree on.
+pub type GroupId = Digest;

@@ -1,0 +1,305 @@
+//! Metrics that were looked up before there was a recorder.
+//!
+//! The `metrics` crate forgets what is counted before a recorder is installed, and its handles never
+//! find one that comes later. So networks that start first would be missing from the process'
+//! metrics. Handles from here remember what they count, and hand it over once the process has a
+//! recorder, whoever installs it. Nothing is installed here: which recorder there is, is the
+//! program's to say.
+//!
+//! Until then a count costs an atomic addition and a look for a recorder; from then on what it costs
+//! there. Not kept: single values of histograms, which would need room without a bound.
+
+use {
+    core::sync::atomic::{AtomicU64, Ordering},
+    metrics::{
+        Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Level, Metadata,
+        Recorder, SharedString, Unit,
+    },
+    parking_lot::Mutex,
+    std::{
+        collections::{BTreeMap, HashMap},
+        sync::{Arc, OnceLock, Weak},
+    },
+};
+
+/// Looks metrics up with the macros of the `metrics` crate, so that they count although there is no
+/// recorder yet.
+pub(crate) fn metrics<T>(look_up: impl FnOnce() -> T) -> T {
+    if has_recorder() {
+        hand_over();
+        return look_up();
+    }
+    metrics::with_recorder(|under| metrics::with_local_recorder(&Late { under }, look_up))
+}
+
+/// Counts the same for several reasons. There are as many counters as reasons.
+pub(crate) struct ByReason {
+    name: &'static str,
+    network: String,
+    counters: Mutex<BTreeMap<&'static str, Counter>>,
+}
+
+impl ByReason {
+    pub(crate) const fn new(name: &'static str, network: String) -> Self {
+        Self {
+            name,
+            network,
+            counters: Mutex::new(BTreeMap::new()),
+        }
+    }
+
+    pub(crate) fn count(&self, reason: &'static str) {
+        let mut counters = self.counters.lock();
+        let counter = counters.entry(reason).or_insert_with(|| {
+            let network = self.network.clone();
+            metrics(|| metrics::counter!(self.name, "network" => network, "reason" => reason))
+        });
+        counter.increment(1);
+    }
+}
+
+/// Whether there is a recorder.
+///
+/// The one that stands in for none has no size. A program's own may have none either: handles from
+/// here pass everything on to it, and look for another in vain.
+fn has_recorder() -> bool {
+    metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
+}
+
+/// Handles that are in use and have not found a recorder.
+static WAITING: Mutex<Waiting> = Mutex::new(Waiting {
+    counters: None,
+    gauges: None,
+    histograms: None,
+});
+
+/// Those of one kind, by their keys: handles of one key are one.
+type Handles<T> = Option<HashMap<Key, Weak<Handle<T>>>>;
+
+struct Waiting {
+    counters: Handles<Counter>,
+    gauges: Handles<Gauge>,
+    histograms: Handles<Histogram>,
+}
+
+/// Gives what was counted to the recorder, and everything that is counted from now on.
+pub(crate) fn hand_over() {
+    let mut waiting = WAITING.lock();
+    let (counters, gauges, histograms) = (
+        waiting.counters.take(),
+        waiting.gauges.take(),
+        waiting.histograms.take(),
+    );
+    if counters.is_none() && gauges.is_none() && histograms.is_none() {
+        return;
+    }
+    metrics::with_recorder(|recorder| {
+        for handle in in_use(counters) {
+            let real = recorder.register_counter(&handle.key, &METADATA);
+            handle.found(real).settle();
+        }
+        for handle in in_use(gauges) {
+            let real = recorder.register_gauge(&handle.key, &METADATA);
+            handle.found(real).settle();
+        }
+        for handle in in_use(histograms) {
+            let real = recorder.register_histogram(&handle.key, &METADATA);
+            handle.found(real);
+        }
+    });
+    drop(waiting);
+    let describers = DESCRIBERS.lock().clone();
+    for describe in describers.values() {
+        describe();
+    }
+}
+
+static DESCRIBERS: Mutex<BTreeMap<&str, fn()>> = Mutex::new(BTreeMap::new());
+
+/// Calls `describe` now, and again when metrics are handed over to a recorder installed later.
+pub(crate) fn describe_with(layer: &'static str, describe: fn()) {
+    DESCRIBERS.lock().insert(layer, describe);
+    describe();
+}
+
+const METADATA: Metadata<'static> =
+    Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
+
+fn in_use<T>(handles: Handles<T>) -> impl Iterator<Item = Arc<Handle<T>>> {
+    let handles = handles.into_iter().flatten();
+    handles.filter_map(|(_, handle)| handle.upgrade())
+}
+
+/// A metric that waits for its recorder.
+struct Handle<T> {
+    key: Key,
+    /// What the recorder says that was there when it was looked up, if one was.
+    under: T,
+    real: OnceLock<T>,
+    /// What was counted and not handed over: a number, or the bits of a gauge's value.
+    kept: AtomicU64,
+}
+
+impl<T> Handle<T> {
+    /// The handle of a key, which is made where there is none.
+    fn of(handles: &mut Handles<T>, key: &Key, under: T) -> Arc<Self> {
+        let handles = handles.get_or_insert_default();
+        if let Some(known) = handles.get(key).and_then(Weak::upgrade) {
+            return known;
+        }
+        if handles.len() == handles.capacity() {
+            handles.retain(|_, handle| handle.strong_count() > 0);
+        }
+        let handle = Arc::new(Self {
+            key: key.clone(),
+            under,
+            real: OnceLock::new(),
+            kept: AtomicU64::new(0),
+        });
+        handles.insert(key.clone(), Arc::downgrade(&handle));
+        handle
+    }
+
+    fn found(&self, real: T) -> &Self {
+        // Another thread may have been as fast, with a handle of the same metric.
+        let _ = self.real.set(real);
+        self
+    }
+
+    /// The recorder's handle, after something was kept. Whoever sets it takes what is kept by then,
+    /// and what is kept later sees that it is set.
+    fn real(&self) -> Option<&T> {
+        if self.real.get().is_none() && has_recorder() {
+            hand_over();
+        }
+        self.real.get()
+    }
+}
+
+impl Handle<Counter> {
+    fn settle(&self) {
+        let kept = self.kept.swap(0, Ordering::AcqRel);
+        if let (Some(real), 1..) = (self.real.get(), kept) {
+            real.increment(kept);
+        }
+    }
+}
+
+impl CounterFn for Handle<Counter> {
+    fn increment(&self, value: u64) {
+        if let Some(real) = self.real.get() {
+            return real.increment(value);
+        }
+        self.under.increment(value);
+        self.kept.fetch_add(value, Ordering::AcqRel);
+        if self.real().is_some() {
+            self.settle();
+        }
+    }
+
+    fn absolute(&self, value: u64) {
+        if let Some(real) = self.real.get() {
+            return real.absolute(value);
+        }
+        self.under.absolute(value);
+        self.kept.fetch_max(value, Ordering::AcqRel);
+        if self.real().is_some() {
+            self.settle();
+        }
+    }
+}
+
+impl Handle<Gauge> {
+    fn settle(&self) {
+        let kept = f64::from_bits(self.kept.swap(0, Ordering::AcqRel));
+        if let (Some(real), true) = (self.real.get(), kept != 0.0) {
+            real.increment(kept);
+        }
+    }
+
+    fn add(&self, value: f64) {
+        let add = |bits| Some((f64::from_bits(bits) + value).to_bits());
+        // The closure always has an answer.
+        let _ = self
+            .kept
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, add);
+        if self.real().is_some() {
+            self.settle();
+        }
+    }
+}
+
+impl GaugeFn for Handle<Gauge> {
+    fn increment(&self, value: f64) {
+        if let Some(real) = self.real.get() {
+            return real.increment(value);
+        }
+        self.under.increment(value);
+        self.add(value);
+    }
+
+    fn decrement(&self, value: f64) {
+        if let Some(real) = self.real.get() {
+            return real.decrement(value);
+        }
+        self.under.decrement(value);
+        self.add(-value);
+    }
+
+    fn set(&self, value: f64) {
+        if let Some(real) = self.real.get() {
+            return real.set(value);
+        }
+        self.under.set(value);
+        self.kept.swap(value.to_bits(), Ordering::AcqRel);
+        if let Some(real) = self.real() {
+            // It may have been handed over by somebody else, or not at all.
+            self.kept.swap(0, Ordering::AcqRel);
+            real.set(value);
+        }
+    }
+}
+
+impl HistogramFn for Handle<Histogram> {
+    fn record(&self, value: f64) {
+        match self.real() {
+            Some(real) => real.record(value),
+            None => self.under.record(value),
+        }
+    }
+}
+
+/// Makes handles that wait. It is nobody's recorder: only what is looked up through [`metrics()`]
+/// sees it.
+struct Late<'r> {
+    under: &'r dyn Recorder,
+}
+
+impl Recorder for Late<'_> {
+    fn describe_counter(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
+        self.under.describe_counter(key, unit, text);
+    }
+
+    fn describe_gauge(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
+        self.under.describe_gauge(key, unit, text);
+    }
+
+    fn describe_histogram(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
+        self.under.describe_histogram(key, unit, text);
+    }
+
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        let under = self.under.register_counter(key, metadata);
+        Counter::from_arc(Handle::of(&mut WAITING.lock().counters, key, under))
+    }
+
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        let under = self.under.register_gauge(key, metadata);
+        Gauge::from_arc(Handle::of(&mut WAITING.lock().gauges, key, under))
+    }
+
+    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+        let under = self.under.register_histogram(key, metadata);
+        Histogram::from_arc(Handle::of(&mut WAITING.lock().histograms, key, under))
+    }
+}

@@ -1,0 +1,17 @@
+//! Small parts that every layer may use: identifiers, retry delays, and helpers for metrics and logs.
+
+pub mod backoff;
+mod ids;
+pub(crate) mod late;
+mod short;
+mod told;
+
+pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
+pub(crate) use {
+    late::{ByReason, metrics},
+    short::show_short,
+    told::Told,
+};
+
+/// The name of the file in a data directory that holds the node's key.
+pub(crate) const IDENTITY_FILE: &str = "identity";

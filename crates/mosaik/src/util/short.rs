@@ -1,0 +1,21 @@
+//! The short forms of values that programs log: ten hexadecimal characters of what identifies them.
+
+/// Shows a value, and a reference to it, the same way.
+macro_rules! show_short {
+    ($($type:ty: |$value:ident, $f:ident| $show:expr;)*) => { $(
+        impl mosaik_primitives::ShowShort for $type {
+            fn show_short(&self, $f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+                let $value = self;
+                $show
+            }
+        }
+
+        impl mosaik_primitives::ShowShort for &$type {
+            fn show_short(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+                <$type as mosaik_primitives::ShowShort>::show_short(self, f)
+            }
+        }
+    )* };
+}
+
+pub(crate) use show_short;
