@@ -9,7 +9,10 @@ use {
         },
         state::{Action, State},
     },
-    crate::{transport::links::LinkEvent, util::PeerId},
+    crate::{
+        transport::links::LinkEvent,
+        util::{Backoff, PeerId},
+    },
     bytes::Bytes,
     futures::StreamExt,
     iroh::{EndpointAddr, Watcher},
@@ -83,7 +86,7 @@ struct Timers {
     not_told: Option<Instant>,
     join: Option<Instant>,
     rejoin: Instant,
-    rejoin_delay: Duration,
+    rejoin_delay: Backoff,
     measure: Instant,
 }
 
@@ -105,7 +108,7 @@ impl Driver {
             not_told: None,
             join: None,
             rejoin: Instant::now() + REJOIN_MIN,
-            rejoin_delay: REJOIN_MIN,
+            rejoin_delay: Backoff::new(REJOIN_MIN, REJOIN_MAX),
             measure: Instant::now() + self.measure_delay(),
         };
         self.relink();
@@ -267,8 +270,8 @@ impl Driver {
             if !self.state.is_quiet() {
                 self.rejoin();
             }
-            timers.rejoin_delay = (timers.rejoin_delay * 2).min(REJOIN_MAX);
-            timers.rejoin = now + timers.rejoin_delay;
+            timers.rejoin_delay.double();
+            timers.rejoin = now + timers.rejoin_delay.delay();
         }
         if timers.who_am_i <= now {
             timers.who_am_i = now + WHO_AM_I.mul_f64(0.5 + random_unit());
@@ -430,7 +433,7 @@ impl Timers {
         let soon = Instant::now() + REJOIN_MIN;
         if self.rejoin > soon {
             self.rejoin = soon;
-            self.rejoin_delay = REJOIN_MIN;
+            self.rejoin_delay.reset();
         }
     }
 }

@@ -1,7 +1,9 @@
 //! [`Renewal`]: has a node always show a ticket that is good.
 
 use {
-    crate::{discovery::Discovery, network::Network, peer::Ticket, tickets::Expiration},
+    crate::{
+        discovery::Discovery, network::Network, peer::Ticket, tickets::Expiration, util::Backoff,
+    },
     core::{fmt, time::Duration},
     mosaik_primitives::{Digest, UniqueId},
     tokio_util::task::AbortOnDropHandle,
@@ -110,8 +112,8 @@ fn early(left: Duration, chance: f64) -> Duration {
 
 /// When it is tried again after so many failures in a row.
 fn again(failures: u32, chance: f64) -> Duration {
-    let wait = RETRY.saturating_mul(1 << (failures - 1).min(10));
-    wait.min(RETRY_MAX).mul_f64(0.75 + 0.5 * chance)
+    let wait = Backoff::new(RETRY, RETRY_MAX).after(failures - 1);
+    wait.mul_f64(0.75 + 0.5 * chance)
 }
 
 fn chance() -> f64 {

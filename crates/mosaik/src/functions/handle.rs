@@ -24,7 +24,7 @@ pub(super) struct Inner {
     pub(super) links: Links,
     pub(super) discovery: Discovery,
     pub(super) config: Config,
-    pub(super) room: Arc<Room>,
+    pub(super) room: Room,
     pub(super) meter: Meter,
     handlers: RwLock<Handlers>,
 }
@@ -48,7 +48,7 @@ impl Functions {
             links: links.clone(),
             discovery: discovery.clone(),
             config,
-            room: Arc::new(Room::new(links.limits())),
+            room: Room::new(links.limits()),
             meter: Meter::new(links.network_id()),
             handlers: RwLock::default(),
         }));

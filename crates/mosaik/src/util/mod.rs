@@ -1,14 +1,18 @@
-//! Small parts that every layer may use: identifiers, retry delays, and helpers for metrics and logs.
+//! Parts that every layer may use: ids, retry delays, quotas, and helpers for metrics and logs.
 
 pub mod backoff;
 mod ids;
 pub(crate) mod late;
+mod quota;
+mod retry;
 mod short;
 mod told;
 
 pub use ids::{FunctionId, GroupId, NetworkId, PeerId, StreamId};
 pub(crate) use {
     late::{ByReason, metrics},
+    quota::{Permit, Quota},
+    retry::Backoff,
     short::show_short,
     told::Told,
 };

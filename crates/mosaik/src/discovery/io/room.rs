@@ -4,12 +4,8 @@
 //! is for bytes that are here; none is kept for bytes that a peer has promised.
 
 use {
-    crate::util::PeerId,
-    parking_lot::Mutex,
-    std::{
-        collections::{HashMap, hash_map::Entry},
-        sync::Arc,
-    },
+    crate::util::{PeerId, Permit, Quota},
+    std::sync::Arc,
     tokio::sync::{OwnedSemaphorePermit, Semaphore},
 };
 
@@ -27,16 +23,16 @@ pub(in crate::discovery) struct Buffer(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     share_kib: u32,
+    /// Enforces the total, so that [`Buffer::emptied`] can wait for it.
     total: Arc<Semaphore>,
-    /// What is taken of each share, KiB; never zero.
-    taken: Mutex<HashMap<PeerId, u32>>,
+    /// Enforces each peer's share, in KiB.
+    shares: Arc<Quota<1>>,
 }
 
 /// Room that one item takes; it is free again when this is dropped.
 #[derive(Debug)]
 pub(in crate::discovery) struct Room {
-    buffer: Buffer,
-    peer: PeerId,
+    share: Permit<1>,
     permit: OwnedSemaphorePermit,
 }
 
@@ -48,30 +44,16 @@ impl Buffer {
         Self(Arc::new(Inner {
             share_kib,
             total: Arc::new(Semaphore::new(total.min(Semaphore::MAX_PERMITS))),
-            taken: Mutex::default(),
+            shares: Quota::new([share_kib as usize], [usize::MAX]),
         }))
     }
 
     /// Room for an item of so many bytes that is a peer's or for a peer, if there is.
     pub(in crate::discovery) fn take(&self, peer: PeerId, bytes: usize) -> Option<Room> {
-        let permit = self.charge(peer, kib(bytes))?;
-        Some(Room {
-            buffer: self.clone(),
-            peer,
-            permit,
-        })
-    }
-
-    fn charge(&self, peer: PeerId, kib: u32) -> Option<OwnedSemaphorePermit> {
-        let mut shares = self.0.taken.lock();
-        let taken = shares.get(&peer).copied().unwrap_or(0);
-        let would_be = taken.checked_add(kib)?;
-        if would_be > self.0.share_kib {
-            return None;
-        }
+        let kib = kib(bytes);
+        let share = self.0.shares.try_acquire(peer, [kib as usize])?;
         let permit = Arc::clone(&self.0.total).try_acquire_many_owned(kib).ok()?;
-        shares.insert(peer, would_be);
-        Some(permit)
+        Some(Room { share, permit })
     }
 
     /// Resolves when nothing takes room; none is given from now to then.
@@ -87,26 +69,17 @@ impl Room {
     #[must_use]
     pub(super) fn grow_to(&mut self, bytes: usize) -> bool {
         let held = self.permit.num_permits();
-        let lacking = (kib(bytes) as usize).saturating_sub(held) as u32;
-        match self.buffer.charge(self.peer, lacking) {
-            Some(more) => {
-                self.permit.merge(more);
-                true
-            }
-            None => false,
+        let lacking = (kib(bytes) as usize).saturating_sub(held);
+        if !self.share.try_grow([lacking]) {
+            return false;
         }
-    }
-}
-
-impl Drop for Room {
-    fn drop(&mut self) {
-        if let Entry::Occupied(mut share) = self.buffer.0.taken.lock().entry(self.peer) {
-            let left = (*share.get() as usize).saturating_sub(self.permit.num_permits());
-            match left {
-                0 => drop(share.remove()),
-                _ => *share.get_mut() = left as u32,
-            }
-        }
+        let total = Arc::clone(self.permit.semaphore());
+        let Ok(more) = total.try_acquire_many_owned(lacking as u32) else {
+            self.share.resize([held]);
+            return false;
+        };
+        self.permit.merge(more);
+        true
     }
 }
 
@@ -135,7 +108,7 @@ mod tests {
         drop(held);
         assert!(buffer.take(peer(1), MIB).is_some());
         drop(room);
-        assert!(buffer.0.taken.lock().is_empty());
+        assert!(buffer.0.shares.is_unused());
     }
 
     #[test]
@@ -153,7 +126,7 @@ mod tests {
                 .is_some_and(|mut room| room.grow_to(7 * MIB))
         );
         drop(rooms);
-        assert!(buffer.0.taken.lock().is_empty());
+        assert!(buffer.0.shares.is_unused());
     }
 
     #[test]

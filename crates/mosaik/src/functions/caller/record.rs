@@ -1,7 +1,7 @@
 //! [`Record`]: what a caller knows of a handler from its own calls.
 
 use {
-    crate::transport::links::Line,
+    crate::{transport::links::Line, util::Backoff},
     core::time::Duration,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
@@ -37,7 +37,7 @@ struct State {
     answered: usize,
     /// When it may be asked although its window is full, and how long it was not since the last time.
     ask_again: Instant,
-    pause: Duration,
+    pause: Backoff,
     /// What others had there, and when it said so.
     others: Option<(Instant, usize)>,
     failures: u32,
@@ -71,7 +71,7 @@ impl Record {
             window: None,
             answered: 0,
             ask_again: now,
-            pause: FULL_MIN,
+            pause: Backoff::new(FULL_MIN, FULL_MAX),
             others: None,
             failures: 0,
             failed_at: now,
@@ -108,7 +108,7 @@ impl Record {
         let mut state = self.0.lock();
         if state.window.is_some_and(|window| state.open >= window) {
             // One call finds out whether there is more room than there was.
-            state.ask_again = now + state.pause;
+            state.ask_again = now + state.pause.delay();
         }
         state.open += 1;
         state.turn = turn;
@@ -126,8 +126,8 @@ impl Record {
         state.answered = 0;
         // Callers that were refused together do not come back together.
         let random = f64::from(Digest::random().as_bytes()[0]) / 255.0;
-        state.ask_again = Instant::now() + state.pause.mul_f64(0.5 + random);
-        state.pause = (state.pause * 2).min(FULL_MAX);
+        state.ask_again = Instant::now() + state.pause.delay().mul_f64(0.5 + random);
+        state.pause.double();
     }
 
     /// It has answered, and said how many calls it works on.
@@ -135,7 +135,7 @@ impl Record {
         let mut state = self.0.lock();
         state.failures = 0;
         state.broken_until = Instant::now();
-        state.pause = FULL_MIN;
+        state.pause.reset();
         // The call that was answered is not among those that it works on.
         let others = load.saturating_sub(state.open - 1);
         state.others = Some((Instant::now(), others));
@@ -160,8 +160,8 @@ impl Record {
         state.failed_at = Instant::now();
         state.failures = state.failures.saturating_add(1);
         if let Some(more) = state.failures.checked_sub(FAILURES) {
-            let pause = BROKEN_MIN * (1 << more.min(5));
-            state.broken_until = Instant::now() + pause.min(BROKEN_MAX);
+            let pause = Backoff::new(BROKEN_MIN, BROKEN_MAX).after(more);
+            state.broken_until = Instant::now() + pause;
         }
     }
 

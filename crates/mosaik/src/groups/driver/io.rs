@@ -10,7 +10,7 @@ use {
         discovery::{Discovery, Presence},
         groups::{Config, store::Disk},
         transport::links::Links,
-        util::PeerId,
+        util::{Backoff, PeerId},
     },
     core::time::Duration,
     mosaik_primitives::{
@@ -167,9 +167,7 @@ pub(crate) fn peer_key(peer: &PeerId) -> PeerKey {
 pub(super) fn backoff(failures: u32) -> Duration {
     const FIRST: Duration = Duration::from_millis(100);
     const LONGEST: Duration = Duration::from_secs(15);
-    let wait = FIRST
-        .saturating_mul(1 << failures.clamp(1, 10).saturating_sub(1))
-        .min(LONGEST);
+    let wait = Backoff::new(FIRST, LONGEST).after(failures.saturating_sub(1));
     let random = (random() % 256) as u32;
     wait.saturating_sub(wait * random / 1_024)
 }

@@ -14,7 +14,7 @@ use {
             lanes::{Facets, Frame, Probe},
             link::Link,
         },
-        util::PeerId,
+        util::{Backoff, PeerId},
     },
     core::time::Duration,
     mosaik_primitives::{Digest, time::Instant},
@@ -46,8 +46,8 @@ impl Member {
     /// Sets the time of the next round, if the member is alone.
     pub(super) fn schedule_probe(&mut self, io: &mut Io) {
         let alone = self.listed.peers.is_empty() && self.leaving.is_none();
-        let wait = FIRST.saturating_mul(1 << self.probing.rounds.min(10));
-        let at = alone.then(|| io.now + wait.min(LONGEST));
+        let wait = Backoff::new(FIRST, LONGEST).after(self.probing.rounds);
+        let at = alone.then(|| io.now + wait);
         let timer = Timer::Probe(self.slot);
         io.timers.set(timer, &mut self.probing.timer, at);
     }

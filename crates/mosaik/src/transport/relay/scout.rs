@@ -5,7 +5,10 @@ use {
         known::{Relay, Relays, port},
         ticket,
     },
-    crate::transport::{links::Links, tasks::Tasks},
+    crate::{
+        transport::{links::Links, tasks::Tasks},
+        util::Backoff,
+    },
     core::{pin::pin, time::Duration},
     futures::{StreamExt, stream::FuturesUnordered},
     iroh::{RelayUrl, dns::DnsResolver},
@@ -101,14 +104,14 @@ impl Scout {
         self.tasks().spawn(async move {
             let mut chances = scout.links.chances();
             let mut changes = scout.relays.changes();
-            let mut wait = LOOK_MIN;
+            let mut wait = Backoff::new(LOOK_MIN, LOOK_MAX);
             loop {
                 // Those that tell of changes are here.
                 tokio::select! {
-                    () = tokio::time::sleep(wait) => wait = (wait * 2).min(LOOK_MAX),
-                    _ = chances.changed() => wait = LOOK_MIN,
+                    () = tokio::time::sleep(wait.delay()) => wait.double(),
+                    _ = chances.changed() => wait.reset(),
                     // This one may be needed more.
-                    _ = changes.changed() => wait = LOOK_MIN,
+                    _ = changes.changed() => wait.reset(),
                 }
                 if scout.reach(&url).await.is_ok() {
                     break;

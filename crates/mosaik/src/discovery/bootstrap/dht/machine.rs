@@ -9,7 +9,7 @@ use {
         keys::{Epoch, Keys, Place, Slot, SlotId},
         record::{self, Record},
     },
-    crate::util::{NetworkId, PeerId},
+    crate::util::{Backoff, NetworkId, PeerId},
     core::{
         net::{Ipv4Addr, SocketAddrV4},
         time::Duration,
@@ -122,14 +122,14 @@ pub(super) struct Machine {
     known: usize,
     looks: u32,
     look_at: Instant,
-    look_delay: Duration,
+    look_delay: Backoff,
     look: Option<Look>,
     /// Whether another look is due as soon as the current one ends.
     owes_look: bool,
     publish_at: Instant,
     published: Option<Instant>,
     publishing: bool,
-    retry: Duration,
+    retry: Backoff,
     seen: BTreeMap<SlotId, Seen>,
     /// Addresses that the last look found.
     announced: usize,
@@ -171,13 +171,13 @@ impl Machine {
             known: 0,
             looks: 0,
             look_at: now,
-            look_delay: LOOK_MIN,
+            look_delay: Backoff::new(LOOK_MIN, LOOK_MAX),
             look: None,
             owes_look: false,
             publish_at: now,
             published: None,
             publishing: false,
-            retry: RETRY_MIN,
+            retry: Backoff::new(RETRY_MIN, RETRY_MAX),
             seen: BTreeMap::new(),
             announced: 0,
         }
@@ -270,7 +270,7 @@ impl Machine {
 
     fn start_anew(&mut self, now: Instant) {
         self.looks = 0;
-        self.look_delay = LOOK_MIN;
+        self.look_delay.reset();
         // Others may have lost the same peer at the same moment.
         self.look_at = now + self.prng.upto(LOOK_MIN);
         self.publish_soon(now);
@@ -321,18 +321,18 @@ impl Machine {
     fn was_published(&mut self, now: Instant, worked: bool) {
         self.publishing = false;
         if !worked {
-            self.publish_at = now + self.prng.jittered(self.retry, 0.5);
-            self.retry = (self.retry * 2).min(RETRY_MAX);
+            self.publish_at = now + self.prng.jittered(self.retry.delay(), 0.5);
+            self.retry.double();
             return;
         }
-        self.retry = RETRY_MIN;
+        self.retry.reset();
         self.published = Some(now);
         let usual = self.prng.jittered(PUBLISH, PUBLISH_JITTER);
         // Of any two nodes, the one that was published later finds the other now.
         self.look_at = self.look_at.min(now);
         self.owes_look = self.look.is_some();
         // While nobody comes, the slot may have been taken over, or its holders may be gone.
-        let alone = (self.look_delay * 8).max(PUBLISH_MIN).min(usual);
+        let alone = (self.look_delay.delay() * 8).max(PUBLISH_MIN).min(usual);
         self.publish_at = now + if self.known == 0 { alone } else { usual };
     }
 
@@ -503,9 +503,9 @@ impl Machine {
             let share = u32::try_from(self.known / LOOKERS).unwrap_or(u32::MAX);
             LOOK_MAX.saturating_mul(share)
         } else {
-            self.look_delay
+            self.look_delay.delay()
         };
-        self.look_delay = (self.look_delay * 2).min(LOOK_MAX);
+        self.look_delay.double();
         self.look_at = now + self.prng.jittered(delay, 0.3);
     }
 }

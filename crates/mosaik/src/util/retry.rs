@@ -1,0 +1,61 @@
+//! [`Backoff`]: the delays between the library's own retries.
+//!
+//! Callers add their own jitter, because some must draw it from a seeded generator. The policy that
+//! programs configure for consumers is in [`backoff`](super::backoff).
+
+use core::time::Duration;
+
+/// A delay that doubles from a minimum up to a maximum.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backoff {
+    min: Duration,
+    max: Duration,
+    doublings: u32,
+}
+
+impl Backoff {
+    pub(crate) const fn new(min: Duration, max: Duration) -> Self {
+        Self {
+            min,
+            max,
+            doublings: 0,
+        }
+    }
+
+    /// Returns the current delay.
+    pub(crate) fn delay(&self) -> Duration {
+        self.after(self.doublings)
+    }
+
+    /// Returns the delay after `doublings` steps from the minimum.
+    pub(crate) fn after(&self, doublings: u32) -> Duration {
+        self.min
+            .saturating_mul(2_u32.saturating_pow(doublings))
+            .min(self.max)
+    }
+
+    pub(crate) const fn double(&mut self) {
+        self.doublings = self.doublings.saturating_add(1);
+    }
+
+    pub(crate) const fn reset(&mut self) {
+        self.doublings = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_doubles_up_to_the_maximum_until_it_is_reset() {
+        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
+        for seconds in [1, 2, 4, 5, 5] {
+            assert_eq!(backoff.delay().as_secs(), seconds);
+            backoff.double();
+        }
+        assert_eq!(backoff.after(u32::MAX).as_secs(), 5);
+        backoff.reset();
+        assert_eq!(backoff.delay().as_secs(), 1);
+    }
+}
