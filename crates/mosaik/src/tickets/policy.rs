@@ -12,7 +12,7 @@
 use {
     super::{Changes, Denial, Expiration, TicketValidator, ask, is_met, judges, validator},
     crate::{
-        peer::{PeerEntry, PeerEntryVersion, PeerInfo},
+        peer::{PeerEntryVersion, PeerInfo},
         util::{ByReason, NetworkId, PeerId},
     },
     metrics::Unit,
