@@ -140,9 +140,7 @@ fn check_tdx(window: Duration) -> Outcome {
 }
 
 fn check_snp(window: Duration) -> Outcome {
-    let report = include_bytes!("../../attest/tests/data/snp-milan.report");
-    let certificate = include_bytes!("../../attest/tests/data/snp-milan.vcek");
-    let evidence = [&report[..], certificate].concat();
+    let evidence = testkit::vectors::snp_evidence();
     // At the start of 2026, while the certificate was valid.
     let then = SystemTime::UNIX_EPOCH + Duration::from_hours(490_896);
     let requirements = snp::Requirements::DEFAULT;

@@ -3,21 +3,17 @@
 use {
     serde_json::Value,
     std::{
-        path::PathBuf,
+        path::Path,
         process::{Command, Output},
     },
+    testkit::vectors::{file, tdx_sample},
 };
 
 /// A moment at which the quote is good.
 const GOOD: &str = "1752919234";
 
-fn data(name: &str) -> String {
-    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../attest/tests/data");
-    directory
-        .join(name)
-        .to_str()
-        .expect("the path is text")
-        .to_owned()
+fn text(path: &Path) -> &str {
+    path.to_str().expect("the path is UTF-8")
 }
 
 fn attest(arguments: &[&str]) -> Output {
@@ -36,8 +32,10 @@ fn json(arguments: &[&str]) -> Value {
 
 #[test]
 fn registers_of_a_log_are_those_of_its_quote() {
-    let quote = json(&["inspect", &data("tdx-with-log.quote")]);
-    let log = json(&["measure", "--event-log", &data("tdx-with-log.events.json")]);
+    let quote = file("attestation/tdx-quote-with-log.bin");
+    let log = file("attestation/tdx-event-log.json");
+    let quote = json(&["inspect", text(&quote)]);
+    let log = json(&["measure", "--event-log", text(&log)]);
     for register in ["rtmr0", "rtmr1", "rtmr2", "rtmr3"] {
         assert!(log[register].is_string());
         assert_eq!(log[register], quote[register]);
@@ -46,8 +44,8 @@ fn registers_of_a_log_are_those_of_its_quote() {
 
 #[test]
 fn a_quote_is_genuine_at_its_time_and_no_later() {
-    let (quote, collateral) = (data("tdx-v4.quote"), data("tdx-v4.collateral.json"));
-    let verify = ["verify", &quote, "--collateral", &collateral];
+    let [quote, collateral] = ["tdx_quote", "tdx_quote_collateral.json"].map(tdx_sample);
+    let verify = ["verify", text(&quote), "--collateral", text(&collateral)];
     let verdict = json(&[&verify[..], &["--at", GOOD]].concat());
     assert_eq!(verdict["genuine"], true);
     assert_eq!(verdict["family"], "b0c06f000000");

@@ -1,9 +1,6 @@
 //! Images from files that are given by hand, so that every machine can run this. `cargo xtask image` builds one
 //! from a distribution's packages and starts it.
 
-#[path = "../../attest/tests/samples/mod.rs"]
-mod samples;
-
 use {
     flate2::read::GzDecoder,
     mosaik_image::{
@@ -17,6 +14,7 @@ use {
         path::{Path, PathBuf},
         process::Command,
     },
+    testkit::guest,
 };
 
 /// A directory of a test's own, removed with this value.
@@ -34,8 +32,8 @@ impl Workshop {
         let name = format!("mosaik-image-{name}-{}", std::process::id());
         let shop = Self(env::temp_dir().join(name));
         fs::create_dir_all(&shop.0).unwrap();
-        shop.file("vmlinuz", &samples::kernel());
-        shop.file("OVMF.fd", &samples::firmware());
+        shop.file("vmlinuz", &guest::kernel());
+        shop.file("OVMF.fd", &guest::firmware());
         shop.file("busybox", b"#!/bin/sh\n");
         shop
     }

@@ -11,6 +11,7 @@ use {
         auction::{Command, Config, News, Progress, Terms},
     },
     std::{hint::black_box, time::Instant},
+    testkit::vectors::{DIRECTORY_VARIABLE, file, read},
 };
 
 const START_MS: u64 = 1_767_225_600_000;
@@ -48,9 +49,9 @@ fn contract() -> AccountId {
     "intents.near".parse().expect("an account")
 }
 
-fn main() {
-    let vectors = include_str!("../tests/fixtures/signatures.json");
-    let vectors: serde_json::Value = serde_json::from_str(vectors).expect("a list of messages");
+fn verify_published_messages() {
+    let vectors = read(&file("near-signatures.json"));
+    let vectors: serde_json::Value = serde_json::from_slice(&vectors).expect("a list of messages");
     for standard in ["nep413", "erc191", "raw_ed25519"] {
         let vectors = vectors["vectors"].as_array().expect("a list").iter();
         let mut messages = vectors.map(|vector| &vector["signed"]);
@@ -63,6 +64,14 @@ fn main() {
                 black_box(Verified::from_json(black_box(&message))).expect("a valid signature");
             }
         });
+    }
+}
+
+fn main() {
+    if std::env::var_os(DIRECTORY_VARIABLE).is_some() {
+        verify_published_messages();
+    } else {
+        eprintln!("set {DIRECTORY_VARIABLE} to measure signature checks too; see docs/testing.md");
     }
 
     let [usdc, near]: [TokenId; 2] =

@@ -1,60 +1,15 @@
 //! No input makes a parser panic, and what is read is written as it was.
 
+mod parse;
+
 use {
+    crate::parse::all,
     near_intents_core::{
-        AccountId, Amount, Amounts, Auction, Deadline, Deltas, Hash, Intent, MAX_SIGNED_BYTES,
-        Nonce, Payload, PublicKey, Refusal, Salt, Signature, Signed, TokenId, Verified,
+        AccountId, Auction, MAX_SIGNED_BYTES, Refusal, Verified,
         auction::{Command, Config},
     },
     proptest::prelude::*,
-    serde::{Serialize, de::DeserializeOwned},
-    std::fmt::{Debug, Display},
 };
-
-/// Text reads as nothing, or as something that reads the same again.
-fn text<T: std::str::FromStr<Err: Debug> + Display + PartialEq + Debug>(text: &str) {
-    if let Ok(value) = text.parse::<T>() {
-        assert_eq!(value.to_string().parse::<T>().unwrap(), value);
-    }
-}
-
-fn json<T: Serialize + DeserializeOwned + PartialEq + Debug>(text: &str) {
-    if let Ok(value) = serde_json::from_str::<T>(text) {
-        let written = serde_json::to_string(&value).unwrap();
-        assert_eq!(serde_json::from_str::<T>(&written).unwrap(), value);
-    }
-}
-
-fn all(input: &str) {
-    text::<AccountId>(input);
-    text::<TokenId>(input);
-    text::<Amount>(input);
-    text::<Deadline>(input);
-    text::<Hash>(input);
-    text::<Nonce>(input);
-    text::<Salt>(input);
-    text::<PublicKey>(input);
-    text::<Signature>(input);
-    json::<Deadline>(input);
-    json::<Deltas>(input);
-    json::<Amounts>(input);
-    json::<Intent>(input);
-    json::<Payload>(input);
-    json::<Signed>(input);
-    if let Err(why) = Verified::from_json(input) {
-        assert!(why.to_string().len() < 400, "{why}");
-    }
-}
-
-fn vectors() -> Vec<String> {
-    let file: serde_json::Value =
-        serde_json::from_str(include_str!("fixtures/signatures.json")).unwrap();
-    let vectors = file["vectors"].as_array().unwrap();
-    vectors
-        .iter()
-        .map(|vector| vector["signed"].to_string())
-        .collect()
-}
 
 fn auction() -> Auction {
     let contract: AccountId = "intents.near".parse().unwrap();
@@ -78,21 +33,6 @@ proptest! {
         rest in "[-+0-9a-zA-Z:.\"{}\\[\\], é]{0,100}",
     ) {
         all(&format!("{start}{rest}"));
-    }
-
-    /// A few characters of real messages replaced, dropped or doubled.
-    #[test]
-    fn damaged_messages_are_read_or_refused(
-        vector in 0..16_usize,
-        damage in prop::collection::vec((any::<prop::sample::Index>(), "[ -~é]{0,3}", 0..4_usize), 1..4),
-    ) {
-        let mut message: Vec<char> = vectors()[vector].chars().collect();
-        for (at, new, old) in damage {
-            let at = at.index(message.len());
-            let end = message.len().min(at + old);
-            message.splice(at..end, new.chars());
-        }
-        all(&message.into_iter().collect::<String>());
     }
 
     #[test]

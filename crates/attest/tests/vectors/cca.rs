@@ -1,11 +1,12 @@
 //! A token that other software has made, with synthetic keys. No evidence of real hardware is public.
 
-use mosaik_attest::{
-    Refusal,
-    cca::{PlatformKey, verify},
+use {
+    mosaik_attest::{
+        Refusal,
+        cca::{PlatformKey, verify},
+    },
+    testkit::vectors::cca_token,
 };
-
-const TOKEN: &[u8] = include_bytes!("data/cca.token");
 
 fn key() -> PlatformKey {
     let mut instance = [2; 33];
@@ -21,7 +22,7 @@ fn key() -> PlatformKey {
 
 #[test]
 fn a_token_of_a_known_platform_is_accepted() {
-    let claims = verify(TOKEN, &[key()]).unwrap();
+    let claims = verify(&cca_token(), &[key()]).unwrap();
     assert_eq!(claims.report_data.as_slice(), b"AB".repeat(32));
     assert_eq!(claims.initial, [b'C'; 64]);
     assert_eq!(claims.extensible, [[b'C'; 64]; 4]);
@@ -29,12 +30,12 @@ fn a_token_of_a_known_platform_is_accepted() {
 
 #[test]
 fn only_known_platforms_count() {
-    assert_eq!(verify(TOKEN, &[]), Err(Refusal::QuoteIssuer));
+    assert_eq!(verify(&cca_token(), &[]), Err(Refusal::QuoteIssuer));
     let other = PlatformKey {
         implementation: [1; 32],
         ..key()
     };
-    assert_eq!(verify(TOKEN, &[other]), Err(Refusal::QuoteIssuer));
+    assert_eq!(verify(&cca_token(), &[other]), Err(Refusal::QuoteIssuer));
     let mut other = key();
     other.key = hex::decode(
         // The generator of the curve: a key, but another one.
@@ -42,13 +43,13 @@ fn only_known_platforms_count() {
          4fe342e2fe1a7f9b8ee7eb4a7c0f9e162bce33576b315ececbb6406837bf51f5",
     )
     .unwrap();
-    assert_eq!(verify(TOKEN, &[other]), Err(Refusal::Signature));
+    assert_eq!(verify(&cca_token(), &[other]), Err(Refusal::Signature));
 }
 
 #[test]
 fn every_changed_byte_and_every_truncation_is_refused() {
     let keys = [key()];
-    let mut token = TOKEN.to_vec();
+    let mut token = cca_token();
     for at in 0..token.len() {
         token[at] ^= 1 << (at % 8);
         assert!(verify(&token, &keys).is_err(), "byte {at}");

@@ -6,39 +6,45 @@ use {
         Refusal,
         tdx::{Claims, Collateral, Quote, Requirements, TrustAnchor, verify},
     },
+    std::path::PathBuf,
+    testkit::vectors::{file, read, tdx_sample},
 };
 
 struct Sample {
-    quote: &'static [u8],
-    collateral: &'static [u8],
+    quote: fn() -> PathBuf,
+    collateral: &'static str,
     /// A moment at which the quote is good.
     at: &'static str,
 }
 
 const V4: Sample = Sample {
-    quote: include_bytes!("data/tdx-v4.quote"),
-    collateral: include_bytes!("data/tdx-v4.collateral.json"),
+    quote: || tdx_sample("tdx_quote"),
+    collateral: "tdx_quote_collateral.json",
     at: "2025-07-19T10:00:34Z",
 };
 const V5: Sample = Sample {
-    quote: include_bytes!("data/tdx-v5.quote"),
-    collateral: include_bytes!("data/tdx-v5.collateral.json"),
+    quote: || tdx_sample("tdx_quote_td15ex"),
+    collateral: "tdx_quote_td15ex_collateral.json",
     at: "2026-11-06T23:45:10Z",
 };
 /// That of a machine whose log is known, too. It is of the same family as the one before.
 const WITH_LOG: Sample = Sample {
-    quote: include_bytes!("data/tdx-with-log.quote"),
+    quote: || file("attestation/tdx-quote-with-log.bin"),
     ..V5
 };
 const OUTDATED: Sample = Sample {
-    quote: include_bytes!("data/tdx-outdated.quote"),
-    collateral: include_bytes!("data/tdx-outdated.collateral.json"),
+    quote: || tdx_sample("tdx_quote_outdated"),
+    collateral: "tdx_quote_outdated_collateral.json",
     at: "",
 };
 
 impl Sample {
+    fn quote(&self) -> Vec<u8> {
+        read(&(self.quote)())
+    }
+
     fn collateral(&self) -> Collateral {
-        Collateral::from_json(self.collateral).unwrap()
+        Collateral::from_json(&read(&tdx_sample(self.collateral))).unwrap()
     }
 
     fn at(&self) -> DateTime<Utc> {
@@ -64,19 +70,19 @@ fn judge(bytes: &[u8], collateral: &Collateral, now: DateTime<Utc>) -> Result<Cl
 #[test]
 fn genuine_machines_are_accepted_while_their_collateral_is_good() {
     for sample in [V4, V5, WITH_LOG] {
-        let claims = sample.judge(sample.quote, sample.at()).unwrap();
+        let claims = sample.judge(&sample.quote(), sample.at()).unwrap();
         assert_eq!(claims.advisories, [""; 0]);
         assert_eq!(claims.multithreading, Some(true));
         assert!(claims.until >= sample.at());
         let collateral = sample.collateral();
         let second = TimeDelta::seconds(1);
         let (before, after) = (collateral.starts() - second, collateral.ends() + second);
-        let refused = sample.judge(sample.quote, before).unwrap_err();
+        let refused = sample.judge(&sample.quote(), before).unwrap_err();
         assert_eq!(
             refused,
             Refusal::CollateralFromTheFuture(collateral.starts())
         );
-        let refused = sample.judge(sample.quote, after).unwrap_err();
+        let refused = sample.judge(&sample.quote(), after).unwrap_err();
         assert_eq!(refused, Refusal::CollateralExpired(collateral.ends()));
     }
 }
@@ -84,23 +90,23 @@ fn genuine_machines_are_accepted_while_their_collateral_is_good() {
 #[test]
 fn a_machine_below_every_level_is_refused() {
     let collateral = OUTDATED.collateral();
-    let refused = judge(OUTDATED.quote, &collateral, collateral.ends()).unwrap_err();
+    let refused = judge(&OUTDATED.quote(), &collateral, collateral.ends()).unwrap_err();
     assert_eq!(refused, Refusal::BelowAllLevels);
 }
 
 /// The machine of the one sample, judged by what was known when the other was made.
 #[test]
 fn a_machine_that_gets_no_updates_is_refused_a_year_later() {
-    let refused = judge(V4.quote, &V5.collateral(), V5.at()).unwrap_err();
+    let refused = judge(&V4.quote(), &V5.collateral(), V5.at()).unwrap_err();
     assert!(matches!(refused, Refusal::OutOfDate(_)), "{refused:?}");
 }
 
 /// Padding has no meaning, so it must not make two identities out of one.
 #[test]
 fn padding_does_not_change_a_quote() {
-    let plain = Quote::parse(V4.quote).unwrap();
+    let plain = Quote::parse(&V4.quote()).unwrap();
     for padding in [1, 3000] {
-        let padded = [V4.quote, &vec![0; padding]].concat();
+        let padded = [V4.quote(), vec![0; padding]].concat();
         assert_eq!(Quote::parse(&padded).unwrap(), plain);
     }
     let too_long = vec![0; mosaik_attest::MAX_EVIDENCE + 1];
@@ -113,9 +119,10 @@ fn every_truncation_is_refused() {
     // The samples end with padding of their certificates' text.
     for sample in [V4, V5, WITH_LOG] {
         let (collateral, now) = (sample.collateral(), sample.at());
-        let meaningful = Quote::parse(sample.quote).unwrap().as_bytes().len();
+        let quote = sample.quote();
+        let meaningful = Quote::parse(&quote).unwrap().as_bytes().len();
         for length in 0..meaningful {
-            let refused = judge(&sample.quote[..length], &collateral, now);
+            let refused = judge(&quote[..length], &collateral, now);
             assert!(refused.is_err(), "{length} bytes of {meaningful}");
         }
     }
@@ -126,7 +133,7 @@ fn every_flipped_bit_of_the_signed_part_is_refused() {
     let samples = [(V4, 48 + 584), (V5, 48 + 6 + 885), (WITH_LOG, 48 + 584)];
     for (sample, signed) in samples {
         let (collateral, now) = (sample.collateral(), sample.at());
-        let mut bytes = sample.quote.to_vec();
+        let mut bytes = sample.quote();
         for bit in 0..signed * 8 {
             bytes[bit / 8] ^= 1 << (bit % 8);
             let refused = judge(&bytes, &collateral, now);

@@ -1,7 +1,7 @@
-//! Files that a guest starts with, as small as they can be. The tests of `mosaik-image` use them, too.
+//! Minimal boot files of a confidential guest, for tests of measurements and images.
 
-/// A small image with all kinds of sections: measured, half empty, without content, added later.
-pub(crate) fn firmware() -> Vec<u8> {
+/// Returns firmware with every kind of section: measured, half empty, empty, and added later.
+pub fn firmware() -> Vec<u8> {
     const META: usize = 0x3000;
     let mut image: Vec<u8> = (0..0x4000)
         .map(|i| ((i * 7 + i / 256) % 251) as u8)
@@ -43,8 +43,8 @@ pub(crate) fn firmware() -> Vec<u8> {
     image
 }
 
-/// A small program for EFI firmware: sections out of order, one of them empty, and a signature at the end.
-pub(crate) fn kernel() -> Vec<u8> {
+/// Returns an EFI program with unordered sections, an empty section and a trailing signature.
+pub fn kernel() -> Vec<u8> {
     let mut file: Vec<u8> = (0..0x900)
         .map(|i| ((i * 5 + i / 256) % 249) as u8)
         .collect();

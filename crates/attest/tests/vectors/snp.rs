@@ -6,14 +6,10 @@ use {
         Refusal,
         snp::{Claims, Firmware, Product, Report, Requirements, verify},
     },
+    testkit::vectors::snp_evidence,
 };
 
-const REPORT: &[u8] = include_bytes!("data/snp-milan.report");
-const CERTIFICATE: &[u8] = include_bytes!("data/snp-milan.vcek");
-
-fn evidence() -> Vec<u8> {
-    [REPORT, CERTIFICATE].concat()
-}
+const REPORT_BYTES: usize = 1184;
 
 fn judge_at(evidence: &[u8], now: &str) -> Result<Claims, Refusal> {
     let now: DateTime<Utc> = now.parse().unwrap();
@@ -26,7 +22,7 @@ fn judge(evidence: &[u8]) -> Result<Claims, Refusal> {
 
 #[test]
 fn a_genuine_processor_is_accepted_while_its_certificate_is_valid() {
-    let claims = judge(&evidence()).unwrap();
+    let claims = judge(&snp_evidence()).unwrap();
     assert_eq!(claims.product, Product::Milan);
     let firmware = Firmware {
         bootloader: 3,
@@ -37,16 +33,19 @@ fn a_genuine_processor_is_accepted_while_its_certificate_is_valid() {
     assert_eq!(claims.firmware, firmware);
     assert!(claims.processor.starts_with("d49554ec717f4e5b"));
     for now in ["2023-04-03T19:23:42Z", "2030-04-03T19:23:44Z"] {
-        assert_eq!(judge_at(&evidence(), now), Err(Refusal::CertificateExpired));
+        assert_eq!(
+            judge_at(&snp_evidence(), now),
+            Err(Refusal::CertificateExpired)
+        );
     }
 }
 
 #[test]
 fn every_flipped_bit_and_every_truncation_is_refused() {
     const SIGNED: usize = 0x2a0;
-    let mut evidence = evidence();
+    let mut evidence = snp_evidence();
     // Of the signature, one bit of each byte.
-    let of_signature = (SIGNED..REPORT.len()).map(|byte| byte * 8 + byte % 8);
+    let of_signature = (SIGNED..REPORT_BYTES).map(|byte| byte * 8 + byte % 8);
     for bit in (0..SIGNED * 8).chain(of_signature) {
         evidence[bit / 8] ^= 1 << (bit % 8);
         assert!(judge(&evidence).is_err(), "bit {bit}");
@@ -60,7 +59,7 @@ fn every_flipped_bit_and_every_truncation_is_refused() {
 #[test]
 fn firmware_older_than_asked_for_is_refused() {
     let now = "2026-01-01T00:00:00Z".parse().unwrap();
-    let report = Report::parse(&evidence()).unwrap();
+    let report = Report::parse(&snp_evidence()).unwrap();
     let with_microcode = |microcode| {
         let wanted = Firmware {
             microcode,

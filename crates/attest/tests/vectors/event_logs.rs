@@ -1,0 +1,73 @@
+//! Replays the event logs of real TDX guests.
+
+use {
+    mosaik_attest::{
+        Refusal,
+        tdx::{EventLog, Measurement, Quote},
+    },
+    testkit::vectors::{file, read},
+};
+
+const QUOTE: &str = "attestation/tdx-quote-with-log.bin";
+const EVENTS: &str = "attestation/tdx-event-log.json";
+const CCEL: &str = "attestation/ccel.bin";
+
+#[test]
+fn the_replay_of_a_real_log_gives_the_registers_of_its_quote() {
+    let quote = Quote::parse(&read(&file(QUOTE))).unwrap();
+    let measurements = quote.measurements();
+    let registers = [0, 1, 2, 3].map(|index| measurements.rtmr(index));
+    let log = EventLog::from_json(&read(&file(EVENTS))).unwrap();
+    assert_eq!(log.events().len(), 33);
+    assert_eq!(log.replay(), registers);
+}
+
+#[test]
+fn a_real_table_is_read_to_its_end() {
+    let table = read(&file(CCEL));
+    let log = EventLog::from_ccel(&table).unwrap();
+    // The firmware says so itself, in the last events before the kernel takes over.
+    let last = log.events().last().unwrap();
+    assert_eq!(last.register, 1);
+    let text = b"Exit Boot Services Returned with Success";
+    assert_eq!(
+        (&last.data[..], last.digest),
+        (&text[..], Measurement::of(text))
+    );
+    // Without the space that was not used, it is the same.
+    let used = table.iter().rposition(|byte| *byte != 0xff).unwrap() + 1;
+    assert_eq!(EventLog::from_ccel(&table[..used]).unwrap(), log);
+}
+
+#[test]
+fn damaged_logs_are_refused_or_give_other_registers() {
+    let table = read(&file(CCEL));
+    let used = table.iter().rposition(|byte| *byte != 0xff).unwrap() + 1;
+    let whole = EventLog::from_ccel(&table).unwrap();
+    let mut shorter = 0;
+    for length in 0..used {
+        match EventLog::from_ccel(&table[..length]) {
+            Ok(log) => shorter += usize::from(log.replay() != whole.replay()),
+            Err(why) => assert!(matches!(why, Refusal::Malformed(_)), "{why:?}"),
+        }
+    }
+    // A log can end after each of its events.
+    assert_eq!(shorter, whole.events().len());
+    let no_register = br#"[{"imr": 4, "type": 1, "digest": ""}]"#;
+    assert!(EventLog::from_json(no_register).is_err());
+}
+
+/// Real firmware has measured the same texts, in the same order.
+#[test]
+fn a_real_guest_measures_the_events_that_are_predicted_after_its_kernel() {
+    let log = EventLog::from_json(&read(&file(EVENTS))).unwrap();
+    let events = log.events().iter().filter(|event| event.register == 1);
+    let events: Vec<_> = events.skip(1).map(|event| event.digest).collect();
+    let texts: [&[u8]; 4] = [
+        b"Calling EFI Application from Boot Option",
+        &[0; 4],
+        b"Exit Boot Services Invocation",
+        b"Exit Boot Services Returned with Success",
+    ];
+    assert_eq!(events, texts.map(Measurement::of));
+}

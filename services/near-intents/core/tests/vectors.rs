@@ -1,0 +1,132 @@
+//! Verifies messages that real wallets signed. `docs/testing.md` says how to run these tests.
+
+mod parse;
+
+use {
+    near_intents_core::{Hash, PublicKey, Refusal, Signed, Verified},
+    parse::all,
+    proptest::prelude::*,
+    serde::Deserialize,
+    testkit::vectors::{file, read},
+};
+
+const SIGNATURES: &str = "near-signatures.json";
+
+#[derive(Deserialize)]
+struct Vectors {
+    vectors: Vec<Vector>,
+}
+
+#[derive(Deserialize)]
+struct Vector {
+    signed: Signed,
+    signer: String,
+    intent_hash: Hash,
+    signature_valid: bool,
+}
+
+fn vectors() -> Vec<Vector> {
+    let vectors: Vectors = serde_json::from_slice(&read(&file(SIGNATURES))).unwrap();
+    vectors.vectors
+}
+
+/// Whether the key may sign for the account as far as the signature tells: recovered keys must own
+/// the address, whatever its letters' case.
+fn signs_for(key: PublicKey, signer: &str) -> bool {
+    !matches!(key, PublicKey::Secp256k1(_))
+        || key.implicit_account().as_str() == signer.to_lowercase()
+}
+
+#[test]
+fn published_signatures_get_their_verdict() {
+    let vectors = vectors();
+    assert_eq!(vectors.len(), 16);
+    for vector in vectors {
+        let hash = vector.signed.hash();
+        assert_eq!(hash, vector.intent_hash);
+        let valid = match Verified::new(vector.signed.clone()) {
+            Ok(verified) => {
+                assert_eq!(verified.payload().signer_id.as_str(), vector.signer);
+                signs_for(verified.key(), &vector.signer)
+            }
+            // One address has capital letters, which no account of NEAR has: the signature is good,
+            // what it signs is not.
+            Err(Refusal::Malformed(why)) => {
+                assert!(
+                    why.contains("invalid account id") && vector.signer.contains('C'),
+                    "{why}"
+                );
+                true
+            }
+            Err(why) => panic!("{hash}: {why}"),
+        };
+        assert_eq!(valid, vector.signature_valid, "{hash}");
+    }
+}
+
+#[test]
+fn a_changed_message_is_refused() {
+    for vector in vectors() {
+        let mut signed = vector.signed;
+        match &mut signed {
+            Signed::Nep413 { payload, .. } => payload.message.push(' '),
+            Signed::Erc191 { payload, .. }
+            | Signed::Tip191 { payload, .. }
+            | Signed::RawEd25519 { payload, .. }
+            | Signed::Sep53 { payload, .. } => payload.push(' '),
+        }
+        match Verified::new(signed) {
+            Err(why) => assert!(matches!(
+                why,
+                Refusal::InvalidSignature | Refusal::Malformed(_)
+            )),
+            Ok(verified) => assert!(!signs_for(verified.key(), &vector.signer)),
+        }
+    }
+}
+
+#[test]
+fn what_was_signed_survives_being_stored() {
+    for vector in vectors() {
+        let json = serde_json::to_string(&vector.signed).unwrap();
+        assert_eq!(
+            serde_json::from_str::<Signed>(&json).unwrap(),
+            vector.signed
+        );
+        let Ok(verified) = Verified::from_json(&json) else {
+            continue;
+        };
+        let stored = postcard::to_stdvec(&verified).unwrap();
+        let read: Verified = postcard::from_bytes(&stored).unwrap();
+        assert_eq!(read, verified);
+        assert_eq!(read.check_again(), Ok(()));
+    }
+}
+
+fn messages() -> Vec<String> {
+    let file: serde_json::Value = serde_json::from_slice(&read(&file(SIGNATURES))).unwrap();
+    let vectors = file["vectors"].as_array().unwrap();
+    vectors
+        .iter()
+        .map(|vector| vector["signed"].to_string())
+        .collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// A few characters of real messages replaced, dropped or doubled.
+    #[test]
+    fn damaged_messages_are_read_or_refused(
+        vector in 0..16_usize,
+        damage in prop::collection::vec((any::<prop::sample::Index>(), "[ -~é]{0,3}", 0..4_usize), 1..4),
+    ) {
+        let mut message: Vec<char> = messages()[vector].chars().collect();
+        for (at, new, old) in damage {
+            let at = at.index(message.len());
+            let end = message.len().min(at + old);
+            message.splice(at..end, new.chars());
+        }
+        all(&message.into_iter().collect::<String>());
+    }
+}
