@@ -3,7 +3,7 @@
 //!
 //! Exits with an error when a figure is missed: complete within 10 s, 20 kbit/s a node.
 
-#[path = "../tests/catalog/world.rs"]
+#[path = "../tests/integration/catalog/world/mod.rs"]
 #[allow(dead_code, reason = "used by tests")]
 mod world;
 

@@ -7,7 +7,7 @@
 //! A crowd begins with 256 nodes here, because it takes long to simulate more who know each other. By
 //! default it begins with 1,024, and a node keeps 48 more entries (landmarks).
 
-#[path = "../tests/catalog/world.rs"]
+#[path = "../tests/integration/catalog/world/mod.rs"]
 #[allow(dead_code, reason = "used by tests")]
 mod world;
 

@@ -1,7 +1,5 @@
 //! People, tokens and a contract for tests.
 
-#![allow(dead_code, reason = "each test binary uses a part")]
-
 use near_intents_core::{
     AccountId, Deadline, Intent, Nonce, Payload, Refusal, TokenId, Verified, Wallet,
 };

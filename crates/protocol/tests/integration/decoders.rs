@@ -2,11 +2,11 @@
 //!
 //! The fuzz targets look much longer at the same checks; this keeps them true on stable Rust.
 
-#[path = "../../../fuzz/src/lib.rs"]
-pub mod decoders;
+#[path = "../../../../fuzz/src/lib.rs"]
+pub mod fuzz;
 
 use {
-    decoders::DECODERS,
+    fuzz::DECODERS,
     proptest::{prelude::*, sample::Index},
 };
 
@@ -21,9 +21,9 @@ fn valid_bytes_are_accepted() {
 
 #[test]
 fn fuzz_targets_cover_every_decoder() {
-    let manifest = include_str!("../../../fuzz/Cargo.toml");
+    let manifest = include_str!("../../../../fuzz/Cargo.toml");
     for decoder in DECODERS {
-        decoders::run(decoder.name, &[]);
+        fuzz::run(decoder.name, &[]);
         assert!(
             manifest.contains(&format!("name = \"{}\"", decoder.name)),
             "{} has no fuzz target",

@@ -1,9 +1,7 @@
 //! Every store of this crate passes the suite, and random batches that a property test shrinks.
 
-mod common;
-
 use {
-    common::{OnDisk, OnSimulatedDisk},
+    crate::common::{OnDisk, OnSimulatedDisk},
     mosaik_storage::{
         MemoryStore,
         conformance::{self, Fixture},

@@ -1,7 +1,5 @@
 //! Tokens go both ways between this library and `jsonwebtoken`.
 
-#![allow(missing_docs, reason = "a test program")]
-
 use {
     chrono::Utc,
     jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode},

@@ -211,7 +211,7 @@ fn the_encodings_are_those_of_version_1() {
     line(&mut text, "signed suspicion", &signed);
     assert_eq!(
         text,
-        include_str!("fixtures/catalog-v1.hex"),
+        include_str!("../../fixtures/catalog-v1.hex"),
         "the format has changed:\n{text}"
     );
 }

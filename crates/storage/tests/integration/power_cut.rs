@@ -1,9 +1,7 @@
 //! Power fails at any operation on the disk, and tears what was not synced.
 
-mod common;
-
 use {
-    common::{open, try_open, unparks_this_thread},
+    crate::common::{open, try_open, unparks_this_thread},
     mosaik_storage::{
         Completion, DiskStore, GroupId, LogStore, MemoryStore,
         conformance::Workload,

@@ -1,7 +1,5 @@
 //! Tokens that others have signed: in RFCs, and with another library.
 
-#![allow(missing_docs, reason = "a test program")]
-
 use {
     mosaik_jwt::{Jwt, KeySet, Refusal},
     mosaik_primitives::Digest,
@@ -74,7 +72,8 @@ fn the_signatures_of_the_rfcs_are_checked() {
 
 #[test]
 fn tokens_of_another_library_are_read_whatever_their_algorithm() {
-    let there: Value = serde_json::from_str(include_str!("issued_elsewhere.json")).expect("JSON");
+    let there: Value =
+        serde_json::from_str(include_str!("../issued_elsewhere.json")).expect("JSON");
     let keys = KeySet::new("all", &there.to_string()).expect("keys");
     let policy = Jwt::with_jwks(keys);
     let tokens = there["tokens"].as_object().expect("by the key's id");

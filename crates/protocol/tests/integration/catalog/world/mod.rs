@@ -6,7 +6,6 @@
 //! other edges (Plumtree, as iroh-gossip does). Not modelled: bandwidth, and the overlay's own
 //! upkeep, which is a message a minute.
 
-#[path = "keys.rs"]
 mod keys;
 
 #[allow(unused_imports, reason = "some tests make their own entries")]

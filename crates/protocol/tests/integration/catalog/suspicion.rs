@@ -1,10 +1,7 @@
 //! Who may have a peer declared down: those who get no answer from it, and nobody else.
 
-#[path = "catalog/world.rs"]
-#[allow(dead_code, reason = "the simulation is shared with another test")]
-mod world;
-
 use {
+    super::world::{Keys, World, entry, key},
     bytes::Bytes,
     core::time::Duration,
     mosaik_primitives::{
@@ -16,7 +13,6 @@ use {
         Announcement, Authority, Carried, Catalog, Config, Dated, Departure, Event, Gossip, Input,
         Message, NodeKey, Output, Outputs, Refusal, Request, Suspicion, Version,
     },
-    world::{Keys, World, entry, key},
 };
 
 const WALL: UnixMillis = UnixMillis(1_700_000_000_000);

@@ -1,9 +1,7 @@
 //! What a store makes of files of which a sync has failed.
 
-mod common;
-
 use {
-    common::{GROUP, TemporaryDirectory},
+    crate::common::{GROUP, TemporaryDirectory},
     mosaik_storage::{DiskStore, Entry, FileMedium, LogStore, Medium, WriteBatch},
 };
 

@@ -1,9 +1,7 @@
 //! The ledger does what the verifier contract would do.
 
-mod common;
-
 use {
-    common::{
+    crate::common::{
         START_MS, account, contract, diff, eth, gift, near, nonce, payload, sign, signed, usdc,
         wallet,
     },

@@ -1,11 +1,8 @@
 //! Whose entries are pulled: nobody's offers keep anybody else's from being.
 
-#[path = "catalog/keys.rs"]
-mod keys;
-
 use {
+    super::world::{Keys, entry, key},
     core::time::Duration,
-    keys::{Keys, entry, key},
     mosaik_primitives::{
         Digest,
         codec::Versioned,

@@ -1,10 +1,7 @@
 //! What bad input gets: a typed refusal, and nothing else changes.
 
-#[path = "catalog/world.rs"]
-#[allow(dead_code, reason = "the simulation is another test's")]
-mod world;
-
 use {
+    super::world::{Keys, entry, entry_about, key},
     bytes::Bytes,
     core::time::Duration,
     mosaik_primitives::{
@@ -18,7 +15,6 @@ use {
         RangeContent, Refusal, Request, Signature, Suspicion, Topic, Version,
     },
     proptest::{collection::vec, prelude::*},
-    world::{Keys, entry, entry_about, key},
 };
 
 const WALL: UnixMillis = UnixMillis(1_700_000_000_000);

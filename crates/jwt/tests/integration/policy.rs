@@ -1,7 +1,5 @@
 //! What a policy asks for, how long it admits, and keys that are replaced.
 
-#![allow(missing_docs, reason = "a test program")]
-
 use {
     chrono::{DateTime, Duration, Utc},
     mosaik_jwt::{

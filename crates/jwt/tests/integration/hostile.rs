@@ -1,7 +1,5 @@
 //! Tokens that somebody has made or changed to get in. Each is refused, and for its own reason.
 
-#![allow(missing_docs, reason = "a test program")]
-
 use {
     chrono::{DateTime, Utc},
     data_encoding::BASE64URL_NOPAD as BASE64,

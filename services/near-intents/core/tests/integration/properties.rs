@@ -1,9 +1,9 @@
 //! What holds in every auction, whatever its participants do and in which order.
 
-mod common;
-
 use {
-    common::{START_MS, account, contract, diff, gift, near, nonce, payload, sign, usdc, wallet},
+    crate::common::{
+        START_MS, account, contract, diff, gift, near, nonce, payload, sign, usdc, wallet,
+    },
     near_intents_core::{
         Auction, Deadline, Fee, Hash, Payload, TokenId, Verified, Wallet,
         auction::{Command, Config, Event, Exact, News, Progress, Request, Status, Terms},

@@ -1,9 +1,7 @@
 //! What users and solvers can rely on, one situation at a time.
 
-mod common;
-
 use {
-    common::{
+    crate::common::{
         START_MS, account, contract, diff, eth, gift, near, nonce, payload, sign, signed, usdc,
         wallet,
     },

@@ -1,10 +1,8 @@
 //! Programs written for today's relay find here what they find there: the same messages get answers
 //! of the same shape, and bad ones an answer that says why.
 
-mod common;
-
 use {
-    common::{START_MS, account, contract, near, nonce, payload, usdc, wallet},
+    crate::common::{START_MS, account, contract, near, nonce, payload, usdc, wallet},
     near_intents_core::{
         Auction, Fee, Hash, Signed, Verified,
         auction::{Command, Config, News, Progress, Settlement, Status, Terms},
@@ -134,7 +132,8 @@ fn assert_shape(name: &str, value: &Value) {
             _ => value == example,
         }
     }
-    let examples: Value = serde_json::from_str(include_str!("fixtures/relay-shapes.json")).unwrap();
+    let examples: Value =
+        serde_json::from_str(include_str!("../fixtures/relay-shapes.json")).unwrap();
     let example = examples.get(name).expect("an example");
     assert!(fits(value, example), "{value:#}\nis not like\n{example:#}");
 }
@@ -149,7 +148,7 @@ fn trade(person: u8, number: u64, changes: &[(&str, i128)]) -> Value {
         .iter()
         .map(|(token, delta)| (token, *delta))
         .collect();
-    let payload = payload(&wallet, nonce(number), vec![common::diff(&changes)]);
+    let payload = payload(&wallet, nonce(number), vec![crate::common::diff(&changes)]);
     serde_json::from_str(&wallet.sign(&payload).to_json()).unwrap()
 }
 

@@ -1,9 +1,7 @@
 //! What an observer of a store's syncs is told.
 
-mod common;
-
 use {
-    common::{GROUP, TemporaryDirectory, batch, entry},
+    crate::common::{GROUP, TemporaryDirectory, batch, entry},
     mosaik_storage::{DiskStore, Incarnation, LogStore, SyncObserver},
     std::sync::{
         Arc,

@@ -1,14 +1,10 @@
 //! What the catalog promises, in a simulated network.
 
-#[path = "catalog/world.rs"]
-#[allow(dead_code, reason = "crowds are another test's")]
-mod world;
-
 use {
+    super::world::{World, key},
     core::time::Duration,
     mosaik_primitives::time::Instant,
     mosaik_protocol::catalog::{Event, Input},
-    world::{World, key},
 };
 
 const fn secs(secs: u64) -> Duration {

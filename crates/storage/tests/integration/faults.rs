@@ -1,9 +1,7 @@
 //! What a failing disk, a damaged file and a second process get.
 
-mod common;
-
 use {
-    common::{GROUP, OnDisk, TemporaryDirectory, batch, entry, open, try_open},
+    crate::common::{GROUP, OnDisk, TemporaryDirectory, batch, entry, open, try_open},
     mosaik_storage::{
         DiskStore, Entry, Incarnation, LogStore, OpenError, StoreError,
         conformance::Fixture,

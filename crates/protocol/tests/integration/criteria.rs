@@ -473,5 +473,5 @@ fn the_wire_format_is_version_one() {
     for byte in criteria.to_wire() {
         write!(hex, "{byte:02x}").unwrap();
     }
-    assert_eq!(hex, include_str!("fixtures/criteria-v1.hex").trim());
+    assert_eq!(hex, include_str!("../fixtures/criteria-v1.hex").trim());
 }

@@ -1,10 +1,7 @@
 //! What the catalog promises in a network too large for everybody to know everybody.
 
-#[path = "catalog/world.rs"]
-#[allow(dead_code, reason = "each test crate uses a part of it")]
-mod world;
-
 use {
+    super::world::{Keys, World, entry_about, key},
     core::time::Duration,
     mosaik_primitives::{
         Digest,
@@ -15,7 +12,6 @@ use {
         Carried, Catalog, Config, Event, Gossip, Input, Message, Output, Outputs, Range,
         RangeContent, Topic, Version,
     },
-    world::{Keys, World, entry_about, key},
 };
 
 /// Nodes up to which everybody knows everybody, here.
@@ -99,7 +95,7 @@ fn two_nodes_of_a_service_find_each_other_whoever_comes_first() {
     let mut world = crowd(2, 120);
     world.run_for(secs(10));
     let (first, alone) = join(&mut world, 1_000);
-    assert_eq!(world.kin(first), []);
+    assert_eq!(world.kin(first), [0_usize; 0]);
     world.run_for(secs(30));
     let (second, took) = join(&mut world, 1_000);
     assert_eq!(world.kin(second), [first]);

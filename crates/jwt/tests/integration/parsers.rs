@@ -2,7 +2,7 @@
 
 #![allow(unreachable_pub, reason = "shared with the fuzz targets")]
 
-#[path = "../../../fuzz/src/tickets.rs"]
+#[path = "../../../../fuzz/src/tickets.rs"]
 mod tickets;
 
 use {

@@ -1,7 +1,5 @@
 //! No input makes a parser panic, and what is read is written as it was.
 
-mod parse;
-
 use {
     crate::parse::all,
     near_intents_core::{

@@ -1,0 +1,9 @@
+//! Parses, signs and validates tokens through the public API.
+
+mod hostile;
+mod jsonwebtoken;
+mod keys;
+mod parsers;
+mod policy;
+mod revocations;
+mod vectors;

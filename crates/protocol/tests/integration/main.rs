@@ -1,0 +1,5 @@
+//! Tests the catalog, subscription criteria and decoders. Consensus has its own test binary.
+
+mod catalog;
+mod criteria;
+pub mod decoders;

@@ -1,0 +1,13 @@
+//! Tests the ledger, the auction and the relay protocol through the public API.
+
+mod common;
+mod parse;
+
+mod integration {
+    mod auction;
+    mod ledger;
+    mod parsers;
+    mod properties;
+    mod relay;
+    mod signatures;
+}
