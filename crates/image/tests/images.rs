@@ -14,7 +14,7 @@ use {
         path::{Path, PathBuf},
         process::Command,
     },
-    testkit::guest,
+    testkit::{guest, or_skip, test_command},
 };
 
 /// A directory of a test's own, removed with this value.
@@ -242,8 +242,7 @@ fn sha256(path: &Path) -> String {
 
 #[test]
 fn packages_are_downloaded_once_and_checked() {
-    if Command::new("apt-get").arg("--version").output().is_err() {
-        println!("skipped: this machine has no apt");
+    if or_skip("apt", Command::new("apt-get").arg("--version").output()).is_none() {
         return;
     }
     let shop = Workshop::open("packages");
@@ -376,9 +375,8 @@ fn a_build_script_builds_its_own_package() {
     let program = "#[cfg(not(feature = \"loud\"))]\ncompile_error!();\nfn main() {}\n";
     fs::write(package.join("src/main.rs"), program).unwrap();
     let run = |more: &[(&str, &str)]| {
-        let mut command = Command::new(env::current_exe().unwrap());
+        let mut command = test_command(None, "the_build_script");
         command
-            .args(["--exact", "the_build_script", "--nocapture"])
             .env("TEST_WORKSHOP", &shop.0)
             .env("HOST", "here")
             .env("TARGET", "here")

@@ -29,7 +29,8 @@ use {
         },
         time::Duration,
     },
-    support::{groups::quick, isolated, network_id, node, node_knowing, patience, until, within},
+    support::{groups::quick, isolated, network_id, node, node_knowing, until, within},
+    testkit::seconds,
 };
 
 const STREAM: &str = "secrets";
@@ -172,7 +173,7 @@ async fn of_three_peers_only_the_honest_one_gets_in() {
 async fn a_ticket_that_ends_ends_the_subscription_and_a_renewed_one_keeps_it() {
     let mut vault = Vault::open().await;
     let (renewing, ending) = (vault.guest().await, vault.guest().await);
-    let lifetime = TimeDelta::from_std(patience(6)).unwrap();
+    let lifetime = TimeDelta::from_std(seconds(6)).unwrap();
     let device = vault.device();
     let tdx = renewing.tdx().with_source(device).with_lifetime(lifetime);
     tdx.install_own_ticket().unwrap();

@@ -21,8 +21,9 @@ use {
     },
     support::{
         groups::{Counter, Directory, join_with, together},
-        isolated, network_id, node_knowing, patience, until, within,
+        isolated, network_id, node_knowing, until, within,
     },
+    testkit::{seconds, test_command},
     tokio::io::{AsyncReadExt, AsyncWriteExt},
 };
 
@@ -311,7 +312,7 @@ async fn every_documented_metric_is_served(
         .collect()
     };
     // What is sampled appears with the next sample.
-    let deadline = Instant::now() + patience(60);
+    let deadline = Instant::now() + seconds(60);
     loop {
         let page = scrape(address).await;
         let missing = missing(&page);
@@ -330,14 +331,13 @@ fn is_alone(test: &str) -> bool {
     if std::env::var_os(ALONE).is_some() {
         return true;
     }
-    let program = std::env::current_exe().expect("a test has a program");
-    let mut alone = std::process::Command::new(program);
-    let ended = alone.args([test, "--exact"]).env(ALONE, "1").output();
+    let ended = test_command(None, test).env(ALONE, "1").output();
     let ended = ended.expect("the program of this test runs");
     let said = String::from_utf8_lossy(&ended.stdout);
     assert!(
         ended.status.success() && said.contains("1 passed"),
-        "{said}"
+        "{said}{}",
+        String::from_utf8_lossy(&ended.stderr)
     );
     false
 }

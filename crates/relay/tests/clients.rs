@@ -10,6 +10,7 @@ use {
     mosaik_primitives::{Digest, relay::pass},
     mosaik_relay::{Access, Config, Relay},
     std::time::{Instant, SystemTime},
+    testkit::seconds,
     tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpStream,
@@ -19,12 +20,6 @@ use {
 };
 
 const CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
-
-fn patience() -> Duration {
-    let factor = std::env::var("TIME_FACTOR").ok();
-    let factor = factor.and_then(|text| text.parse::<f64>().ok());
-    Duration::from_secs(20).mul_f64(factor.unwrap_or(1.0).max(0.1))
-}
 
 async fn start(access: Access) -> Relay {
     let mut config = Config::default();
@@ -83,7 +78,7 @@ impl Client {
 
     /// The next message; `None` when the relay has ended the connection.
     async fn next(&mut self) -> Option<Bytes> {
-        let next = timeout(patience(), self.socket.next())
+        let next = timeout(seconds(20), self.socket.next())
             .await
             .expect("in time");
         let message = next?.ok().filter(Message::is_binary)?;
@@ -111,7 +106,7 @@ async fn get(address: std::net::SocketAddr, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nx-iroh-challenge: ab1\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    let read = timeout(patience(), stream.read_to_string(&mut answer)).await;
+    let read = timeout(seconds(20), stream.read_to_string(&mut answer)).await;
     read.expect("in time").unwrap();
     answer
 }
@@ -129,7 +124,7 @@ async fn show(relay: &Relay, seed: u8, ticket: &str) -> String {
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    let read = timeout(patience(), stream.read_to_string(&mut answer)).await;
+    let read = timeout(seconds(20), stream.read_to_string(&mut answer)).await;
     read.expect("in time").unwrap();
     answer
 }
@@ -373,7 +368,7 @@ async fn one_address_has_a_bounded_number_of_connections() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(patience(), again)
+    timeout(seconds(20), again)
         .await
         .expect("there is room again");
     relay.close().await;

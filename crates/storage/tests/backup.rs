@@ -3,7 +3,7 @@
 mod common;
 
 use {
-    common::{GROUP, TemporaryDirectory, batch, entry, small_journal},
+    common::{GROUP, batch, entry, small_journal},
     mosaik_storage::{
         BackUpFailure, DiskStore, Entry, GroupId, Incarnation, LogStore, MemoryStore, OpenError,
         StoreError, conformance::Workload, faulty::SplitMix,
@@ -18,6 +18,7 @@ use {
         thread,
         time::Duration,
     },
+    testkit::{ChildGuard, TempDir},
 };
 
 const SEED: u64 = 31;
@@ -52,8 +53,8 @@ fn contents(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 
 #[test]
 fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowledged() {
-    let directory = TemporaryDirectory::new("written");
-    let backups = TemporaryDirectory::new("backups");
+    let directory = TempDir::new("written");
+    let backups = TempDir::new("backups");
     let store = DiskStore::open_with(directory.path(), small_journal()).expect("opens");
     let original = store.place().expect("known");
     let acknowledged: [AtomicU64; GROUPS as usize] = Default::default();
@@ -83,7 +84,7 @@ fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowl
             let before = acknowledged
                 .each_ref()
                 .map(|number| number.load(Ordering::Acquire));
-            let path = backups.file(&number.to_string());
+            let path = backups.file(number.to_string());
             let made = store.back_up(&path).expect("made");
             assert!(made.bytes > 0 || number == 0, "{made:?}");
             let mut copy = DiskStore::open(&path).expect("a backup is a store");
@@ -104,8 +105,8 @@ fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowl
 
 #[test]
 fn a_backup_that_is_written_over_its_original_is_in_another_place() {
-    let directory = TemporaryDirectory::new("original");
-    let backup = TemporaryDirectory::new("backup");
+    let directory = TempDir::new("original");
+    let backup = TempDir::new("backup");
     let mut store = DiskStore::open(directory.path()).expect("opens");
     store.open(GROUP, Incarnation(1)).expect("creates");
     let mut places = BTreeSet::from([store.place().expect("known")]);
@@ -113,7 +114,7 @@ fn a_backup_that_is_written_over_its_original_is_in_another_place() {
     drop(store);
     // The files stay the same ones, and what tells the directory from a copy is not written over.
     for (name, content) in contents(backup.path()) {
-        fs::write(directory.file(&name), content).expect("written");
+        fs::write(directory.file(name), content).expect("written");
     }
     let store = DiskStore::open(directory.path()).expect("opens");
     assert!(places.insert(store.place().expect("known")));
@@ -139,13 +140,13 @@ fn kill_during_a_backup(
     backups: &Path,
     rng: &mut SplitMix,
 ) -> Vec<[u64; GROUPS as usize]> {
-    let mut writer = Command::new(env!("CARGO_BIN_EXE_crash_writer"))
-        .arg(directory)
-        .args([SEED.to_string(), GROUPS.to_string()])
-        .arg(backups)
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the writer starts");
+    let mut writer = ChildGuard::spawn(
+        Command::new(env!("CARGO_BIN_EXE_crash_writer"))
+            .arg(directory)
+            .args([SEED.to_string(), GROUPS.to_string()])
+            .arg(backups)
+            .stdout(Stdio::piped()),
+    );
     let output = BufReader::new(writer.stdout.take().expect("its output is a pipe"));
     let (mut acknowledged, mut before) = ([0; GROUPS as usize], Vec::new());
     // The second backup begins some time, and is as far as the writer in so many batches.
@@ -182,13 +183,13 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
     let mut rng = SplitMix::new(SEED);
     let mut interrupted = 0;
     for cycle in 0..8 {
-        let directory = TemporaryDirectory::new("killed");
-        let backups = TemporaryDirectory::new("interrupted");
+        let directory = TempDir::new("killed");
+        let backups = TempDir::new("interrupted");
         let mut before = kill_during_a_backup(directory.path(), backups.path(), &mut rng);
         let acknowledged = before.pop().expect("the last is of the end");
         for (number, before) in before.into_iter().enumerate() {
-            let backup = backups.file(&number.to_string());
-            let restored = backups.file(&format!("restored-{number}"));
+            let backup = backups.file(number.to_string());
+            let restored = backups.file(format!("restored-{number}"));
             let files = backup.exists().then(|| contents(&backup));
             match DiskStore::restore(&backup, &restored) {
                 Ok(_) => {
@@ -233,8 +234,8 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
 
 #[test]
 fn a_copy_is_refused_where_something_is_and_from_what_is_no_whole_store() {
-    let source = TemporaryDirectory::new("source");
-    let other = TemporaryDirectory::new("other");
+    let source = TempDir::new("source");
+    let other = TempDir::new("other");
     let mut store = DiskStore::open(source.path()).expect("opens");
     store.open(GROUP, Incarnation(1)).expect("creates");
     let log: Vec<Entry> = (1..=50).map(entry).collect();
@@ -304,7 +305,7 @@ fn a_copy_is_refused_where_something_is_and_from_what_is_no_whole_store() {
 
 #[test]
 fn what_lies_beside_a_store_is_copied_with_it_if_it_is_named() {
-    let directory = TemporaryDirectory::new("beside");
+    let directory = TempDir::new("beside");
     let [backup, restored] = ["backup", "restored"].map(|name| directory.file(name));
     let store = DiskStore::open(directory.file("store")).expect("opens");
     fs::write(directory.file("store/identity"), "key").expect("written");
@@ -324,7 +325,7 @@ fn what_lies_beside_a_store_is_copied_with_it_if_it_is_named() {
 /// A monitor that asks for the status again and again must not keep a service from starting.
 #[test]
 fn a_store_opens_while_others_keep_looking_into_it() {
-    let directory = TemporaryDirectory::new("looked-into");
+    let directory = TempDir::new("looked-into");
     let in_use = |error: &OpenError| matches!(error, OpenError::Locked { .. });
     drop(DiskStore::open(directory.path()).expect("creates"));
     let ended = AtomicBool::new(false);

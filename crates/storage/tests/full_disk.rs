@@ -1,10 +1,7 @@
 //! A disk that is really full: a small file system in a mount namespace that the test makes itself.
 #![cfg(target_os = "linux")]
 
-mod common;
-
 use {
-    common::TemporaryDirectory,
     mosaik_storage::{
         BackUpFailure, DiskOptions, DiskStore, Entry, GroupId, Incarnation, LogStore, OpenError,
         StoreError, WriteBatch,
@@ -18,6 +15,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    testkit::{ChildGuard, TempDir, test_command},
 };
 
 const TEST: &str =
@@ -141,12 +139,9 @@ impl Load {
 /// Lets a process write until it has said `enough` lines that begin with `what`, kills it, and notes
 /// what it had acknowledged.
 fn write_and_kill(load: usize, what: &str, enough: usize, acknowledged: &mut [u64]) {
-    let mut writer = Command::new(env::current_exe().expect("known"))
-        .args(["--exact", TEST, "--nocapture"])
-        .env(ROLE, load.to_string())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("starts");
+    let mut command = test_command(None, TEST);
+    command.env(ROLE, load.to_string()).stdout(Stdio::piped());
+    let mut writer = ChildGuard::spawn(&mut command);
     let output = BufReader::new(writer.stdout.take().expect("piped"));
     let mut heard = 0;
     for line in output.lines() {
@@ -240,13 +235,13 @@ fn a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_ro
         }
         Ok(load) => LOADS[load.parse::<usize>().expect("a load")].write(&disk.join("store")),
         Err(_) => {
-            let own = TemporaryDirectory::new("full");
+            let own = TempDir::new("full");
             let script = "mount -t tmpfs -o size=96m none \"$TMPDIR\" && exec \"$@\"";
-            let status = Command::new("unshare")
+            let mut unshare = Command::new("unshare");
+            unshare
                 .args(["--user", "--map-root-user", "--mount"])
-                .args(["sh", "-c", script, "sh"])
-                .arg(env::current_exe().expect("known"))
-                .args(["--exact", TEST, "--nocapture"])
+                .args(["sh", "-c", script, "sh"]);
+            let status = test_command(Some(unshare), TEST)
                 .env("TMPDIR", own.path())
                 .env(ROLE, "disk")
                 .status();

@@ -3,10 +3,7 @@
 //! `MOSAIK_CRASH_CYCLES` sets the number of kills; the long run is
 //! `MOSAIK_CRASH_CYCLES=200 cargo test -p mosaik-storage --test kill`.
 
-mod common;
-
 use {
-    common::TemporaryDirectory,
     mosaik_storage::{DiskStore, GroupId, MemoryStore, conformance::Workload, faulty::SplitMix},
     std::{
         env,
@@ -14,6 +11,7 @@ use {
         path::Path,
         process::{Command, Stdio},
     },
+    testkit::{ChildGuard, TempDir},
 };
 
 const SEED: u64 = 20;
@@ -24,12 +22,12 @@ const IN_FLIGHT: u64 = 8;
 /// Runs the writer until it acknowledged `acknowledgements` batches, kills it, and returns the last
 /// batch that it acknowledged of each group.
 fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as usize] {
-    let mut writer = Command::new(env!("CARGO_BIN_EXE_crash_writer"))
-        .arg(directory)
-        .args([SEED.to_string(), GROUPS.to_string()])
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the writer starts");
+    let mut writer = ChildGuard::spawn(
+        Command::new(env!("CARGO_BIN_EXE_crash_writer"))
+            .arg(directory)
+            .args([SEED.to_string(), GROUPS.to_string()])
+            .stdout(Stdio::piped()),
+    );
     let output = BufReader::new(writer.stdout.take().expect("its output is a pipe"));
     let mut acknowledged = [0; GROUPS as usize];
     let mut count = 0;
@@ -63,7 +61,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
     let cycles = env::var("MOSAIK_CRASH_CYCLES")
         .ok()
         .and_then(|cycles| cycles.parse().ok());
-    let directory = TemporaryDirectory::new("kill");
+    let directory = TempDir::new("kill");
     let mut rng = SplitMix::new(SEED);
     let mut models: Vec<MemoryStore> = (0..GROUPS).map(|_| MemoryStore::new()).collect();
     let mut total = 0;

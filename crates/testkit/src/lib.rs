@@ -3,5 +3,19 @@
 //! This crate depends on no other crate of the workspace, so any of them can use it. Helpers that
 //! start a `Network` are in `crates/mosaik/tests/support`.
 
+mod child;
+mod directory;
+mod environment;
 pub mod guest;
+mod namespace;
+mod process;
+pub mod router;
 pub mod vectors;
+
+pub use {
+    child::{ChildGuard, for_each_line, piped, test_command},
+    directory::TempDir,
+    environment::{or_skip, seconds},
+    namespace::Namespace,
+    process::Process,
+};

@@ -1,8 +1,9 @@
 //! The demo, the list of peers, the beacon, and arguments that make no sense.
 
 use {
-    crate::tool::{Place, Tool, create, patience},
+    crate::tool::{Place, create, wait_id},
     std::process::Stdio,
+    testkit::{Process, seconds},
 };
 
 #[test]
@@ -10,7 +11,7 @@ fn the_demo_proves_that_everything_arrived_and_was_counted_though_the_leader_was
     let place = Place::new();
     let args = ["demo", "--nodes", "5", "--seconds", "3", "--rate", "2000"];
     let mut demo = place.run(&args);
-    demo.succeed(patience(60.0));
+    demo.succeed(seconds(60));
     let lines = demo.lines();
     let complete = lines
         .iter()
@@ -59,14 +60,14 @@ fn peers_are_listed_with_what_they_offer() {
         .find_map(|line| line.strip_prefix("peer id  "))
         .expect("an id");
     let mut command = place.command(&["pub", "-n", "list", "news"]);
-    let publisher = Tool::start(command.stdin(Stdio::piped()));
-    let publisher_id = publisher.id();
+    let publisher = Process::start(command.stdin(Stdio::piped()));
+    let publisher_id = wait_id(&publisher);
     // The beacon knows the publisher before the list is asked for.
     beacon.wait_said("the publisher", |line| {
         line.contains(&publisher_id).then_some(())
     });
     let mut list = place.run(&["peers", "-n", "list", "--json", "--wait", "3"]);
-    list.succeed(patience(30.0));
+    list.succeed(seconds(30));
     let peers: Vec<serde_json::Value> = list
         .lines()
         .iter()
@@ -79,7 +80,7 @@ fn peers_are_listed_with_what_they_offer() {
     assert_eq!(publisher["streams"].as_array().map(Vec::len), Some(1));
     assert_eq!(peers.len(), 2);
     let mut list = place.run(&["peers", "-n", "list", "--wait", "3"]);
-    list.succeed(patience(30.0));
+    list.succeed(seconds(30));
     let lines = list.lines();
     for (id, offer) in [
         (&beacon["id"], "tags harbour"),
@@ -105,11 +106,11 @@ fn a_peer_given_by_address_is_enough_without_a_rendezvous() {
     let subscribe = ["sub", "greetings", "--count", "1"];
     let mut subscriber = place.run(&[&subscribe[..], &options].concat());
     let mut command = place.command(&[&["pub", "greetings"][..], &options].concat());
-    let mut publisher = Tool::start(command.stdin(Stdio::piped()));
+    let mut publisher = Process::start(command.stdin(Stdio::piped()));
     assert!(publisher.write("hello\n"));
     publisher.close_input();
-    publisher.succeed(patience(30.0));
-    subscriber.succeed(patience(30.0));
+    publisher.succeed(seconds(30));
+    subscriber.succeed(seconds(30));
     assert_eq!(subscriber.wait_lines(1), ["hello"]);
 }
 
@@ -133,7 +134,7 @@ fn a_beacon_that_was_restarted_is_where_it_was() {
         let mut beacon = place.run(&args);
         let lines = beacon.wait_lines(7);
         beacon.terminate();
-        beacon.succeed(patience(10.0));
+        beacon.succeed(seconds(10));
         lines[6].clone()
     };
     let before = start();
@@ -149,7 +150,7 @@ fn a_shell_can_read_its_completions() {
     let place = Place::new();
     let script = place.file("script");
     let mut command = place.command(&["completions", "bash"]);
-    Tool::start(command.stdout(create(&script))).succeed(patience(10.0));
+    Process::start(command.stdout(create(&script))).succeed(seconds(10));
     let mut shell = std::process::Command::new("bash");
     let listed = shell.arg("-c").arg(
         "source \"$1\" && COMP_WORDS=(mosaik sub --un) COMP_CWORD=2 && _mosaik mosaik --un sub \
@@ -175,6 +176,6 @@ fn wrong_arguments_are_told_apart_from_failures() {
         &["pub", "-n", "", "s"],
     ] {
         let mut tool = place.run(args);
-        assert_eq!(tool.wait(patience(10.0)).code(), Some(2), "{args:?}");
+        assert_eq!(tool.wait(seconds(10)).code(), Some(2), "{args:?}");
     }
 }

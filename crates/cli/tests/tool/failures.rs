@@ -1,7 +1,7 @@
 //! Processes that die, and what others make of it.
 
 use {
-    crate::tool::{Place, Tool, patience},
+    crate::tool::{Place, wait_id},
     std::{
         process::Stdio,
         sync::{
@@ -11,14 +11,15 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    testkit::{Process, seconds},
 };
 
 /// Two publishers, one with two subscribers and one with one; numbered lines flow all the time.
 struct Five {
     /// The publishers of `first` and `second`.
-    publishers: [Arc<Mutex<Tool>>; 2],
+    publishers: [Arc<Mutex<Process>>; 2],
     /// Two subscribers of `first` and one of `second`.
-    subscribers: [Tool; 3],
+    subscribers: [Process; 3],
     stop: Arc<AtomicBool>,
     _place: Place,
 }
@@ -33,7 +34,7 @@ impl Five {
         let stop = Arc::new(AtomicBool::new(false));
         let publish = |stream: &str, wait: &str| {
             let mut command = place.command(&["pub", "-n", NETWORK, stream, "--wait", wait]);
-            let publisher = Tool::start(command.stdin(Stdio::piped()));
+            let publisher = Process::start(command.stdin(Stdio::piped()));
             feed(publisher, stop.clone())
         };
         let publishers = [publish("first", "2"), publish("second", "1")];
@@ -63,20 +64,20 @@ impl Five {
         ids
     }
 
-    fn each(&self, mut act: impl FnMut(&str, &Tool)) {
+    fn each(&self, mut act: impl FnMut(&str, &Process)) {
         for publisher in &self.publishers {
             let publisher = publisher.lock().expect("a publisher");
-            act(&publisher.id(), &publisher);
+            act(&wait_id(&publisher), &publisher);
         }
         for subscriber in &self.subscribers {
-            act(&subscriber.id(), subscriber);
+            act(&wait_id(subscriber), subscriber);
         }
     }
 
     /// Fails unless every process but the dead one says in time that it is gone.
     fn all_report(&self, dead: &str, since: Instant) {
         // A machine with time for it needs 3 s, which the library's own tests hold.
-        let limit = patience(15.0);
+        let limit = seconds(15);
         let line = format!("peer {dead} is gone");
         self.each(|id, tool| {
             if id != dead {
@@ -108,7 +109,7 @@ impl Drop for Five {
 }
 
 /// Writes numbered lines until it is told to stop or the process has ended.
-fn feed(mut publisher: Tool, stop: Arc<AtomicBool>) -> Arc<Mutex<Tool>> {
+fn feed(mut publisher: Process, stop: Arc<AtomicBool>) -> Arc<Mutex<Process>> {
     let mut stdin = publisher.take_input();
     let publisher = Arc::new(Mutex::new(publisher));
     thread::spawn(move || {
@@ -127,7 +128,7 @@ fn feed(mut publisher: Tool, stop: Arc<AtomicBool>) -> Arc<Mutex<Tool>> {
 #[test]
 fn a_killed_subscriber_is_reported_and_the_others_go_on() {
     let mut five = Five::start();
-    let dead = five.subscribers[0].id();
+    let dead = wait_id(&five.subscribers[0]);
     five.subscribers[0].kill();
     let since = Instant::now();
     five.all_report(&dead, since);
@@ -138,7 +139,7 @@ fn a_killed_subscriber_is_reported_and_the_others_go_on() {
 #[test]
 fn a_killed_publisher_is_reported_and_the_others_go_on() {
     let five = Five::start();
-    let dead = five.publishers[0].lock().expect("a publisher").id();
+    let dead = wait_id(&five.publishers[0].lock().expect("a publisher"));
     five.publishers[0].lock().expect("a publisher").kill();
     let since = Instant::now();
     five.all_report(&dead, since);
@@ -148,10 +149,10 @@ fn a_killed_publisher_is_reported_and_the_others_go_on() {
 #[test]
 fn a_process_that_is_asked_to_end_says_good_bye() {
     let mut five = Five::start();
-    let leaving = five.subscribers[0].id();
+    let leaving = wait_id(&five.subscribers[0]);
     five.subscribers[0].terminate();
     let since = Instant::now();
-    five.subscribers[0].succeed(patience(10.0));
+    five.subscribers[0].succeed(seconds(10));
     five.all_report(&leaving, since);
     five.still_streams(1);
 }
@@ -161,20 +162,20 @@ fn a_publisher_that_dies_or_is_interrupted_is_no_end_that_everything_came_before
     for signal in ["KILL", "TERM"] {
         let place = Place::new();
         let mut subscriber = place.run(&["sub", "-n", "dies", "lines", "--until-end"]);
-        subscriber.id();
+        wait_id(&subscriber);
         let publish = || {
             let mut command = place.command(&["pub", "-n", "dies", "lines"]);
-            let mut publisher = Tool::start(command.stdin(Stdio::piped()));
+            let mut publisher = Process::start(command.stdin(Stdio::piped()));
             assert!(publisher.write("a line\n"));
             publisher
         };
         let [dies, mut ends] = [publish(), publish()];
         subscriber.wait_lines(2);
-        let dead = dies.id();
+        let dead = wait_id(&dies);
         dies.signal(signal);
         ends.close_input();
-        ends.succeed(patience(30.0));
-        assert_eq!(subscriber.wait(patience(60.0)).code(), Some(3), "{signal}");
+        ends.succeed(seconds(30));
+        assert_eq!(subscriber.wait(seconds(60)).code(), Some(3), "{signal}");
         let said = subscriber.said();
         let last = said.last().expect("a reason");
         assert!(
@@ -189,7 +190,7 @@ fn a_publisher_fails_when_a_subscriber_it_served_lacks_something() {
     let place = Place::new();
     let mut subscriber = place.run(&["sub", "-n", "lacks", "lines"]);
     let mut command = place.command(&["pub", "-n", "lacks", "lines"]);
-    let mut publisher = Tool::start(command.stdin(Stdio::piped()));
+    let mut publisher = Process::start(command.stdin(Stdio::piped()));
     assert!(publisher.write("a line\n"));
     subscriber.wait_lines(1);
     // It stands still, gets more than it has taken, and dies.
@@ -201,7 +202,7 @@ fn a_publisher_fails_when_a_subscriber_it_served_lacks_something() {
     });
     subscriber.kill();
     assert_eq!(
-        publisher.wait(patience(60.0)).code(),
+        publisher.wait(seconds(60)).code(),
         Some(3),
         "{:#?}",
         publisher.said()
@@ -217,7 +218,7 @@ fn exit_codes_tell_what_became_of_a_command() {
         &["pub", "-n", "codes", "s"],
     ] {
         let mut waiting = place.run(&[args, &timeout].concat());
-        assert_eq!(waiting.wait(patience(10.0)).code(), Some(124), "{args:?}");
+        assert_eq!(waiting.wait(seconds(10)).code(), Some(124), "{args:?}");
     }
     for (args, code) in [
         (&["sub", "-n", "codes", "s"][..], 0),
@@ -226,8 +227,8 @@ fn exit_codes_tell_what_became_of_a_command() {
         (&["pub", "-n", "codes", "p"], 130),
     ] {
         let mut waiting = place.run(args);
-        waiting.id();
+        wait_id(&waiting);
         waiting.terminate();
-        assert_eq!(waiting.wait(patience(10.0)).code(), Some(code), "{args:?}");
+        assert_eq!(waiting.wait(seconds(10)).code(), Some(code), "{args:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! Nodes that do not find each other, and what the tool says about that.
 
 use {
-    crate::tool::{Place, patience},
+    crate::tool::Place,
     mosaik::{
         Network,
         discovery::{Config, ConfigBuilder},
@@ -9,6 +9,7 @@ use {
         tickets::Jwt,
     },
     n0_mainline::Testnet,
+    testkit::seconds,
 };
 
 /// What `doctor` says in its last word, and the steps that it lists. It must end with this exit code.
@@ -16,7 +17,7 @@ async fn doctor(place: Place, args: Vec<String>, code: i32) -> (String, String) 
     let run = move || {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let mut tool = place.run(&[&["doctor"][..], &args].concat());
-        let status = tool.wait(patience(60.0));
+        let status = tool.wait(seconds(60));
         let (lines, said) = (tool.lines(), tool.said());
         assert_eq!(status.code(), Some(code), "{lines:#?} {said:#?}");
         let last = if code == 0 { lines.last() } else { said.last() };
@@ -131,7 +132,7 @@ async fn who_is_published_in_a_dht_is_listed_and_reached() {
         tokio::task::spawn_blocking(move || {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
             let mut tool = Place::new().run(&args);
-            tool.succeed(patience(60.0));
+            tool.succeed(seconds(60));
             tool.lines()
         })
     };

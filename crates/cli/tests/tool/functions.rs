@@ -1,12 +1,13 @@
 //! Functions between shells.
 
 use {
-    crate::tool::{Place, Tool, patience},
+    crate::tool::Place,
     std::process::ExitStatus,
+    testkit::{Process, seconds},
 };
 
-fn ended(mut tool: Tool) -> (ExitStatus, Vec<String>, Tool) {
-    let status = tool.wait(patience(60.0));
+fn ended(mut tool: Process) -> (ExitStatus, Vec<String>, Process) {
+    let status = tool.wait(seconds(60));
     let lines = tool.lines();
     (status, lines, tool)
 }
@@ -34,5 +35,5 @@ fn a_command_answers_calls_from_other_shells() {
     let (status, ..) = call(&["nobody", "x", "--timeout", "500ms"]);
     assert_eq!(status.code(), Some(124));
     upper.terminate();
-    upper.succeed(patience(30.0));
+    upper.succeed(seconds(30));
 }

@@ -2,7 +2,7 @@
 //! [`ROLE`] in its environment.
 
 use {
-    crate::tool::{Place, Tool, patience, piped},
+    crate::tool::Place,
     mosaik::{
         Network, Strong, UniqueId,
         groups::{ApplyContext, ConsensusConfig, LogReplaySync, StateMachine},
@@ -12,10 +12,10 @@ use {
     std::{
         fs,
         path::PathBuf,
-        process::Command,
         thread,
         time::{Duration, Instant},
     },
+    testkit::{Process, piped, seconds, test_command},
 };
 
 /// The data directory of a member; set in its environment.
@@ -111,7 +111,7 @@ async fn live(directory: PathBuf) {
 struct Members {
     place: Place,
     directories: [PathBuf; 3],
-    running: Vec<Tool>,
+    running: Vec<Process>,
 }
 
 impl Members {
@@ -132,16 +132,15 @@ impl Members {
 
     fn run(&mut self) {
         for (number, directory) in self.directories.iter().enumerate() {
-            let mut command = Command::new(std::env::current_exe().expect("a path"));
+            let mut command = test_command(None, "groups::member");
             command
-                .args(["--exact", "groups::member", "--nocapture"])
                 .env(ROLE, directory)
                 .env("MOSAIK_RUNTIME_DIR", self.place.file("run"))
                 .env_remove("MOSAIK_PRESET");
             if number == 0 {
                 command.env(WRITES, "");
             }
-            self.running.push(Tool::start(piped(&mut command)));
+            self.running.push(Process::start(piped(&mut command)));
         }
         for number in 0..3 {
             self.wait_status(number, "all three vote", |node| {
@@ -154,8 +153,8 @@ impl Members {
     /// what it wrote, errors last.
     fn group(&self, args: &[&str], code: i32) -> String {
         let mut command = self.place.command(&[&["group"], args].concat());
-        let mut tool = Tool::start(command.current_dir(self.place.file("")));
-        let status = tool.wait(patience(60.0));
+        let mut tool = Process::start(command.current_dir(self.place.file("")));
+        let status = tool.wait(seconds(60));
         let said = [tool.lines(), tool.said()].concat().join("\n");
         assert_eq!(status.code(), Some(code), "{args:?}: {said}");
         said
@@ -171,12 +170,12 @@ impl Members {
     }
 
     fn wait_status(&self, number: usize, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + patience(60.0);
+        let deadline = Instant::now() + seconds(60);
         loop {
             // Until a node has a directory and a socket, the command fails.
             let args = ["group", "status", self.path(number), "--json"];
             let mut tool = self.place.run(&args);
-            tool.wait(patience(30.0));
+            tool.wait(seconds(30));
             let said = tool.lines().concat();
             let node = serde_json::from_str(&said).unwrap_or_default();
             if holds(&node) {
@@ -321,7 +320,7 @@ fn a_directory_that_holds_no_data_is_named_with_what_it_is() {
             &["group", "restore", path, target],
         ] {
             let mut tool = place.run(args);
-            assert_eq!(tool.wait(patience(30.0)).code(), Some(1), "{args:?}");
+            assert_eq!(tool.wait(seconds(30)).code(), Some(1), "{args:?}");
             let said = tool.said().join("\n");
             assert!(
                 said.contains(path) && said.contains(what),

@@ -1,8 +1,8 @@
 //! Machines of one local network, which are network namespaces here with a cable between them.
 
-use crate::{
-    namespace::Namespace,
-    tool::{Place, Tool},
+use {
+    crate::tool::Place,
+    testkit::{Namespace, Process, or_skip, piped},
 };
 
 /// Two machines, or why there are none.
@@ -28,12 +28,8 @@ fn machines() -> Result<[Namespace; 2], String> {
 
 #[test]
 fn machines_of_one_local_network_find_each_other_by_name_alone() {
-    let machines = match machines() {
-        Ok(machines) => machines,
-        Err(why) => {
-            println!("SKIPPED, network namespaces are not permitted here: {why}");
-            return;
-        }
+    let Some(machines) = or_skip("network namespaces", machines()) else {
+        return;
     };
     // Directories of their own: what processes of one machine share, these do not.
     let places = [Place::new(), Place::new()];
@@ -47,7 +43,7 @@ fn machines_of_one_local_network_find_each_other_by_name_alone() {
                 None => command.env_remove(name),
             };
         }
-        Tool::start(crate::tool::piped(&mut command))
+        Process::start(piped(&mut command))
     };
     let common = ["--preset", "lan", "-n", "a local network"];
     let beacon = start(0, &[&["beacon"], &common[..]].concat());

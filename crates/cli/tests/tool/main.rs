@@ -9,8 +9,6 @@ mod groups;
 mod lan;
 mod lifecycles;
 mod map;
-#[path = "../../../mosaik/tests/support/namespace.rs"]
-mod namespace;
 mod pipes;
 mod programs;
 #[cfg(feature = "relay")]

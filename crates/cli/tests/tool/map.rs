@@ -1,7 +1,7 @@
 //! Maps that shell scripts share.
 
 use {
-    crate::tool::{Place, Tool, patience, piped},
+    crate::tool::Place,
     serde_json::Value,
     std::{
         fs, io,
@@ -10,28 +10,29 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    testkit::{Process, piped, seconds, test_command},
 };
 
 /// Runs command lines in a directory of its own. `MAP` stands for the network and the map.
 struct Shell(Place);
 
 impl Shell {
-    fn start(&self, line: &str) -> Tool {
+    fn start(&self, line: &str) -> Process {
         let line = line.replace("MAP", "-n shop prices");
         let args: Vec<_> = line.split(' ').collect();
-        Tool::start(self.0.command(&args).current_dir(self.0.file("")))
+        Process::start(self.0.command(&args).current_dir(self.0.file("")))
     }
 
     fn output(&self, line: &str) -> Vec<String> {
         let mut tool = self.start(line);
-        tool.succeed(patience(60.0));
+        tool.succeed(seconds(60));
         tool.lines()
     }
 
     fn fails(&self, line: &str, code: i32, text: &str) {
         let mut tool = self.start(line);
         assert_eq!(
-            tool.wait(patience(60.0)).code(),
+            tool.wait(seconds(60)).code(),
             Some(code),
             "{line}: {:#?}",
             tool.said()
@@ -39,7 +40,7 @@ impl Shell {
         says(&tool, text);
     }
 
-    fn keeper(&self, args: &str) -> Tool {
+    fn keeper(&self, args: &str) -> Process {
         let keeper = self.start(&format!("map keep {args}"));
         says(&keeper, "the map can be used");
         keeper
@@ -55,7 +56,7 @@ impl Shell {
 
     /// Waits until every running node counts this many voters.
     fn wait_voters(&self, count: usize) {
-        let deadline = Instant::now() + patience(60.0);
+        let deadline = Instant::now() + seconds(60);
         let agrees = |node: &Value| {
             let members = node["groups"][0]["members"]
                 .as_array()
@@ -83,17 +84,17 @@ impl Shell {
     }
 }
 
-fn says(tool: &Tool, text: &str) -> String {
+fn says(tool: &Process, text: &str) -> String {
     tool.wait_said(text, |line| line.contains(text).then(|| line.to_owned()))
 }
 
-fn stop(mut tool: Tool) {
+fn stop(mut tool: Process) {
     tool.terminate();
-    tool.succeed(patience(30.0));
+    tool.succeed(seconds(30));
 }
 
 /// The arguments of the command that a stall message names.
-fn remedy(tool: &Tool) -> String {
+fn remedy(tool: &Process) -> String {
     let stall = says(tool, "the map is stalled");
     let command = stall
         .split('`')
@@ -110,7 +111,7 @@ fn scripts_share_a_map_that_somebody_keeps() {
     let on = |command: &str, rest: &[&str]| {
         let args = [&["map", command, "-n", "shop", "prices"], rest].concat();
         let mut tool = place.run(&args);
-        let status = tool.wait(patience(60.0));
+        let status = tool.wait(seconds(60));
         (status.code(), tool.lines())
     };
     let done = |lines: &[&str]| (Some(0), lines.iter().map(ToString::to_string).collect());
@@ -144,7 +145,7 @@ fn scripts_share_a_map_that_somebody_keeps() {
         }
         // What it keeps on disk is there when it comes back.
         keeper.terminate();
-        keeper.succeed(patience(30.0));
+        keeper.succeed(seconds(30));
     }
     let nobody = on("get", &["apple", "--timeout", "1"]);
     assert_eq!(nobody.0, Some(124));
@@ -159,11 +160,11 @@ fn a_map_is_founded_by_as_many_keepers_as_it_takes() {
     };
     let _first = on("keep", &[]);
     let mut alone = on("set", &["apple", "45", "--timeout", "5"]);
-    assert_eq!(alone.wait(patience(60.0)).code(), Some(124));
+    assert_eq!(alone.wait(seconds(60)).code(), Some(124));
     let _second = on("keep", &[]);
-    on("set", &["apple", "45"]).succeed(patience(60.0));
+    on("set", &["apple", "45"]).succeed(seconds(60));
     let mut got = on("get", &["apple"]);
-    got.succeed(patience(60.0));
+    got.succeed(seconds(60));
     assert_eq!(got.lines(), ["45"]);
 }
 
@@ -178,13 +179,13 @@ fn a_hangup_stops_a_keeper_cleanly_unless_it_runs_under_nohup() {
         "shop",
         "prices",
     ];
-    let stays = Tool::start(shell.env().arg("nohup").args(keep));
+    let stays = Process::start(shell.env().arg("nohup").args(keep));
     says(&stays, "can be used");
-    let mut goes = Tool::start(shell.env().args(keep));
+    let mut goes = Process::start(shell.env().args(keep));
     shell.wait_voters(2);
     stays.signal("HUP");
     goes.signal("HUP");
-    goes.succeed(patience(30.0));
+    goes.succeed(seconds(30));
     shell.output("map set MAP apple 45");
     stop(stays);
     let sockets = shell.0.file("run/mosaik/control");
@@ -209,15 +210,12 @@ async fn printing_to_a_closed_output_does_not_abort_a_shutdown() {
     let name = "map::printing_to_a_closed_output_does_not_abort_a_shutdown";
     let (reader, writer) = io::pipe().expect("a pipe");
     let shell = Shell(Place::new());
-    let mut command = shell.env();
-    command
-        .arg(std::env::current_exe().expect("a path"))
-        .args(["--exact", name, "--nocapture"]);
-    let mut child = Tool::start(command.env(CHILD, "").stdout(writer));
+    let mut command = test_command(Some(shell.env()), name);
+    let mut child = Process::start(command.env(CHILD, "").stdout(writer));
     says(&child, "listening");
     drop(reader);
     child.signal("HUP");
-    child.succeed(patience(30.0));
+    child.succeed(seconds(30));
 }
 
 #[test]
@@ -229,7 +227,7 @@ fn a_stall_is_reported_with_a_command_that_recovers_a_waiting_newcomer() {
     let lost_id = shell.status("lost")[0]["node"].clone();
     shell.output("map set MAP apple 45");
     let watcher = shell.start("map watch MAP");
-    let timeout = patience(5.0).as_secs_f64();
+    let timeout = seconds(5).as_secs_f64();
     let mut impatient = shell.start(&format!("map watch MAP --timeout {timeout}"));
     watcher.wait_lines(1);
     impatient.wait_lines(1);
@@ -241,7 +239,7 @@ fn a_stall_is_reported_with_a_command_that_recovers_a_waiting_newcomer() {
     let mut get = shell.start("map get MAP apple");
     assert_eq!(remedy(&newcomer), recover);
     assert_eq!(remedy(&get), recover);
-    assert_eq!(impatient.wait(patience(30.0)).code(), Some(124));
+    assert_eq!(impatient.wait(seconds(30)).code(), Some(124));
     let nodes = shell.status("-n shop");
     assert_eq!(nodes.len(), 3);
     assert!(nodes.iter().all(|node| node["in_memory"] == true));
@@ -255,7 +253,7 @@ fn a_stall_is_reported_with_a_command_that_recovers_a_waiting_newcomer() {
     let (any_network, _) = recover.split_once(" -n ").expect("a network");
     shell.fails(any_network, 1, "choose one with --network");
     shell.output(&format!("{recover} --yes"));
-    get.succeed(patience(30.0));
+    get.succeed(seconds(30));
     assert_eq!(get.lines(), ["45"]);
     says(&watcher, "the map has resumed");
     says(&newcomer, "the map continues");

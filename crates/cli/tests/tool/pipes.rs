@@ -1,8 +1,9 @@
 //! Input to output across processes.
 
 use {
-    crate::tool::{Place, Tool, assert_holds, create, noise, open, patience},
+    crate::tool::{Place, assert_holds, create, noise, open, wait_id},
     std::{fs, process::Stdio},
+    testkit::{Process, seconds},
 };
 
 /// Pipes a file through a publisher to three subscribers, who get what is expected.
@@ -13,21 +14,21 @@ fn pipe(bytes: &[u8], options: &[&str], expected: &[u8]) {
     let outputs: Vec<_> = (0..3)
         .map(|index| place.file(&format!("output{index}")))
         .collect();
-    let mut subscribers: Vec<Tool> = outputs
+    let mut subscribers: Vec<Process> = outputs
         .iter()
         .map(|output| {
             let mut command = place.command(&["sub", "-n", "pipe", "bytes", "--until-end"]);
-            Tool::start(command.stdout(create(output)))
+            Process::start(command.stdout(create(output)))
         })
         .collect();
     for subscriber in &subscribers {
-        subscriber.id();
+        wait_id(subscriber);
     }
     let mut command = place.command(&["pub", "-n", "pipe", "bytes"]);
-    let mut publisher = Tool::start(command.args(options).stdin(open(&input)));
-    publisher.succeed(patience(120.0));
+    let mut publisher = Process::start(command.args(options).stdin(open(&input)));
+    publisher.succeed(seconds(120));
     for (subscriber, output) in subscribers.iter_mut().zip(&outputs) {
-        subscriber.succeed(patience(30.0));
+        subscriber.succeed(seconds(30));
         assert_holds(output, expected);
     }
 }
@@ -54,7 +55,7 @@ fn who_subscribed_first_gets_all_that_any_publisher_sends_in_whole_lines() {
     let subscribe = || place.run(&["sub", "-n", "many", "lines", "--until-end"]);
     let mut subscribers = [subscribe(), subscribe(), subscribe()];
     for subscriber in &subscribers {
-        subscriber.id();
+        wait_id(subscriber);
     }
     let names = ["one", "two"];
     let texts = names.map(|name| {
@@ -67,13 +68,13 @@ fn who_subscribed_first_gets_all_that_any_publisher_sends_in_whole_lines() {
         let input = place.file(name);
         let text = &texts[usize::from(name == "two")];
         fs::write(&input, text).expect("written");
-        Tool::start(command.stdin(open(&input)))
+        Process::start(command.stdin(open(&input)))
     });
     for publisher in &mut publishers {
-        publisher.succeed(patience(60.0));
+        publisher.succeed(seconds(60));
     }
     for subscriber in &mut subscribers {
-        subscriber.succeed(patience(60.0));
+        subscriber.succeed(seconds(60));
         let lines = subscriber.wait_lines(2 * LINES);
         for (name, text) in names.iter().zip(&texts) {
             let of_one = lines.iter().filter(|line| line.starts_with(name));
@@ -123,12 +124,12 @@ fn a_selection_finds_the_same_lines_however_they_were_saved() {
             "celsius > 30",
         ];
         let mut subscriber = place.run(&select);
-        subscriber.id();
+        wait_id(&subscriber);
         let input = place.file("input");
         fs::write(&input, bytes).expect("written");
         let mut command = place.command(&["pub", "-n", "saved", "s"]);
-        Tool::start(command.stdin(open(&input))).succeed(patience(30.0));
-        subscriber.succeed(patience(30.0));
+        Process::start(command.stdin(open(&input))).succeed(seconds(30));
+        subscriber.succeed(seconds(30));
         assert_eq!(subscriber.wait_lines(2), [lines[0], lines[4]], "{form}");
         let said = subscriber.said();
         let counted = said
@@ -161,7 +162,7 @@ fn only_selected_lines_are_sent_and_a_count_ends_it() {
         "celsius >= 0 sample 1/2",
     ]);
     let mut command = place.command(&["pub", "-n", "select", "readings", "--wait", "2"]);
-    let mut publisher = Tool::start(command.stdin(Stdio::piped()));
+    let mut publisher = Process::start(command.stdin(Stdio::piped()));
     let lines = [
         r#"{"site": "oslo", "celsius": 31}"#,
         r#"{"site": "oslo", "celsius": 3}"#,
@@ -172,11 +173,11 @@ fn only_selected_lines_are_sent_and_a_count_ends_it() {
         r#"{"site": "rome", "celsius": 40}"#,
     ];
     assert!(publisher.write(&(lines.join("\n") + "\n")));
-    warm.succeed(patience(30.0));
+    warm.succeed(seconds(30));
     assert_eq!(warm.wait_lines(2), [lines[0], lines[4]]);
     publisher.close_input();
-    publisher.succeed(patience(30.0));
-    sampled.succeed(patience(30.0));
+    publisher.succeed(seconds(30));
+    sampled.succeed(seconds(30));
     assert_eq!(sampled.wait_lines(3), [lines[0], lines[3], lines[6]]);
 }
 
@@ -193,7 +194,7 @@ fn late_subscribers_get_the_last_items() {
         "--history",
         "10",
     ]);
-    let mut publisher = Tool::start(command.stdin(Stdio::piped()));
+    let mut publisher = Process::start(command.stdin(Stdio::piped()));
     assert!(publisher.write("one\ntwo\nthree\nfour\n"));
     let early = place.run(&["sub", "-n", "late", "news", "--where", "last 4"]);
     early.wait_lines(4);
@@ -209,8 +210,8 @@ fn late_subscribers_get_the_last_items() {
     late.wait_lines(2);
     assert!(publisher.write("five\n"));
     publisher.close_input();
-    publisher.succeed(patience(30.0));
-    late.succeed(patience(30.0));
+    publisher.succeed(seconds(30));
+    late.succeed(seconds(30));
     assert_eq!(late.wait_lines(3), ["two", "four", "five"]);
 }
 
@@ -226,11 +227,11 @@ fn whoever_writes_ends_quietly_when_its_reader_leaves_though_nothing_more_comes(
     ] {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         let mut command = place.command(args);
-        let mut tool = Tool::start(command.stdout(writer));
+        let mut tool = Process::start(command.stdout(writer));
         // The command holds the writing end for further processes.
         drop(command);
         drop(reader);
-        tool.succeed(patience(10.0));
+        tool.succeed(seconds(10));
         let said = tool.said();
         let is_note = |line: &String| line.starts_with("mosaik: ") && !line.contains("pipe");
         assert!(said.iter().all(is_note), "{args:?}: {said:#?}");

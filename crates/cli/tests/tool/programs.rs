@@ -1,7 +1,7 @@
 //! The tool among programs that use the library.
 
 use {
-    crate::tool::{Place, Tool, patience},
+    crate::tool::Place,
     mosaik::{
         Datum, Network, StreamId,
         futures::{SinkExt, StreamExt},
@@ -9,6 +9,7 @@ use {
     },
     serde::{Deserialize, Serialize},
     std::process::Stdio,
+    testkit::{Process, seconds},
     tokio::time::timeout,
 };
 
@@ -49,10 +50,10 @@ async fn shown<D: Datum>(items: Vec<D>, options: &[&str]) -> Vec<String> {
         }
         producer.finish().await.expect("everything arrives");
     };
-    let sent = timeout(patience(30.0), sending).await;
+    let sent = timeout(seconds(30), sending).await;
     assert!(sent.is_ok(), "{:#?}", subscriber.said());
     let subscriber = tokio::task::spawn_blocking(move || {
-        subscriber.succeed(patience(30.0));
+        subscriber.succeed(seconds(30));
         subscriber
     });
     let subscriber = subscriber.await.expect("it ends well");
@@ -96,11 +97,11 @@ async fn a_program_reads_published_lines_as_texts_or_bytes() {
         .build();
     let join: Vec<&str> = join.iter().map(String::as_str).collect();
     let mut command = place.command(&[&["pub", "lines"], &join[..]].concat());
-    let mut publisher = Tool::start(command.stdin(Stdio::piped()));
+    let mut publisher = Process::start(command.stdin(Stdio::piped()));
     assert!(publisher.write("größe\r\n\n21.5"));
     publisher.close_input();
     let expected = ["größe", "", "21.5"];
-    let limit = patience(30.0);
+    let limit = seconds(30);
     let read = async {
         tokio::join!(
             texts.take(3).collect::<Vec<_>>(),
@@ -110,7 +111,7 @@ async fn a_program_reads_published_lines_as_texts_or_bytes() {
     let (texts, bytes) = timeout(limit, read).await.expect("three lines");
     assert_eq!(texts, expected);
     assert_eq!(bytes, expected);
-    let ended = tokio::task::spawn_blocking(move || publisher.succeed(patience(30.0)));
+    let ended = tokio::task::spawn_blocking(move || publisher.succeed(seconds(30)));
     ended.await.expect("it ends well");
     network.close().await;
 }

@@ -1,7 +1,7 @@
 //! `mosaik relay`, and commands that reach each other through one. More is tested with the library.
 
 use {
-    crate::tool::{Place, Tool, patience, piped},
+    crate::tool::Place,
     mosaik::{Digest, SecretKey},
     std::{
         fs,
@@ -9,6 +9,7 @@ use {
         net::TcpStream,
         process::Stdio,
     },
+    testkit::{Process, piped, seconds},
 };
 
 /// The status that a relay answers a request with.
@@ -31,7 +32,7 @@ fn a_relay_runs_until_it_is_told_to_end_and_says_what_is_wrong_with_its_files() 
         "1",
         path(&place.file("office.key")),
     ]);
-    made.succeed(patience(10.0));
+    made.succeed(seconds(10));
     // As an editor on Windows saves it.
     let text = format!("\u{feff}{}\r\n", made.lines().join("\r\n"));
     fs::write(&keys, text).expect("a file");
@@ -49,7 +50,7 @@ fn a_relay_runs_until_it_is_told_to_end_and_says_what_is_wrong_with_its_files() 
     let address = address.expect("an address");
     assert!(get(address, "/healthz").starts_with("HTTP/1.1 200"));
     relay.terminate();
-    relay.succeed(patience(10.0));
+    relay.succeed(seconds(10));
 
     let missing = place.file("missing.pem");
     for (args, expected) in [
@@ -66,7 +67,7 @@ fn a_relay_runs_until_it_is_told_to_end_and_says_what_is_wrong_with_its_files() 
     ] {
         let args = [&["relay", "--listen", "127.0.0.1:0"], &args[..]].concat();
         let mut failed = place.run(&args);
-        assert_eq!(failed.wait(patience(10.0)).code(), Some(1), "{args:?}");
+        assert_eq!(failed.wait(seconds(10)).code(), Some(1), "{args:?}");
         let said = failed.said().join("\n");
         assert!(said.contains(expected), "{said}");
     }
@@ -77,7 +78,7 @@ fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
     let place = Place::new();
     let key = place.file("office.key");
     let mut made = place.run(&["ticket", "key", "--id", "1", path(&key)]);
-    made.succeed(patience(10.0));
+    made.succeed(seconds(10));
     let keys = place.file("office.jwks");
     fs::write(&keys, made.lines().join("\n")).expect("a file");
     let args = ["relay", "--listen", "127.0.0.1:0", "--tickets", path(&keys)];
@@ -89,7 +90,7 @@ fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
         let secret = SecretKey::from_bytes(Digest::from(name).as_bytes());
         let id = secret.public().to_string();
         let mut issued = place.run(&["ticket", "issue", "--key", path(&key), "--peer", &id]);
-        issued.succeed(patience(10.0));
+        issued.succeed(seconds(10));
         let ticket = place.file(&format!("{name}.ticket"));
         fs::write(&ticket, format!("{}\r\n", issued.lines()[0])).expect("a file");
         (name, id, path(&ticket).to_owned())
@@ -104,15 +105,15 @@ fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
             more,
         ]
         .concat();
-        Tool::start(piped(&mut place.command(&args)).stdin(Stdio::piped()))
+        Process::start(piped(&mut place.command(&args)).stdin(Stdio::piped()))
     };
     let mut subscriber = isolated("sub", &reader, &["news", "--count", "1"]);
     let mut publisher = isolated("pub", &writer, &["news", "--peer", &reader.1]);
     assert!(publisher.write("hello\n"));
     publisher.close_input();
-    subscriber.succeed(patience(60.0));
+    subscriber.succeed(seconds(60));
     assert_eq!(subscriber.lines(), ["hello"]);
-    publisher.succeed(patience(60.0));
+    publisher.succeed(seconds(60));
 }
 
 fn path(file: &std::path::Path) -> &str {

@@ -1,8 +1,9 @@
 //! Tickets from a shell.
 
 use {
-    crate::tool::{Place, patience},
+    crate::tool::Place,
     std::{fs, os::unix::fs::PermissionsExt},
+    testkit::seconds,
 };
 
 const PEER: &str = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
@@ -10,7 +11,7 @@ const PEER: &str = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707
 /// Runs the tool to its end; answers whether it went well, and what it wrote or said.
 fn run(place: &Place, args: &[&str]) -> (bool, String) {
     let mut tool = place.run(args);
-    let is_ok = tool.wait(patience(30.0)).success();
+    let is_ok = tool.wait(seconds(30)).success();
     let lines = if is_ok { tool.lines() } else { tool.said() };
     (is_ok, lines.join("\n"))
 }

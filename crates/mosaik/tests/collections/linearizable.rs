@@ -6,14 +6,7 @@
 //! theirs. Where the kernel permits no network namespaces, nobody is cut off.
 
 use {
-    crate::{
-        router::{self, Router},
-        support::{
-            groups::Directory,
-            linearizable::{Asked, Operation, explain},
-            patience,
-        },
-    },
+    crate::support::groups::Directory,
     core::{num::NonZero, time::Duration},
     mosaik::{
         Digest, Network, SecretKey,
@@ -23,16 +16,22 @@ use {
         iroh::EndpointAddr,
         network::Preset,
     },
+    mosaik_sim::linearizability::{Model, Span, Verdict, check},
     serde::{Deserialize, Serialize},
     std::{
         collections::{BTreeMap, BTreeSet},
-        io::{BufRead, BufReader, Read, Write},
-        process::{Child, Command, Stdio},
+        io::{Read, Write},
+        process::Stdio,
         sync::{
             Arc, Condvar, Mutex,
             atomic::{AtomicBool, AtomicU64, Ordering},
         },
         time::{Instant, SystemTime, UNIX_EPOCH},
+    },
+    testkit::{
+        ChildGuard, for_each_line, or_skip,
+        router::{self, Router},
+        seconds, test_command,
     },
 };
 
@@ -113,15 +112,21 @@ enum Answer {
     Applied(bool),
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Answered(Call, Option<Answer>);
+/// The sequential specification of every [`Thing`].
+struct Registers;
 
-impl Operation for Answered {
+impl Model for Registers {
     type State = State;
+    type Call = Call;
+    type Reply = Answer;
 
-    fn follow(&self, (values, fence): &State) -> Option<State> {
+    fn initial() -> State {
+        State::default()
+    }
+
+    fn step((values, fence): &State, call: &Call, reply: Option<&Answer>) -> Option<State> {
         let before = (*values, *fence);
-        let (after, answer) = match self.0 {
+        let (after, answer) = match *call {
             Call::Read(at) => (before, Answer::Value(values[at])),
             Call::Write(expected, new) => {
                 let applied = (0..2).all(|at| expected[at].is(values[at]));
@@ -132,8 +137,24 @@ impl Operation for Answered {
             Call::Fenced(token, _) if token < *fence => (before, Answer::Applied(false)),
             Call::Fenced(token, value) => (([Some(value), None], token), Answer::Applied(true)),
         };
-        self.1.is_none_or(|given| given == answer).then_some(after)
+        reply.is_none_or(|given| *given == answer).then_some(after)
     }
+}
+
+/// Checks that a history is linearizable. The error shows where the longest valid order ends.
+fn explain(history: &[Span<Call, Answer>]) -> Result<(), String> {
+    let longest = match check::<Registers>(history, u64::MAX) {
+        Verdict::Linearizable => return Ok(()),
+        Verdict::Violated { longest } => longest,
+        Verdict::TooHard => unreachable!("the search has no step limit"),
+    };
+    let last = &longest[longest.len().saturating_sub(2 * CLIENTS)..];
+    let last: Vec<_> = last.iter().map(|at| &history[*at]).collect();
+    let rest = (0..history.len()).filter(|at| !longest.contains(at));
+    let mut rest: Vec<_> = rest.map(|at| &history[at]).collect();
+    rest.sort_by_key(|span| span.start);
+    rest.truncate(2 * CLIENTS);
+    Err(format!("no valid order continues {last:#?} with {rest:#?}"))
 }
 
 /// The things whose histories are told apart.
@@ -568,25 +589,23 @@ impl Heard {
 /// The members of one run.
 struct Members {
     network: Digest,
+    /// Declared before `place`, so that the processes are killed before it is removed.
+    processes: [Option<ChildGuard>; MEMBERS],
     place: Directory,
     router: Option<Router>,
-    processes: [Option<Child>; MEMBERS],
     lives: [u64; MEMBERS],
     heard: Arc<(Mutex<Heard>, Condvar)>,
 }
 
 impl Members {
     fn start() -> Self {
-        let router = Router::new(MEMBERS);
-        if let Err(why) = &router {
-            println!("nobody is cut off, network namespaces are not permitted here: {why}");
-        }
+        let router = or_skip("network namespaces for partitions", Router::new(MEMBERS));
         let place = Directory::new();
         std::fs::create_dir_all(place.0.join("run")).expect("a directory");
         let mut this = Self {
             network: Digest::random(),
             place,
-            router: router.ok(),
+            router,
             processes: [const { None }; MEMBERS],
             lives: [0; MEMBERS],
             heard: Arc::default(),
@@ -605,25 +624,16 @@ impl Members {
         };
         self.lives[member] += 1;
         self.heard.0.lock().expect("not poisoned").answers[member] = 0;
-        let program = std::env::current_exe().expect("a path");
-        let mut command = match &self.router {
-            Some(router) => {
-                let mut command = router.enter(member);
-                command.arg(program);
-                command
-            }
-            None => Command::new(program),
-        };
-        let mut child = command
-            .args(["--exact", "linearizable::member", "--nocapture"])
+        let launcher = self.router.as_ref().map(|router| router.enter(member));
+        let mut command = test_command(launcher, "linearizable::member");
+        command
             .env(ROLE, serde_json::to_string(&identity).expect("it encodes"))
             .env("MOSAIK_RUNTIME_DIR", self.place.0.join("run"))
             .env_remove("MOSAIK_PRESET")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("a process starts");
+            .stderr(Stdio::piped());
+        let mut child = ChildGuard::spawn(&mut command);
         self.listen(member, child.stdout.take().expect("it is piped"));
         self.listen(member, child.stderr.take().expect("it is piped"));
         self.processes[member] = Some(child);
@@ -631,18 +641,15 @@ impl Members {
 
     fn listen(&self, member: usize, lines: impl Read + Send + 'static) {
         let heard = Arc::clone(&self.heard);
-        std::thread::spawn(move || {
-            for line in BufReader::new(lines).lines().map_while(Result::ok) {
-                heard.0.lock().expect("not poisoned").take(member, &line);
-                heard.1.notify_all();
-            }
+        for_each_line(lines, move |line| {
+            heard.0.lock().expect("not poisoned").take(member, &line);
+            heard.1.notify_all();
         });
     }
 
     fn kill(&mut self, member: usize) {
         let mut process = self.processes[member].take().expect("it lives");
-        process.kill().expect("it is ours");
-        process.wait().expect("it has ended");
+        process.kill_and_wait();
     }
 
     fn pause(&self, member: usize, signal: rustix::process::Signal) {
@@ -660,7 +667,7 @@ impl Members {
 
     fn wait(&self, what: &str, is_so: impl Fn(&Heard) -> bool) {
         let (heard, bell) = &*self.heard;
-        let deadline = Instant::now() + patience(60);
+        let deadline = Instant::now() + seconds(60);
         let mut heard = heard.lock().expect("not poisoned");
         while !is_so(&heard) {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -731,17 +738,17 @@ impl Members {
             [first; MEMBERS - 1],
             "versions and contents are equal"
         );
-        let mut histories = BTreeMap::<Thing, Vec<Asked<Answered>>>::new();
+        let mut histories = BTreeMap::<Thing, Vec<Span<Call, Answer>>>::new();
         for (id, (at, thing, call)) in &heard.asked {
             let told = heard.told.get(id);
             let is_read = matches!(call, Call::Read(_));
             if heard.refused.contains(id) || told.is_none() && is_read {
                 continue;
             }
-            histories.entry(*thing).or_default().push(Asked {
-                operation: Answered(*call, told.map(|(_, answer)| *answer)),
-                at: *at,
-                answered: told.map(|(at, _)| *at),
+            histories.entry(*thing).or_default().push(Span {
+                call: *call,
+                start: *at,
+                end: told.copied(),
             });
         }
         let held: Vec<_> = heard.held.values().collect();
@@ -753,16 +760,6 @@ impl Members {
             }
         }
         heard.told.len()
-    }
-}
-
-impl Drop for Members {
-    fn drop(&mut self) {
-        for process in self.processes.iter_mut().flatten() {
-            // It may have ended by itself.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
     }
 }
 
@@ -787,10 +784,10 @@ fn some_order_explains_what_all_clients_are_told_whatever_happens_to_members() {
 
 #[test]
 fn what_no_order_explains_is_found() {
-    let asked = |call, answer, at, answered| Asked {
-        operation: Answered(call, Some(answer)),
-        at,
-        answered: Some(answered),
+    let asked = |call, answer, at, answered| Span {
+        call,
+        start: at,
+        end: Some((answered, answer)),
     };
     let write = |value, at, answered| {
         let call = Call::one(Expected::Anything, Some(value));
@@ -810,7 +807,7 @@ fn what_no_order_explains_is_found() {
     let back = [write(1, 0, 10), read(Some(1), 1, 2), read(None, 3, 4)];
     explain(&back).expect_err("what was read once stays");
     let mut lost = write(1, 0, 1);
-    (lost.answered, lost.operation.1) = (None, None);
+    lost.end = None;
     for value in [None, Some(1)] {
         explain(&[lost.clone(), read(value, 5, 6)]).expect("nobody knows what became of it");
     }

@@ -12,15 +12,10 @@ mod lifecycle;
 mod linearizable;
 mod locks;
 mod named_locks;
-#[path = "../support/namespace.rs"]
-mod namespace;
 mod outcomes;
 mod permits;
 mod processes;
 mod refusals;
-#[allow(dead_code, reason = "other tests cut more")]
-#[path = "../processes/router.rs"]
-mod router;
 #[path = "../support/mod.rs"]
 mod support;
 mod transactions;

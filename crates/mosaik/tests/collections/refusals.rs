@@ -31,7 +31,7 @@ async fn a_writer_without_a_ticket_is_not_allowed_and_joins_once_it_has_one() {
     let keeper = node(network).await;
     let kept = keep(&keeper).await;
     let guest = node_knowing(network, &keeper).await;
-    let bootstrap_delay = crate::support::patience(3);
+    let bootstrap_delay = testkit::seconds(3);
     let map = guarded(
         &guest,
         config(ConsensusConfig {

@@ -16,8 +16,9 @@ use {
     std::{
         io::{BufRead, BufReader, Write},
         path::Path,
-        process::{Command, Stdio},
+        process::Stdio,
     },
+    testkit::{ChildGuard, test_command},
 };
 
 /// Where a process keeps what it has; set in its environment only.
@@ -103,14 +104,12 @@ async fn pair() {
 /// Runs a process in `place` until `is_enough` says so of what it says; says how many entries
 /// it was acknowledged, if it said so.
 fn live(process: &str, place: &Path, mut is_enough: impl FnMut(&str) -> bool) -> Option<u64> {
-    let program = std::env::current_exe().expect("this program");
-    let mut child = Command::new(program)
-        .args(["--exact", process, "--nocapture"])
+    let mut command = test_command(None, process);
+    command
         .env(PLACE, place)
         .stdout(Stdio::piped())
-        .stderr(Stdio::inherit())
-        .spawn()
-        .expect("a process");
+        .stderr(Stdio::inherit());
+    let mut child = ChildGuard::spawn(&mut command);
     let out = BufReader::new(child.stdout.take().expect("piped"));
     let (mut acknowledged, mut enough) = (None, false);
     for line in out.lines() {
@@ -126,8 +125,7 @@ fn live(process: &str, place: &Path, mut is_enough: impl FnMut(&str) -> bool) ->
             break;
         }
     }
-    child.kill().expect("killed");
-    child.wait().expect("ended");
+    child.kill_and_wait();
     assert!(enough, "it ended by itself");
     acknowledged
 }

@@ -11,7 +11,8 @@ use {
     },
     n0_mainline::Testnet,
     std::time::{Duration, Instant},
-    support::{isolated, network_id, patience, until},
+    support::{isolated, network_id, until},
+    testkit::seconds,
 };
 
 async fn dht() -> Testnet {
@@ -43,7 +44,7 @@ async fn grow(nodes: &mut Vec<Network>, count: usize, network: Digest, dht: &Tes
     // 35 nodes in one process shake hands for a while where others need the processors too.
     while !nodes.iter().all(knows_all) {
         assert!(
-            started.elapsed() < patience(180),
+            started.elapsed() < seconds(180),
             "they do not find each other"
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -112,7 +113,7 @@ async fn a_dht_that_is_gone_keeps_nobody_from_starting_and_is_told() {
     let started = Instant::now();
     let discovery = Config::builder().with_private_dht([address]);
     let node = start(network_id(), discovery).await;
-    assert!(started.elapsed() < patience(1), "it waited for the DHT");
+    assert!(started.elapsed() < seconds(1), "it waited for the DHT");
     let dht = node.discovery().dht();
     until("it says that nobody answers", || {
         let problem = dht.borrow().problem.clone();

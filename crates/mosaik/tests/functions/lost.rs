@@ -2,7 +2,7 @@
 //! may run twice.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, nodes, patience, until, within},
+    crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
     futures::future::join_all,
     mosaik::{
         Digest,
@@ -20,6 +20,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    testkit::seconds,
 };
 
 const WORK: FunctionDef<u32, u32> = FunctionDef::with_function_id(mosaik::id!("work"));
@@ -165,7 +166,7 @@ async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_the
     assert_eq!(runs.load(Ordering::SeqCst), 1);
 
     // The one that has it ends, and the others do not begin again.
-    let lost = caller.request(0).key("lost").timeout(patience(3));
+    let lost = caller.request(0).key("lost").timeout(seconds(3));
     let end = async {
         until("it began", || runs.load(Ordering::SeqCst) == 2).await;
         handlers.retain(|(handler, _)| handler.stats().inflight() == 0);

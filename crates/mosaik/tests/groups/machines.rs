@@ -3,7 +3,7 @@
 use {
     crate::support::{
         groups::{late, quick, together},
-        network_id, node, node_knowing, nodes, patience, until, within,
+        network_id, node, node_knowing, nodes, until, within,
     },
     core::{num::NonZero, time::Duration},
     mosaik::{
@@ -16,6 +16,7 @@ use {
         tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
     },
     std::time::SystemTime,
+    testkit::seconds,
 };
 
 /// What a machine saw while it applied a command.
@@ -302,7 +303,7 @@ async fn a_bond_ends_when_the_ticket_that_admitted_it_is_withdrawn() {
     until("bonded", || groups[0].bonds().contains_peer(&peer)).await;
     let bond = groups[0].bonds().get(&peer).expect("it is there");
     nodes[1].discovery().remove_tickets_of(CLASS.into());
-    let ended = tokio::time::timeout(patience(5), bond.terminated()).await;
+    let ended = tokio::time::timeout(seconds(5), bond.terminated()).await;
     let reason = ended.expect("within the time that is promised");
     assert!(reason.to_string().contains("NotAllowed"), "{reason}");
     // It comes back with its ticket.

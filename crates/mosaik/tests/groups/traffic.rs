@@ -3,7 +3,7 @@
 use {
     crate::support::{
         groups::{join_with, sum, together},
-        network_id, nodes, patience, until, within,
+        network_id, nodes, until, within,
     },
     futures::future::join_all,
     mosaik::{
@@ -14,6 +14,7 @@ use {
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    testkit::seconds,
     tokio::sync::Barrier,
 };
 
@@ -53,8 +54,8 @@ impl StateMachine for Scale {
 /// else to do.
 fn patient(members: usize) -> ConsensusConfig {
     ConsensusConfig {
-        forward_timeout: patience(60),
-        query_timeout: patience(60),
+        forward_timeout: seconds(60),
+        query_timeout: seconds(60),
         ..together(members)
     }
 }

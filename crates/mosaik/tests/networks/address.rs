@@ -3,15 +3,16 @@
 use {
     crate::{
         nat::{end, pair},
-        process::{Process, seconds},
+        process::Process,
         world::Site,
     },
     std::time::{Duration, Instant},
+    testkit::seconds,
 };
 
 /// How soon a node has to be back once it has an interface. It should take 5 s, and more on a busy machine;
 /// if nothing were done about it, the transport would notice after 30 s.
-const SOON: u64 = 25;
+const SOON: u32 = 25;
 
 fn back(receiver: &Process, since: Instant) {
     receiver.wait_at_work(seconds(SOON));

@@ -5,8 +5,6 @@
 //! permission that is missing is skipped, with a message.
 
 mod address;
-#[path = "../support/namespace.rs"]
-mod namespace;
 mod nat;
 mod process;
 mod program;

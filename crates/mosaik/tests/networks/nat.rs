@@ -1,9 +1,12 @@
 //! Routers with NAT between two nodes, and lines that lose and delay packets.
 
-use crate::{
-    process::{Process, seconds},
-    program::{Node, Said},
-    world::{Site, World},
+use {
+    crate::{
+        process::Process,
+        program::{Node, Said},
+        world::{Site, World},
+    },
+    testkit::{or_skip, seconds},
 };
 
 /// A relay, a machine with a sender, and one with a receiver that knows the sender's id alone.
@@ -15,13 +18,7 @@ pub(crate) struct Pair {
 }
 
 pub(crate) fn pair(sites: [Site; 2], relays: u8) -> Option<Pair> {
-    let world = match World::new() {
-        Ok(world) => world,
-        Err(why) => {
-            println!("SKIPPED, there can be no internet of the test's own here: {why}");
-            return None;
-        }
-    };
+    let world = or_skip("network namespaces and nft", World::new())?;
     let relay_machines: Vec<_> = (0..relays)
         .map(|number| world.machine(number, Site::Public))
         .collect();

@@ -6,72 +6,57 @@ use {
         world::Machine,
     },
     std::{
-        io::{BufRead, BufReader},
-        path::PathBuf,
-        process::{Child, Command, Stdio},
+        process::Stdio,
         sync::{
             Arc, Mutex,
             mpsc::{Receiver, channel},
         },
         time::{Duration, Instant},
     },
+    testkit::{ChildGuard, TempDir, for_each_line, seconds, test_command},
 };
-
-/// So many seconds on a machine of usual load; `TIME_FACTOR` stretches it.
-pub(crate) fn seconds(seconds: u64) -> Duration {
-    let factor = std::env::var("TIME_FACTOR").ok();
-    let factor = factor.and_then(|text| text.parse::<f64>().ok());
-    Duration::from_secs(seconds).mul_f64(factor.unwrap_or(1.0).max(0.1))
-}
 
 /// A process, and what it says.
 pub(crate) struct Process {
-    pub(crate) child: Child,
+    child: ChildGuard,
     said: Receiver<Said>,
     /// How it has last reached the other node, also if nobody has waited for that.
     path: Arc<Mutex<String>>,
-    place: PathBuf,
+    place: TempDir,
 }
 
 impl Process {
     /// Starts one, and waits until it serves.
     pub(crate) fn start(machine: &Machine, order: &Order) -> Self {
-        let place = std::env::temp_dir().join(format!("mosaik-{}", mosaik::Digest::random()));
-        std::fs::create_dir_all(&place).expect("a place");
-        let log = std::fs::File::create(place.join("log")).expect("a log");
-        let mut command = machine.host.enter();
-        let mut child = command
-            .arg(std::env::current_exe().expect("this test"))
-            .args(["--exact", "program::process", "--nocapture"])
+        let place = TempDir::new("networks");
+        let log = std::fs::File::create(place.file("log")).expect("a log");
+        let mut command = test_command(Some(machine.host.enter()), "program::process");
+        command
             .env(ORDER, serde_json::to_string(order).expect("plain data"))
             // Processes of one machine find each other by files, and these are on several.
-            .env("MOSAIK_RUNTIME_DIR", &place)
+            .env("MOSAIK_RUNTIME_DIR", place.path())
             .env(
                 "RUST_LOG",
                 std::env::var("TEST_TRACE").unwrap_or("info".into()),
             )
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()
-            .expect("it starts");
-        let output = BufReader::new(child.stdout.take().expect("it is piped"));
+            .stderr(log);
+        let mut child = ChildGuard::spawn(&mut command);
+        let output = child.stdout.take().expect("it is piped");
         let (sender, said) = channel();
         let path = Arc::new(Mutex::new(String::new()));
         let last_path = Arc::clone(&path);
-        std::thread::spawn(move || {
-            for line in output.lines().map_while(Result::ok) {
-                let Some((_, said)) = line.split_once(MARK) else {
-                    continue;
-                };
-                let said = serde_json::from_str(said).expect("what it says");
-                if let Said::Path { text, .. } = &said {
-                    last_path.lock().expect("a path").clone_from(text);
-                }
-                if sender.send(said).is_err() {
-                    return;
-                }
+        for_each_line(output, move |line| {
+            let Some((_, said)) = line.split_once(MARK) else {
+                return;
+            };
+            let said = serde_json::from_str(said).expect("a JSON message");
+            if let Said::Path { text, .. } = &said {
+                last_path.lock().expect("a path").clone_from(text);
             }
+            // The receiver is gone once the test has dropped the process.
+            let _ = sender.send(said);
         });
         let process = Self {
             child,
@@ -100,10 +85,10 @@ impl Process {
     pub(crate) fn wait_for(
         &self,
         what: &str,
-        patience: Duration,
+        timeout: Duration,
         mut is_it: impl FnMut(&Said) -> bool,
     ) -> Said {
-        let limit = Instant::now() + patience;
+        let limit = Instant::now() + timeout;
         loop {
             let left = limit.saturating_duration_since(Instant::now());
             match self.said.recv_timeout(left) {
@@ -141,8 +126,7 @@ impl Process {
 
     /// Ends the process without letting it do anything about that.
     pub(crate) fn kill(&mut self) {
-        self.child.kill().expect("it runs");
-        self.child.wait().expect("it ends");
+        self.child.kill_and_wait();
     }
 
     /// Forgets what it has said until now.
@@ -155,17 +139,17 @@ impl Process {
     }
 
     /// Waits until it has received something that it had not.
-    pub(crate) fn wait_numbers(&self, patience: Duration) {
+    pub(crate) fn wait_numbers(&self, timeout: Duration) {
         self.forget();
         let is_number = |said: &Said| matches!(said, Said::Numbers(_));
-        self.wait_for("more numbers", patience, is_number);
+        self.wait_for("more numbers", timeout, is_number);
     }
 
     /// Waits until it receives numbers again, and writes to the map again.
-    pub(crate) fn wait_at_work(&self, patience: Duration) {
+    pub(crate) fn wait_at_work(&self, timeout: Duration) {
         self.forget();
         let (mut receives, mut writes) = (false, false);
-        self.wait_for("numbers and writes", patience, |said| {
+        self.wait_for("numbers and writes", timeout, |said| {
             receives |= matches!(said, Said::Numbers(_));
             writes |= *said == Said::Written;
             receives && writes
@@ -188,22 +172,10 @@ impl Process {
 
     /// Stops the process, or lets it go on.
     pub(crate) fn signal(&self, signal: &str) {
-        let id = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-s", signal, &id]).status();
-        assert!(sent.expect("there is a `kill`").success());
+        self.child.signal(signal);
     }
 
     fn logged(&self) -> String {
-        std::fs::read_to_string(self.place.join("log")).unwrap_or_default()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        // Only files of the test are left there.
-        let _ = std::fs::remove_dir_all(&self.place);
+        std::fs::read_to_string(self.place.file("log")).unwrap_or_default()
     }
 }

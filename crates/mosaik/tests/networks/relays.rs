@@ -3,15 +3,16 @@
 use {
     crate::{
         nat::{end, pair},
-        process::{Process, seconds},
+        process::Process,
         program::Said,
         world::Site,
     },
     std::time::{Duration, Instant},
+    testkit::seconds,
 };
 
 /// How soon nodes go on through another relay. It should take 5 s, and more on a busy machine.
-const SOON: u64 = 20;
+const SOON: u32 = 20;
 
 /// The path that a node tells of next.
 fn path(process: &Process, direct: bool) -> String {

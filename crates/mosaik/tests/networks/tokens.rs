@@ -1,7 +1,6 @@
 //! What a node shows to its relay while it runs. All of this is on loopback.
 
 use {
-    crate::process::seconds,
     mosaik::{
         Digest, Network, SecretKey,
         network::{Preset, RelayHealth, RelayMode, RelayTokenError},
@@ -12,6 +11,7 @@ use {
         net::SocketAddr,
         time::{Duration, Instant, SystemTime},
     },
+    testkit::seconds,
 };
 
 const NETWORK: &str = "tokens";

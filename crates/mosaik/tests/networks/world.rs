@@ -1,6 +1,6 @@
 //! An internet of the test's own: a router in the middle, and sites around it.
 
-use crate::namespace::Namespace;
+use testkit::Namespace;
 
 /// What leads from a site into the internet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -133,7 +133,7 @@ async fn a_subscription_ends_when_the_ticket_that_admitted_it_expires() {
     assert_eq!(ended(&mut events).await, "NotAllowed");
     assert!(Instant::now() >= expires, "not before it expires");
     assert!(
-        Instant::now() < expires + crate::support::patience(5),
+        Instant::now() < expires + testkit::seconds(5),
         "and within 5 s of it"
     );
     within("the channel ends", connected.disconnected()).await;

@@ -26,7 +26,7 @@ async fn starting_waits_for_nothing_outside() {
         fastest = fastest.min(start.elapsed());
         network.close().await;
     }
-    assert!(fastest < crate::support::patience(1), "{fastest:?}");
+    assert!(fastest < testkit::seconds(1), "{fastest:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

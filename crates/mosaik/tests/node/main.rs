@@ -9,9 +9,6 @@ mod ending;
 mod hostile;
 mod hostile_limits;
 mod lifecycle;
-#[path = "../support/namespace.rs"]
-#[cfg(target_os = "linux")]
-mod namespace;
 #[cfg(target_os = "linux")]
 mod offline;
 mod substreams;

@@ -2,15 +2,14 @@
 //! own binary, started again to run one node.
 
 use {
-    crate::{namespace::Namespace, support::patience},
     mosaik::Network,
     std::{
-        io::{BufRead, BufReader, Write},
-        path::{Path, PathBuf},
-        process::{Child, Command, Stdio},
-        sync::mpsc::{Receiver, channel},
+        io::Write,
+        path::Path,
+        process::Stdio,
         time::{Duration, Instant},
     },
+    testkit::{Namespace, Process, TempDir, or_skip, piped, seconds, test_command},
 };
 
 const NETWORK: &str = "MOSAIK_TEST_OFFLINE_NODE";
@@ -46,76 +45,25 @@ fn node() {
     });
 }
 
-/// A node in a namespace, and what it says.
-struct Node {
-    child: Child,
-    known: Receiver<usize>,
-    log: PathBuf,
+fn start_node(machine: &Namespace, place: &Path, network: &str) -> Process {
+    std::fs::create_dir_all(place).expect("a runtime directory");
+    let mut command = test_command(Some(machine.enter()), "offline::node");
+    piped(&mut command)
+        .env(NETWORK, network)
+        .env("MOSAIK_RUNTIME_DIR", place)
+        .env_remove("MOSAIK_PRESET")
+        .env_remove("RUST_LOG")
+        .stdin(Stdio::piped());
+    Process::start(&mut command)
 }
 
-impl Node {
-    fn start(machine: &Namespace, place: &Path, network: &str) -> Self {
-        std::fs::create_dir_all(place).expect("a place");
-        let log = place.join(format!("{}.log", mosaik::Digest::random()));
-        let mut command: Command = machine.enter();
-        let mut child = command
-            .arg(std::env::current_exe().expect("this test"))
-            .args(["--exact", "offline::node", "--nocapture"])
-            .env(NETWORK, network)
-            .env("MOSAIK_RUNTIME_DIR", place)
-            .env_remove("MOSAIK_PRESET")
-            .env_remove("RUST_LOG")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(std::fs::File::create(&log).expect("a log"))
-            .spawn()
-            .expect("it starts");
-        let output = BufReader::new(child.stdout.take().expect("it is piped"));
-        let (sender, known) = channel();
-        std::thread::spawn(move || {
-            for line in output.lines().map_while(Result::ok) {
-                if let Some((_, count)) = line.split_once("node: knows ")
-                    && sender.send(count.parse().expect("a number")).is_err()
-                {
-                    return;
-                }
-            }
-        });
-        Self { child, known, log }
-    }
-
-    fn wait_knows(&self, others: usize, limit: Instant) {
-        loop {
-            let left = limit.saturating_duration_since(Instant::now());
-            match self.known.recv_timeout(left) {
-                Ok(known) if known == others => return,
-                Ok(_) => {}
-                Err(why) => panic!(
-                    "does not know {others} others, {why}; it logged:\n{}",
-                    self.logged()
-                ),
-            }
-        }
-    }
-
-    fn logged(&self) -> String {
-        std::fs::read_to_string(&self.log).expect("its log")
-    }
-
-    /// What it logged in all, once it has ended as it should.
-    fn end(mut self) -> String {
-        drop(self.child.stdin.take());
-        assert!(self.child.wait().expect("it ends").success());
-        self.logged()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+fn wait_knows(node: &Process, others: usize, deadline: Instant) {
+    let expected = format!("node: knows {others}");
+    let left = deadline.saturating_duration_since(Instant::now());
+    let found = node.written_within(left, |lines| {
+        lines.iter().position(|line| line.ends_with(&expected))
+    });
+    assert!(found.is_some(), "no {expected:?}; log: {:#?}", node.said());
 }
 
 /// A machine whose card leads nowhere, and two with a cable between them, on which they look for
@@ -142,16 +90,12 @@ fn machines() -> Result<[Namespace; 3], String> {
 
 #[test]
 fn the_default_preset_finds_who_is_near_without_an_internet_and_logs_no_storm() {
-    let [alone, one, other] = match machines() {
-        Ok(machines) => machines,
-        Err(why) => {
-            println!("SKIPPED, network namespaces are not permitted here: {why}");
-            return;
-        }
+    let Some([alone, one, other]) = or_skip("network namespaces", machines()) else {
+        return;
     };
-    let scratch = std::env::temp_dir().join(format!("mosaik-{}", mosaik::Digest::random()));
+    let scratch = TempDir::new("offline");
     let network = mosaik::Digest::random().to_string();
-    let start = |machine, place| Node::start(machine, &scratch.join(place), &network);
+    let start = |machine, place| start_node(machine, &scratch.file(place), &network);
     let started = Instant::now();
     let of_one_machine = [start(&alone, "alone"), start(&alone, "alone")];
     let of_one_cable = [
@@ -159,20 +103,21 @@ fn the_default_preset_finds_who_is_near_without_an_internet_and_logs_no_storm() 
         start(&one, "one"),
         start(&other, "other"),
     ];
-    let limit = started + patience(20);
+    let limit = started + seconds(20);
     for node in &of_one_machine {
-        node.wait_knows(1, limit);
+        wait_knows(node, 1, limit);
     }
     println!("processes of one machine met after {:?}", started.elapsed());
     for node in &of_one_cable {
-        node.wait_knows(2, limit);
+        wait_knows(node, 2, limit);
     }
     println!("those of one cable after {:?}", started.elapsed());
     // What fails all the time without a network fails several times by then.
     std::thread::sleep(Duration::from_secs(8).saturating_sub(started.elapsed()));
-    for node in of_one_machine.into_iter().chain(of_one_cable) {
-        let logged = node.end();
+    for mut node in of_one_machine.into_iter().chain(of_one_cable) {
+        node.close_input();
+        node.succeed(seconds(60));
+        let logged = node.said().join("\n");
         assert!(logged.lines().count() <= FEW_LINES, "it logged:\n{logged}");
     }
-    std::fs::remove_dir_all(scratch).expect("removed");
 }

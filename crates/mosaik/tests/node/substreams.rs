@@ -1,7 +1,7 @@
 //! What sub-streams can make a node hold, before it has accepted them and after.
 
 use {
-    crate::support::{header, isolated, network_id, node, node_knowing, patience, until, within},
+    crate::support::{header, isolated, network_id, node, node_knowing, until, within},
     futures::{SinkExt, future::join_all},
     mosaik::{
         Digest,
@@ -20,6 +20,7 @@ use {
         },
         time::Duration,
     },
+    testkit::seconds,
 };
 
 const MOSAIK: &[u8] = b"/mosaik/1";
@@ -129,7 +130,7 @@ async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn substreams_of_one_protocol_take_no_places_of_another() {
     let id = network_id();
-    let first = with_patience(id, patience(300)).build().await.unwrap();
+    let first = with_patience(id, seconds(300)).build().await.unwrap();
     let stranger = deaf().await;
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
     let mut held = Vec::new();
@@ -151,7 +152,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
     let id = network_id();
     let mut limits = Limits::default();
     limits.substreams_per_peer = 3;
-    limits.handshake_timeout = patience(300);
+    limits.handshake_timeout = seconds(300);
     let first = isolated(id).with_limits(limits).build().await.unwrap();
     let addr = first.local().addr();
     let stranger = stranger(QuicTransportConfig::default()).await;

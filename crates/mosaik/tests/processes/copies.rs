@@ -1,8 +1,11 @@
 //! Copies of a member's data that run beside it, on another host.
 
-use super::{
-    member::Said,
-    process::{Cluster, SOME, seconds},
+use {
+    super::{
+        member::Said,
+        process::{Cluster, SOME},
+    },
+    testkit::seconds,
 };
 
 /// As with a disk image that is started a second time. On one machine the second is refused before

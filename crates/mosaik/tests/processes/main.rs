@@ -13,9 +13,6 @@ mod faults;
 mod history;
 mod machine;
 mod member;
-#[path = "../support/namespace.rs"]
-mod namespace;
 mod process;
 mod random;
-mod router;
 mod shapes;

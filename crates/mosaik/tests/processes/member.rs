@@ -7,7 +7,6 @@ use {
     super::{
         history::{Call, Id, Note},
         machine::{Answer, Command, HandedOver, Query, Replayed, Served},
-        router,
     },
     core::{
         sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -26,6 +25,7 @@ use {
         sync::Arc,
         time::{SystemTime, UNIX_EPOCH},
     },
+    testkit::router,
     tokio::{
         sync::{mpsc, watch},
         task::JoinHandle,

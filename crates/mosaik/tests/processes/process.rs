@@ -4,37 +4,26 @@ use {
     super::{
         history::{History, Id, Note},
         member::{Identity, MARK, ROLE, Said, Told},
-        router::{Router, Way},
     },
     core::time::Duration,
     std::{
         collections::BTreeSet,
-        io::{BufRead, BufReader, Read, Write},
-        path::{Path, PathBuf},
-        process::{Child, ChildStdin, Command, ExitStatus, Stdio},
-        sync::{
-            Arc, Condvar, Mutex,
-            atomic::{AtomicU32, Ordering},
-        },
+        io::{Read, Write},
+        path::Path,
+        process::{ChildStdin, ExitStatus, Stdio},
+        sync::{Arc, Condvar, Mutex},
         thread::JoinHandle,
         time::Instant,
+    },
+    testkit::{
+        ChildGuard, TempDir, for_each_line, or_skip,
+        router::{Router, Way},
+        seconds, test_command,
     },
 };
 
 /// Operations that show that a group is at work.
 pub(crate) const SOME: usize = 100;
-
-/// How long anything may take on a machine of usual load; `TIME_FACTOR` stretches it.
-fn patience() -> Duration {
-    seconds(60)
-}
-
-/// So many seconds, stretched as `TIME_FACTOR` says.
-pub(crate) fn seconds(seconds: u64) -> Duration {
-    let factor = std::env::var("TIME_FACTOR").ok();
-    let factor = factor.and_then(|text| text.parse::<f64>().ok());
-    Duration::from_secs(seconds).mul_f64(factor.unwrap_or(1.0).max(0.1))
-}
 
 /// Copies a directory of files to where there may be another one, which is removed.
 fn replace(from: &Path, to: &Path) {
@@ -86,7 +75,7 @@ pub(crate) struct State {
 }
 
 struct Process {
-    child: Child,
+    child: ChildGuard,
     orders: ChildStdin,
     ears: [JoinHandle<()>; 2],
 }
@@ -100,23 +89,11 @@ impl Process {
         }
         status
     }
-
-    /// Whether it ends by itself in time.
-    fn ends(&mut self) -> bool {
-        let deadline = Instant::now() + patience();
-        while Instant::now() < deadline {
-            if self.child.try_wait().expect("it is ours").is_some() {
-                return true;
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        false
-    }
 }
 
 /// A process that runs on a copy of a member's data.
 pub(crate) struct Copy {
-    child: Child,
+    _child: ChildGuard,
     said: std::sync::mpsc::Receiver<Said>,
 }
 
@@ -134,24 +111,17 @@ impl Copy {
     }
 }
 
-impl Drop for Copy {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// A group of processes, in a place of its own that is gone afterwards.
 pub(crate) struct Cluster {
-    place: PathBuf,
+    /// Declared first, so that the processes are killed before their directory is removed.
+    processes: Vec<Option<Process>>,
+    place: TempDir,
     durable: bool,
     cuts: bool,
     router: Option<Router>,
     lives: Vec<u64>,
     /// Whose data was damaged since it worked last.
     damaged: Vec<bool>,
-    processes: Vec<Option<Process>>,
     heard: Arc<(Mutex<Heard>, Condvar)>,
 }
 
@@ -181,24 +151,12 @@ impl Cluster {
 
     /// A router between members; says so where there can be none.
     fn router(members: usize) -> Option<Router> {
-        match Router::new(members) {
-            Ok(router) => Some(router),
-            Err(why) => {
-                let what = "SKIPPED, network namespaces are not permitted here";
-                // Not by a macro, whose words are kept back where a test passes.
-                let said = writeln!(std::io::stderr(), "{what}: {why}");
-                said.expect("somebody listens");
-                None
-            }
-        }
+        or_skip("network namespaces", Router::new(members))
     }
 
     fn begin(members: usize, durable: bool, cuts: bool, router: Option<Router>) -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("mosaik-processes-{}-{number}", std::process::id());
-        let place = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(place.join("run")).expect("a directory");
+        let place = TempDir::new("processes");
+        std::fs::create_dir_all(place.file("run")).expect("a directory");
         let heard = Heard {
             members: vec![State::default(); members],
             answers: vec![0; members],
@@ -258,21 +216,21 @@ impl Cluster {
     /// Takes away what a member that does not live has kept.
     pub(crate) fn wipe(&self, member: usize) {
         assert!(!self.lives(member), "it would notice");
-        let data = self.place.join(format!("data-{member}"));
+        let data = self.place.file(format!("data-{member}"));
         std::fs::remove_dir_all(data).expect("it kept something");
     }
 
     /// Makes a copy of what a member that does not live has kept, in place of the copy before.
     pub(crate) fn back_up(&self, member: usize) {
         assert!(!self.lives(member), "it would go on writing");
-        let [data, copy] = ["data", "copy"].map(|name| self.place.join(format!("{name}-{member}")));
+        let [data, copy] = ["data", "copy"].map(|name| self.place.file(format!("{name}-{member}")));
         replace(&data, &copy);
     }
 
     /// Puts the copy in place of what a member that does not live has kept since.
     pub(crate) fn put_back(&self, member: usize) {
         assert!(!self.lives(member), "it would notice");
-        let [data, copy] = ["data", "copy"].map(|name| self.place.join(format!("{name}-{member}")));
+        let [data, copy] = ["data", "copy"].map(|name| self.place.file(format!("{name}-{member}")));
         replace(&copy, &data);
     }
 
@@ -281,7 +239,7 @@ impl Cluster {
     /// a commit that was cut short.
     pub(crate) fn damage(&mut self, member: usize, places: &[u64]) {
         assert!(!self.lives(member), "it would not notice");
-        let file = self.place.join(format!("data-{member}/groups.redb"));
+        let file = self.place.file(format!("data-{member}/groups.redb"));
         let mut bytes = std::fs::read(&file).expect("it kept something");
         for place in places {
             let at = (place % bytes.len() as u64) as usize;
@@ -301,11 +259,11 @@ impl Cluster {
     /// Starts a member's next life, with the data of the one before, if it keeps any.
     pub(crate) fn spawn(&mut self, member: usize) {
         assert!(self.processes[member].is_none(), "one life at a time");
-        let data = self.place.join(format!("data-{member}"));
+        let data = self.place.file(format!("data-{member}"));
         // A life that came online has found what there was to find.
         self.damaged[member] &= !self.state(member).worked;
         let identity = Identity {
-            network: self.place.to_string_lossy().into_owned(),
+            network: self.place.path().to_string_lossy().into_owned(),
             number: member as u8 + 1,
             members: self.len() as u32,
             life: self.lives[member],
@@ -333,37 +291,28 @@ impl Cluster {
     }
 
     /// Starts a process on a host.
-    fn run(&self, host: usize, identity: &Identity) -> Child {
+    fn run(&self, host: usize, identity: &Identity) -> ChildGuard {
         let role = serde_json::to_string(identity).expect("it encodes");
-        let program = std::env::current_exe().expect("a path");
-        let mut command = match &self.router {
-            Some(router) => {
-                let mut command = router.enter(host);
-                command.arg(program);
-                command
-            }
-            None => Command::new(program),
-        };
+        let launcher = self.router.as_ref().map(|router| router.enter(host));
+        let mut command = test_command(launcher, "member::member");
         command
-            .args(["--exact", "member::member", "--nocapture"])
             .env(ROLE, role)
-            .env("MOSAIK_RUNTIME_DIR", self.place.join("run"))
+            .env("MOSAIK_RUNTIME_DIR", self.place.file("run"))
             .env_remove("MOSAIK_PRESET")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("a process starts")
+            .stderr(Stdio::piped());
+        ChildGuard::spawn(&mut command)
     }
 
     /// Starts the copy that was made of a member's data on the spare host.
     pub(crate) fn start_copy(&self, member: usize) -> Copy {
         let identity = Identity {
-            network: self.place.to_string_lossy().into_owned(),
+            network: self.place.path().to_string_lossy().into_owned(),
             number: member as u8 + 1,
             members: self.len() as u32,
             life: 1_000,
-            data: Some(self.place.join(format!("copy-{member}"))),
+            data: Some(self.place.file(format!("copy-{member}"))),
             damaged: false,
             routed: true,
             cuts: self.cuts,
@@ -374,16 +323,18 @@ impl Cluster {
         let mut stderr = child.stderr.take().expect("it is piped");
         std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
         let (sender, said) = std::sync::mpsc::channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                let line = line.split_once(MARK).map(|(_, said)| said);
-                let said = line.and_then(|line| serde_json::from_str(line).ok());
-                if said.is_some_and(|said| sender.send(said).is_err()) {
-                    return;
-                }
+        for_each_line(stdout, move |line| {
+            if let Some((_, json)) = line.split_once(MARK)
+                && let Ok(said) = serde_json::from_str(json)
+            {
+                // The receiver is gone once the test has dropped the process.
+                let _ = sender.send(said);
             }
         });
-        Copy { child, said }
+        Copy {
+            _child: child,
+            said,
+        }
     }
 
     /// How often the clients of all members were told that something failed.
@@ -395,17 +346,10 @@ impl Cluster {
     /// Takes down what a process says.
     fn listen(&self, member: usize, lines: impl Read + Send + 'static) -> JoinHandle<()> {
         let heard = Arc::clone(&self.heard);
-        let life = self.lives[member];
-        std::thread::Builder::new()
-            .name(format!("member-{member}-{life}"))
-            .spawn(move || {
-                for line in BufReader::new(lines).lines().map_while(Result::ok) {
-                    let mut guard = heard.0.lock().expect("not poisoned");
-                    guard.take(member, line);
-                    heard.1.notify_all();
-                }
-            })
-            .expect("a thread starts")
+        for_each_line(lines, move |line| {
+            heard.0.lock().expect("not poisoned").take(member, line);
+            heard.1.notify_all();
+        })
     }
 
     /// Ends a member's process in the middle of whatever it does.
@@ -419,7 +363,7 @@ impl Cluster {
     pub(crate) fn quit(&mut self, member: usize) {
         self.tell(member, Told::Quit);
         let process = self.processes[member].as_mut().expect("it lives");
-        let ends = process.ends();
+        let ends = process.child.wait_timeout(seconds(60)).is_some();
         assert!(ends, "member {member} does not end: {}", self.last_words());
         let process = self.processes[member].take().expect("it lives");
         let status = process.ended();
@@ -502,7 +446,7 @@ impl Cluster {
 
     /// Waits until something holds of what was heard.
     fn wait<T>(&self, what: &str, mut look: impl FnMut(&mut Heard) -> Option<T>) -> T {
-        let deadline = Instant::now() + patience();
+        let deadline = Instant::now() + seconds(60);
         let mut heard = self.heard.0.lock().expect("not poisoned");
         loop {
             if let Some(found) = look(&mut heard) {
@@ -666,17 +610,5 @@ impl Heard {
                 state.other.drain(..keep);
             }
         }
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for process in self.processes.iter_mut().flatten() {
-            // A process that has ended by itself needs no more.
-            let _ = process.child.kill();
-            let _ = process.child.wait();
-        }
-        // Leaving it behind is no failure of what is tested.
-        let _ = std::fs::remove_dir_all(&self.place);
     }
 }

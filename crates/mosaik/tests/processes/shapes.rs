@@ -1,11 +1,9 @@
 //! The shapes in which a network is divided, and what a group does in each.
 
 use {
-    super::{
-        process::{Cluster, SOME},
-        router::Way,
-    },
+    super::process::{Cluster, SOME},
     std::{collections::BTreeSet, time::Instant},
+    testkit::router::Way,
 };
 
 /// Which ways between five members are cut.

@@ -1,7 +1,7 @@
 //! What others get of a network that closes while a reader stands still, and how they see it.
 
 use {
-    crate::support::{network_id, node, node_knowing, patience, reading_little, until, within},
+    crate::support::{network_id, node, node_knowing, reading_little, until, within},
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Network,
@@ -9,6 +9,7 @@ use {
         streams::{Consumer, Producer, consumer::ConsumerEvent},
     },
     std::time::{Duration, Instant},
+    testkit::seconds,
 };
 
 /// Sends until nothing more is taken; answers how many were.
@@ -16,7 +17,7 @@ async fn fill(producer: &mut Producer<Vec<u8>>) -> usize {
     let mut sent = 0;
     loop {
         let item = vec![0; 64 << 10];
-        match tokio::time::timeout(patience(1), producer.send(item)).await {
+        match tokio::time::timeout(seconds(1), producer.send(item)).await {
             Ok(sending) => sending.unwrap(),
             Err(_) => return sent,
         }
@@ -52,7 +53,7 @@ async fn a_stalled_reader_does_not_keep_a_closing_node_from_being_missed() {
 
     let started = Instant::now();
     let closing = tokio::spawn(a.close());
-    let limit = patience(3);
+    let limit = seconds(3);
     let offline = tokio::time::timeout(limit, to_a.when().offline());
     offline.await.expect("its consumers are gone soon");
     println!("its consumer was missed after {:?}", started.elapsed());

@@ -1,7 +1,7 @@
 //! What a consumer's handle promises.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, patience, until, within},
+    crate::support::{isolated, network_id, node, node_knowing, until, within},
     core::cell::Cell,
     futures::SinkExt,
     mosaik::{
@@ -10,6 +10,7 @@ use {
     },
     serde::{Deserialize, Deserializer, Serialize},
     std::sync::atomic::{AtomicUsize, Ordering},
+    testkit::seconds,
     tokio::sync::mpsc::error::TryRecvError,
 };
 
@@ -149,7 +150,7 @@ async fn a_producer_that_ends_and_comes_back_fills_no_more_than_its_share() {
     let producer = loop {
         let builder = a.streams().producer::<Vec<u8>>();
         let mut producer = builder.disconnect_lagging(false).build().unwrap();
-        let online = tokio::time::timeout(patience(3), producer.when().online());
+        let online = tokio::time::timeout(seconds(3), producer.when().online());
         if rounds == 10 || online.await.is_err() {
             break producer;
         }

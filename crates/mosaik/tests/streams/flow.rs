@@ -592,7 +592,7 @@ async fn a_dropped_network_is_noticed_within_two_seconds() {
     let _consumer = b.streams().consume::<u64>();
     within("online", producer.when().online()).await;
     drop(b);
-    let factor = crate::support::patience(2);
+    let factor = testkit::seconds(2);
     tokio::time::timeout(
         factor.max(Duration::from_secs(2)),
         producer.when().offline(),

@@ -1,7 +1,7 @@
 //! Who is refused a stream, and when it is asked for again.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, nodes, patience, until, within},
+    crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
     futures::StreamExt,
     mosaik::{
         Digest, Network,
@@ -20,6 +20,7 @@ use {
         },
         time::{Duration, Instant},
     },
+    testkit::seconds,
 };
 
 /// A few short waits, then as the test says, until it is reset; counts the latter.
@@ -198,7 +199,7 @@ async fn a_freed_place_is_taken_however_long_the_backoff_waits() {
     let freed = Instant::now();
     let next = next(&producer, &c);
     within("the next", next).await;
-    assert!(freed.elapsed() < patience(10), "{:?}", freed.elapsed());
+    assert!(freed.elapsed() < seconds(10), "{:?}", freed.elapsed());
 }
 
 /// Resolves when this node consumes.
@@ -228,10 +229,10 @@ async fn the_place_of_a_killed_consumer_is_freed_and_goes_to_the_next() {
 
     let killed = Instant::now();
     doomed.kill();
-    let offline = tokio::time::timeout(patience(3), alone.when().offline());
+    let offline = tokio::time::timeout(seconds(3), alone.when().offline());
     offline.await.expect("the producer is offline soon");
     println!("offline after {:?}", killed.elapsed());
-    let admitted = tokio::time::timeout(patience(3), next(&wanted, &c));
+    let admitted = tokio::time::timeout(seconds(3), next(&wanted, &c));
     admitted.await.expect("the next is admitted soon");
     println!("the next is admitted after {:?}", killed.elapsed());
 }

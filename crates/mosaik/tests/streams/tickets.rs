@@ -1,7 +1,7 @@
 //! Tickets that are replaced before they expire.
 
 use {
-    crate::support::{network_id, node, node_knowing, patience, until, within},
+    crate::support::{network_id, node, node_knowing, until, within},
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Bytes, Network, UniqueId,
@@ -10,6 +10,7 @@ use {
         tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
     },
     std::time::{Duration, Instant, SystemTime},
+    testkit::seconds,
 };
 
 const CLASS: TicketClass = UniqueId::from_u8(7);
@@ -42,7 +43,7 @@ fn ticket(lifetime: Duration) -> Ticket {
 
 /// Long enough for the second ticket to be everywhere before the first has expired.
 fn short() -> Duration {
-    patience(3)
+    seconds(3)
 }
 
 /// Renews the ticket of `holder`, and sends until the first one has been expired for a while.
@@ -142,7 +143,7 @@ async fn a_producer_whose_ticket_expired_is_not_asked_until_it_has_another() {
             }
         }
     };
-    let again = tokio::time::timeout(patience(1), connected).await;
+    let again = tokio::time::timeout(seconds(1), connected).await;
     assert!(again.is_err(), "an expired ticket admits nobody");
     a.discovery()
         .replace_ticket(ticket(Duration::from_hours(1)));

@@ -7,7 +7,6 @@
 )]
 
 pub mod groups;
-pub mod linearizable;
 
 use {
     mosaik::{
@@ -16,19 +15,12 @@ use {
         primitives::Limits,
     },
     std::{future::Future, time::Duration},
+    testkit::seconds,
 };
-
-/// A deadline that is generous on a machine of usual load; `TIME_FACTOR` stretches it.
-pub fn patience(seconds: u64) -> Duration {
-    let factor = std::env::var("TIME_FACTOR")
-        .ok()
-        .and_then(|text| text.parse::<f64>().ok());
-    Duration::from_secs(seconds).mul_f64(factor.unwrap_or(1.0).max(0.1))
-}
 
 /// Awaits `future`, failing with `what` when that takes far too long.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let deadline = tokio::time::timeout(patience(60), future);
+    let deadline = tokio::time::timeout(seconds(60), future);
     deadline
         .await
         .unwrap_or_else(|_| panic!("not in time: {what}"))

@@ -1,7 +1,7 @@
 //! Where tickets and revocations come from.
 
 use {
-    crate::support::{groups::quick, network_id, node, patience, until, within},
+    crate::support::{groups::quick, network_id, node, until, within},
     mosaik::{
         collections::{CollectionConfig, Set},
         discovery::PeerEntry,
@@ -16,6 +16,7 @@ use {
         sync::{Arc, Mutex},
         time::Instant,
     },
+    testkit::seconds,
 };
 
 fn is_revoked(list: &Revocations, token: &str) -> bool {
@@ -104,7 +105,7 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_ticket_is_renewed_before_it_ends_though_some_attempts_fail() {
     let network = node(network_id()).await;
-    let lifetime = patience(4);
+    let lifetime = seconds(4);
     // When each was asked for.
     let asked = Arc::new(Mutex::new(Vec::new()));
     let renewal = Renewal::start(&network, {

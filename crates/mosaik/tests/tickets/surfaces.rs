@@ -4,7 +4,7 @@
 use {
     crate::support::{
         groups::{Counter, late, quick},
-        network_id, node, node_knowing, patience, within,
+        network_id, node, node_knowing, within,
     },
     futures::StreamExt,
     mosaik::{
@@ -25,6 +25,7 @@ use {
         sync::atomic::{AtomicU32, Ordering},
         time::{Duration, Instant},
     },
+    testkit::seconds,
 };
 
 /// What takes longer does not work now; it is tried again.
@@ -237,7 +238,7 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
     let guard = Guard::new(node(network_id()).await, &office).await;
     let mut events = guard.consumer.events();
     let alice = Visitor::new(&guard, |id| Some(office.tickets().build(&id))).await;
-    alice.until(&guard, "the owner", true, patience(60)).await;
+    alice.until(&guard, "the owner", true, seconds(60)).await;
     let stolen = alice
         .node
         .discovery()
@@ -329,8 +330,8 @@ async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
     let id = alice.node.local().id();
     let show =
         |tickets: JwtTicketBuilder| alice.node.discovery().replace_ticket(tickets.build(&id));
-    let within_5_s = patience(5);
-    alice.until(&guard, "at first", true, patience(60)).await;
+    let within_5_s = seconds(5);
+    alice.until(&guard, "at first", true, seconds(60)).await;
 
     alice.node.discovery().remove_tickets_of(Jwt::CLASS);
     alice.until(&guard, "withdrawn", false, within_5_s).await;
@@ -338,7 +339,7 @@ async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
     let first = old.tickets().token_id("first");
     show(first.clone());
     alice
-        .until(&guard, "with another one", true, patience(60))
+        .until(&guard, "with another one", true, seconds(60))
         .await;
     assert!(
         guard
@@ -351,9 +352,9 @@ async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
     // The next ticket takes the place of one that is good, so nothing ends before its time is over.
     show(old.tickets());
     alice
-        .until(&guard, "with another one", true, patience(60))
+        .until(&guard, "with another one", true, seconds(60))
         .await;
-    let lifetime = patience(3);
+    let lifetime = seconds(3);
     let expires = Instant::now() + lifetime;
     show(
         old.tickets()
@@ -365,7 +366,7 @@ async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
     // Another key: first those who check learn it, and the old one goes last.
     show(old.tickets());
     alice
-        .until(&guard, "with another one", true, patience(60))
+        .until(&guard, "with another one", true, seconds(60))
         .await;
     let both = format!("{{\"keys\": [{}, {}]}}", old.public, new.public);
     guard.law.keys.replace(&both).expect("two keys");
@@ -379,6 +380,6 @@ async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
         .await;
     show(new.tickets());
     alice
-        .until(&guard, "by the new key", true, patience(60))
+        .until(&guard, "by the new key", true, seconds(60))
         .await;
 }

@@ -7,55 +7,19 @@ use {
         faulty::SimulatedDisk,
     },
     std::{
-        env, fs,
-        path::{Path, PathBuf},
-        process,
-        sync::{
-            Arc,
-            atomic::{AtomicU32, Ordering},
-        },
+        sync::Arc,
         task::{Wake, Waker},
         thread::{self, Thread},
     },
+    testkit::TempDir,
 };
 
 pub(crate) const GROUP: GroupId = GroupId::from_u8(1);
 
-/// A directory that goes away with the value.
-#[derive(Debug)]
-pub(crate) struct TemporaryDirectory(PathBuf);
-
-impl TemporaryDirectory {
-    pub(crate) fn new(name: &str) -> Self {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("mosaik-storage-{name}-{}-{number}", process::id());
-        let path = env::temp_dir().join(name);
-        fs::create_dir_all(&path).expect("the temporary directory is writable");
-        Self(path)
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-
-    /// A file of the store in the directory.
-    pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.0.join(name)
-    }
-}
-
-impl Drop for TemporaryDirectory {
-    fn drop(&mut self) {
-        // A directory left behind harms no other test.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Stores in directories of the real file system.
 pub(crate) struct OnDisk {
     name: &'static str,
-    directories: Vec<TemporaryDirectory>,
+    directories: Vec<TempDir>,
 }
 
 impl OnDisk {
@@ -71,7 +35,7 @@ impl Fixture for OnDisk {
     type Store = DiskStore;
 
     fn fresh(&mut self) -> DiskStore {
-        let directory = TemporaryDirectory::new(self.name);
+        let directory = TempDir::new(self.name);
         let store = DiskStore::open(directory.path()).expect("an empty directory opens");
         self.directories.push(directory);
         store

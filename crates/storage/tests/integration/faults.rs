@@ -1,7 +1,7 @@
 //! What a failing disk, a damaged file and a second process get.
 
 use {
-    crate::common::{GROUP, OnDisk, TemporaryDirectory, batch, entry, open, try_open},
+    crate::common::{GROUP, OnDisk, batch, entry, open, try_open},
     mosaik_storage::{
         DiskStore, Entry, Incarnation, LogStore, OpenError, StoreError,
         conformance::Fixture,
@@ -13,6 +13,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    testkit::TempDir,
 };
 
 /// A simulated disk with a closed store of a log of `count` entries.
@@ -302,7 +303,7 @@ fn a_damaged_commit_inside_the_journal_is_refused_with_its_place() {
 
 #[test]
 fn an_emptied_shortened_or_missing_file_is_refused_not_started_over() {
-    let directory = TemporaryDirectory::new("shortened");
+    let directory = TempDir::new("shortened");
     let mut store = DiskStore::open(directory.path()).expect("opens");
     store.open(GROUP, Incarnation(1)).expect("creates");
     store
@@ -335,7 +336,7 @@ fn an_emptied_shortened_or_missing_file_is_refused_not_started_over() {
 
 #[test]
 fn a_store_that_is_set_aside_is_kept_whole_and_makes_room_for_an_empty_one() {
-    let directory = TemporaryDirectory::new("set-aside");
+    let directory = TempDir::new("set-aside");
     let files = ["groups.redb", "journal-0", "journal-1"];
     for life in 1..=2 {
         let mut store = DiskStore::open(directory.path()).expect("opens");
@@ -364,7 +365,7 @@ fn a_store_that_is_set_aside_is_kept_whole_and_makes_room_for_an_empty_one() {
 
 #[test]
 fn a_crash_while_a_store_is_set_aside_leaves_what_is_refused_and_can_be_set_aside_again() {
-    let directory = TemporaryDirectory::new("set-aside-twice");
+    let directory = TempDir::new("set-aside-twice");
     drop(DiskStore::open(directory.path()).expect("opens"));
     let half = directory.file("damaged-1");
     fs::create_dir(&half).expect("creates");
@@ -419,7 +420,7 @@ fn batches_beyond_a_full_disk_are_refused_and_those_acknowledged_are_kept() {
 
 #[test]
 fn a_directory_is_open_once_at_a_time() {
-    let directory = TemporaryDirectory::new("locked");
+    let directory = TempDir::new("locked");
     let store = DiskStore::open(directory.path()).expect("opens");
     let handle = store.clone();
     drop(store);

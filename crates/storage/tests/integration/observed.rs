@@ -1,17 +1,18 @@
 //! What an observer of a store's syncs is told.
 
 use {
-    crate::common::{GROUP, TemporaryDirectory, batch, entry},
+    crate::common::{GROUP, batch, entry},
     mosaik_storage::{DiskStore, Incarnation, LogStore, SyncObserver},
     std::sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    testkit::TempDir,
 };
 
 #[test]
 fn every_write_that_is_acknowledged_was_preceded_by_a_sync_that_was_observed() {
-    let directory = TemporaryDirectory::new("observed");
+    let directory = TempDir::new("observed");
     let syncs = Arc::new(AtomicU64::new(0));
     let observer: SyncObserver = {
         let syncs = Arc::clone(&syncs);

@@ -1,13 +1,14 @@
 //! What a store makes of files of which a sync has failed.
 
 use {
-    crate::common::{GROUP, TemporaryDirectory},
+    crate::common::GROUP,
     mosaik_storage::{DiskStore, Entry, FileMedium, LogStore, Medium, WriteBatch},
+    testkit::TempDir,
 };
 
 #[test]
 fn what_was_not_synced_is_written_again_before_it_is_believed() {
-    let directory = TemporaryDirectory::new("unsynced");
+    let directory = TempDir::new("unsynced");
     let mut store = DiskStore::open(directory.path()).expect("opened");
     let entry = Entry {
         index: 1,

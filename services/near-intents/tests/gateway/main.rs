@@ -12,6 +12,7 @@ use {
         collections::HashMap,
         time::{Duration, SystemTime},
     },
+    testkit::seconds,
     tokio::net::TcpStream,
     tokio_websockets::{ClientBuilder, CloseCode, MaybeTlsStream, Message, WebSocketStream},
 };
@@ -169,7 +170,7 @@ async fn a_wallet_and_a_solver_of_the_relay_trade_through_the_gateway() {
     markup_stays_text(&service, &user);
     let transactions = [transaction, second.settled(&service)];
 
-    let told = tokio::time::timeout(service::patience(), solving).await;
+    let told = tokio::time::timeout(seconds(60), solving).await;
     for ((told, trade), transaction) in told
         .unwrap()
         .unwrap()

@@ -6,22 +6,15 @@ use {
     std::{
         io::{BufRead, BufReader, Read, Write},
         net::TcpStream,
-        path::PathBuf,
-        process::{Child, Command, Stdio},
+        process::{Command, Stdio},
         thread,
         time::{Duration, Instant},
     },
+    testkit::{ChildGuard, TempDir, seconds},
 };
 
 /// The API keys of two clients.
 pub(crate) const KEYS: [&str; 2] = ["the key of the first client", "the key of the other client"];
-
-/// How long to wait for anything. Longer on a slow machine.
-pub(crate) fn patience() -> Duration {
-    let factor = std::env::var("TIME_FACTOR").ok();
-    let factor = factor.and_then(|factor| factor.parse().ok()).unwrap_or(1.0);
-    Duration::from_mins(1).mul_f64(factor)
-}
 
 /// Asks until there is an answer.
 pub(crate) fn until<T>(mut ask: impl FnMut() -> Option<T>) -> T {
@@ -30,7 +23,7 @@ pub(crate) fn until<T>(mut ask: impl FnMut() -> Option<T>) -> T {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(begun.elapsed() < patience(), "it does not happen");
+        assert!(begun.elapsed() < seconds(60), "it does not happen");
         thread::sleep(Duration::from_millis(20));
     }
 }
@@ -38,26 +31,27 @@ pub(crate) fn until<T>(mut ask: impl FnMut() -> Option<T>) -> T {
 pub(crate) struct Service {
     pub(crate) address: String,
     network: String,
-    nodes: Vec<Child>,
-    keys: PathBuf,
+    nodes: Vec<ChildGuard>,
+    _directory: TempDir,
 }
 
 impl Service {
     /// Starts three auctioneers and a gateway.
     pub(crate) fn start() -> Self {
         let network = format!("near-intents-gateway-{}", std::process::id());
-        let keys = std::env::temp_dir().join(format!("{network}.keys"));
+        let directory = TempDir::new("gateway");
+        let keys = directory.file("keys");
         std::fs::write(&keys, KEYS.join("\n")).unwrap();
         let mut service = Self {
             address: String::new(),
             network: network.clone(),
             nodes: Vec::new(),
-            keys,
+            _directory: directory,
         };
         for _ in 0..3 {
             service.node(&["auctioneer", &network], "");
         }
-        let keys = service.keys.display().to_string();
+        let keys = keys.display().to_string();
         let gateway = [
             "gateway",
             &network,
@@ -89,13 +83,13 @@ impl Service {
 
     /// Starts a node, and returns the line in which it says that it is ready.
     fn node(&mut self, role: &[&str], ready: &str) -> String {
-        let mut node = Command::new(env!("CARGO_BIN_EXE_near-intents"))
-            .arg("--attended")
-            .args(role)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let mut node = ChildGuard::spawn(
+            Command::new(env!("CARGO_BIN_EXE_near-intents"))
+                .arg("--attended")
+                .args(role)
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped()),
+        );
         let mut lines = BufReader::new(node.stdout.take().unwrap()).lines();
         self.nodes.push(node);
         if ready.is_empty() {
@@ -149,7 +143,7 @@ impl Service {
     /// The whole answer to a request.
     pub(crate) fn raw(&self, method: &str, path: &str, headers: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(patience())).unwrap();
+        stream.set_read_timeout(Some(seconds(60))).unwrap();
         let head = format!(
             "{method} {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n",
             self.address,
@@ -173,6 +167,5 @@ impl Drop for Service {
         for node in &mut self.nodes {
             node.wait().unwrap();
         }
-        std::fs::remove_file(&self.keys).unwrap();
     }
 }

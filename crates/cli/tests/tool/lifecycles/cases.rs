@@ -14,8 +14,8 @@ use {
             until,
         },
     },
-    crate::tool::{Tool, patience},
     std::time::Instant,
+    testkit::{Process, seconds},
 };
 
 type Case = (&'static str, fn(&World));
@@ -87,7 +87,7 @@ fn content(entries: &[(&str, u64)]) -> Content {
 
 /// Waits until the output of `mosaik map watch` adds up to these entries.
 #[track_caller]
-fn wait_shows(watcher: &Tool, entries: &[(&str, u64)]) {
+fn wait_shows(watcher: &Process, entries: &[(&str, u64)]) {
     let shown = watcher.wait_written(|lines| {
         let mut shown = Content::new();
         for line in lines {
@@ -117,7 +117,7 @@ fn assert_continued(world: &World, options: &[&str]) {
 
 /// Waits until the group `works`. If `survivor` asks for a recovery instead, runs it on `machine`.
 #[track_caller]
-fn works_or_advises(world: &World, machine: usize, survivor: &Tool, works: impl Fn() -> bool) {
+fn works_or_advises(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     let started = Instant::now();
     let is_told = holds_within(promised(10.0), || works() || has_said(survivor, ADVICE));
     assert!(is_told, "the group neither works nor says why");
@@ -125,7 +125,7 @@ fn works_or_advises(world: &World, machine: usize, survivor: &Tool, works: impl 
         "worked or said why after {:.1?}",
         started.elapsed()
     ));
-    if !holds_within(patience(5.0), &works) {
+    if !holds_within(seconds(5), &works) {
         world.recover(machine);
     }
     until("the group works", works);
@@ -133,7 +133,7 @@ fn works_or_advises(world: &World, machine: usize, survivor: &Tool, works: impl 
 
 /// Like [`works_or_advises`], but on one machine the group must continue by itself.
 #[track_caller]
-fn continues(world: &World, machine: usize, survivor: &Tool, works: impl Fn() -> bool) {
+fn continues(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     if world.is_lan() {
         works_or_advises(world, machine, survivor, works);
     } else {
@@ -249,7 +249,7 @@ fn old_keepers_return_after_a_restore(world: &World) {
     let old = [keep(1, "1"), keep(2, "2")];
     until("the old keepers are online", || old.iter().all(is_ready));
     restored.signal("CONT");
-    let is_told = |tool: &Tool| has_said(tool, "both refuse writes");
+    let is_told = |tool: &Process| has_said(tool, "both refuse writes");
     until("every keeper reports the conflict", || {
         is_told(&restored) && old.iter().all(is_told)
     });
@@ -301,7 +301,7 @@ fn a_dropped_lock_goes_to_the_other_durable_node(world: &World) {
     assert!(second.get::<u64>(&Request::Take) > token);
 }
 
-fn durable_keeper(world: &World, machine: usize) -> Tool {
+fn durable_keeper(world: &World, machine: usize) -> Process {
     world.keeper(machine, &["--data-dir", &world.path(&machine.to_string())])
 }
 
@@ -432,7 +432,7 @@ fn readers_are_told_that_the_keepers_are_gone(world: &World, signal: &str) {
     let mut reader = Client::online(world, 1, &Kind::Reader, None);
     let mut script = Client::online(world, 4, &Kind::WriterWithoutVote, None);
     let watcher = world.map(2, "watch", &[]);
-    let timeout = patience(10.0).as_secs().to_string();
+    let timeout = seconds(10).as_secs().to_string();
     let mut impatient = world.map(3, "watch", &["--timeout", &timeout]);
     wait_shows(&watcher, &[("k", 1)]);
     wait_shows(&impatient, &[("k", 1)]);
@@ -459,5 +459,5 @@ fn readers_are_told_that_the_keepers_are_gone(world: &World, signal: &str) {
         );
     }
     assert_eq!(reader.get::<Content>(&Request::Read), content(&[("k", 1)]));
-    assert_eq!(impatient.wait(patience(60.0)).code(), Some(124));
+    assert_eq!(impatient.wait(seconds(60)).code(), Some(124));
 }

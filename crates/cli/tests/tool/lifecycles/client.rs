@@ -5,10 +5,10 @@ use {
         program::{Failure, Kind, MARK, Request, SETUP, Status},
         world::{World, until},
     },
-    crate::tool::{Tool, patience},
     serde::de::DeserializeOwned,
     serde_json::json,
     std::process::Stdio,
+    testkit::{Process, seconds},
 };
 
 /// How a program ends.
@@ -23,7 +23,7 @@ pub(super) enum Exit {
 pub(super) struct Client<'w> {
     world: &'w World,
     machine: usize,
-    pub(super) process: Tool,
+    pub(super) process: Process,
     sent: usize,
     request: String,
 }
@@ -125,6 +125,6 @@ impl<'w> Client<'w> {
             Exit::Return => self.process.close_input(),
             Exit::Kill => return self.process.kill(),
         }
-        self.process.succeed(patience(60.0));
+        self.process.succeed(seconds(60));
     }
 }

@@ -9,8 +9,8 @@ use {
         runner::{run_all, setting},
         world::{ADVICE, DESK, World, counts, has_said, holds_within, promised},
     },
-    crate::tool::patience,
     std::{collections::BTreeMap, fs, thread, time::Instant},
+    testkit::seconds,
 };
 
 #[test]
@@ -287,7 +287,7 @@ impl<'w> History<'w> {
     /// Waits until all running members agree, and follows the advice of a group that stays stalled.
     fn converge(&mut self) {
         let mut since = Instant::now();
-        let has_converged = holds_within(patience(90.0), || {
+        let has_converged = holds_within(seconds(90), || {
             if self.exercise() {
                 return true;
             }
@@ -295,7 +295,7 @@ impl<'w> History<'w> {
             let mut voters: Vec<_> = voters.map(|at| (at, self.client(at).status())).collect();
             if voters.iter().any(|(_, status)| status.stall.is_none()) {
                 since = Instant::now();
-            } else if since.elapsed() > patience(10.0) {
+            } else if since.elapsed() > seconds(10) {
                 voters.sort_by_key(|(_, status)| status.last);
                 let (member, _) = voters.pop().expect("a writer runs");
                 self.world.recover(member);

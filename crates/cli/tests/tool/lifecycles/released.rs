@@ -10,8 +10,8 @@ use {
         runner::run_all,
         world::{DESK, Layout, NETWORK, STORE, TOOL, World, is_ready, until},
     },
-    crate::tool::{Tool, patience},
     std::{collections::BTreeSet, process::Command},
+    testkit::{Process, seconds},
 };
 
 const ARCHIVE: &str = concat!(
@@ -74,7 +74,7 @@ fn three_keepers_are_upgraded_one_at_a_time_under_writes() {
     run_all(jobs.collect());
 }
 
-fn map(world: &World, tool: &str, verb: &str, rest: &[&str]) -> Tool {
+fn map(world: &World, tool: &str, verb: &str, rest: &[&str]) -> Process {
     let mut command = world.command(DESK, tool);
     command.args(["map", verb, "-n", NETWORK, STORE]).args(rest);
     world.spawn(format!("{tool} map {verb} {rest:?}"), &mut command)
@@ -99,8 +99,7 @@ impl Load<'_> {
         });
         let outcome = work();
         let written = writes.map(|(mut write, key)| {
-            write.wait(patience(60.0)).success()
-                && self.acknowledged.insert(format!("{key}\t{key}"))
+            write.wait(seconds(60)).success() && self.acknowledged.insert(format!("{key}\t{key}"))
         });
         (outcome, written == [true; 2])
     }
@@ -112,7 +111,7 @@ impl Load<'_> {
     fn assert_nothing_is_lost(&self) {
         for tool in self.tools {
             let mut list = map(self.world, tool, "ls", &[]);
-            list.succeed(patience(60.0));
+            list.succeed(seconds(60));
             let listed = BTreeSet::from_iter(list.lines());
             let lost: Vec<_> = self.acknowledged.difference(&listed).collect();
             assert!(lost.is_empty(), "{tool} lacks {lost:?}");
@@ -142,7 +141,7 @@ fn upgrade(world: &World, old: &str, is_durable: bool, order: [usize; 3]) {
     };
     for member in order {
         load.during(|| keepers[member].terminate());
-        keepers[member].succeed(patience(60.0));
+        keepers[member].succeed(seconds(60));
         load.until("two keepers accept writes", || true);
         keepers[member] = keep(TOOL, member);
         load.until("the new keeper is online", || is_ready(&keepers[member]));

@@ -11,6 +11,7 @@ use {
         thread,
         time::Duration,
     },
+    testkit::or_skip,
 };
 
 /// How many jobs may run however busy the machine is.
@@ -52,12 +53,11 @@ pub(super) fn run_all<F: FnOnce(&World) + Send>(jobs: Vec<(String, Layout, F)>) 
 
 /// Runs a job in a thread with its name, which panic messages then show.
 fn passes(name: &str, layout: Layout, job: impl FnOnce(&World) + Send) -> bool {
-    let run = || match World::new(layout) {
-        Ok(world) => {
+    let run = || {
+        if let Some(world) = or_skip("network namespaces", World::new(layout)) {
             job(&world);
             println!("ok {name} {}", world.summary());
         }
-        Err(why) => println!("SKIPPED {name}, network namespaces are not permitted here: {why}"),
     };
     thread::scope(|scope| {
         let thread = thread::Builder::new().name(name.to_owned());

@@ -1,10 +1,7 @@
 //! The machines on which a case runs, and the transcript that is printed if it fails.
 
 use {
-    crate::{
-        namespace::Namespace,
-        tool::{Place, Tool, patience, piped},
-    },
+    crate::tool::Place,
     std::{
         cell::{OnceCell, RefCell},
         ffi::OsStr,
@@ -13,6 +10,7 @@ use {
         thread,
         time::{Duration, Instant, SystemTime},
     },
+    testkit::{Namespace, Process, piped, seconds},
 };
 
 pub(super) const TOOL: &str = env!("CARGO_BIN_EXE_mosaik");
@@ -122,21 +120,21 @@ impl World {
     }
 
     /// Starts a process whose log becomes part of the transcript.
-    pub(super) fn spawn(&self, name: String, command: &mut Command) -> Tool {
+    pub(super) fn spawn(&self, name: String, command: &mut Command) -> Process {
         self.note(format_args!("start {name}"));
-        let tool = Tool::start(command);
+        let tool = Process::start(command);
         self.logs.borrow_mut().push((name, Box::new(tool.log())));
         tool
     }
 
     /// Starts the command-line tool.
-    pub(super) fn tool(&self, machine: usize, args: &[&str]) -> Tool {
+    pub(super) fn tool(&self, machine: usize, args: &[&str]) -> Process {
         let name = format!("#{machine} {}", args.join(" "));
         self.spawn(name, self.command(machine, TOOL).args(args))
     }
 
     /// Starts a subcommand of `mosaik map`.
-    pub(super) fn map(&self, machine: usize, verb: &str, rest: &[&str]) -> Tool {
+    pub(super) fn map(&self, machine: usize, verb: &str, rest: &[&str]) -> Process {
         self.tool(
             machine,
             &[&["map", verb, "-n", NETWORK, STORE], rest].concat(),
@@ -144,7 +142,7 @@ impl World {
     }
 
     /// Starts `mosaik map keep` and waits until the map can be used.
-    pub(super) fn keeper(&self, machine: usize, options: &[&str]) -> Tool {
+    pub(super) fn keeper(&self, machine: usize, options: &[&str]) -> Process {
         let keeper = self.map(machine, "keep", options);
         until("the keeper is online", || is_ready(&keeper));
         keeper
@@ -153,14 +151,14 @@ impl World {
     /// Runs a subcommand of `mosaik map` that must succeed, and returns its output.
     pub(super) fn shell(&self, verb: &str, rest: &[&str]) -> Vec<String> {
         let mut tool = self.map(DESK, verb, rest);
-        tool.succeed(patience(60.0));
+        tool.succeed(seconds(60));
         tool.lines()
     }
 
     /// Runs a subcommand of `mosaik group` that must succeed, and returns its output.
     pub(super) fn group(&self, machine: usize, args: &[&str]) -> Vec<String> {
         let mut tool = self.tool(machine, &[&["group"], args].concat());
-        tool.succeed(patience(60.0));
+        tool.succeed(seconds(60));
         tool.lines()
     }
 
@@ -170,7 +168,7 @@ impl World {
         let node: serde_json::Value = serde_json::from_str(&nodes[0]).expect("a status");
         let group = node["groups"][0]["id"].as_str().expect("a group");
         let mut tool = self.tool(machine, &["group", "recover", "--yes", group]);
-        if tool.wait(patience(60.0)).success() {
+        if tool.wait(seconds(60)).success() {
             self.remark("recovered by command");
         } else {
             // The group may have continued by itself in the meantime.
@@ -182,10 +180,10 @@ impl World {
     }
 
     /// Sends a signal and waits for the process to end, successfully unless it was killed.
-    pub(super) fn end(&self, mut tool: Tool, signal: &str) {
+    pub(super) fn end(&self, mut tool: Process, signal: &str) {
         self.note(format_args!("send SIG{signal}"));
         tool.signal(signal);
-        let status = tool.wait(patience(60.0));
+        let status = tool.wait(seconds(60));
         assert!(
             status.success() || signal == "KILL",
             "SIG{signal}: {status}"
@@ -239,12 +237,12 @@ impl Drop for World {
     }
 }
 
-pub(super) fn has_said(tool: &Tool, text: &str) -> bool {
+pub(super) fn has_said(tool: &Process, text: &str) -> bool {
     tool.said().iter().any(|line| line.contains(text))
 }
 
 /// Whether `mosaik map keep` has been online.
-pub(super) fn is_ready(keeper: &Tool) -> bool {
+pub(super) fn is_ready(keeper: &Process) -> bool {
     has_said(keeper, "the map can be used")
 }
 
@@ -255,8 +253,8 @@ pub(super) fn counts(line: &str, field: &str) -> bool {
 }
 
 /// The deadline for something promised within `seconds`, with five more for observing it.
-pub(super) fn promised(seconds: f64) -> Duration {
-    patience(seconds + 5.0)
+pub(super) fn promised(limit_secs: f64) -> Duration {
+    seconds(limit_secs + 5.0)
 }
 
 /// Polls `condition`, and returns whether it came true in time.
@@ -275,5 +273,5 @@ pub(super) fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool)
 /// Waits for something that has no promised time.
 #[track_caller]
 pub(super) fn until(what: &str, condition: impl FnMut() -> bool) {
-    assert!(holds_within(patience(60.0), condition), "timed out: {what}");
+    assert!(holds_within(seconds(60), condition), "timed out: {what}");
 }

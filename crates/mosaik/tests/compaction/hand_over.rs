@@ -1,8 +1,6 @@
 //! A state synchronisation that hands the whole state over in one message, so that logs can be
 //! cut.
 
-#![allow(unreachable_pub, reason = "a module of test binaries")]
-
 use {
     core::{
         marker::PhantomData,

@@ -1,26 +1,29 @@
-//! Network namespaces that a test makes for itself.
+//! Anonymous network namespaces.
 //!
-//! They need no privilege where the kernel lets users make them. None has a name: they are held by
-//! processes that end with their standard input, so a test that is killed leaves nothing behind.
+//! Each namespace is kept alive by a process that exits when its standard input closes, so a killed
+//! test leaves nothing behind.
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    process::{Child, ChildStdin, Command, Stdio},
+use {
+    crate::ChildGuard,
+    std::{
+        io::{BufRead, BufReader, Write},
+        process::{ChildStdin, Command, Stdio},
+    },
 };
 
-/// A network namespace, and perhaps one of users that owns it, which live as long as a process.
+/// A network namespace. The errors of its methods describe the command that failed.
 #[derive(Debug)]
-pub(crate) struct Namespace {
-    holder: Child,
-    /// What it waits for.
+pub struct Namespace {
+    holder: ChildGuard,
+    /// The holder exits when this pipe closes.
     _input: ChildStdin,
+    /// Whether a user namespace owns this namespace.
     users: bool,
 }
 
 impl Namespace {
-    /// One in which this test may do everything: of a user namespace, or with the privileges
-    /// that it has.
-    pub(crate) fn hub() -> Result<Self, String> {
+    /// Creates a namespace inside a new user namespace, or else with the caller's own privileges.
+    pub fn hub() -> Result<Self, String> {
         let mut own = Command::new("unshare");
         own.args(["--user", "--map-root-user", "--net"]);
         Self::held_by(own, true).or_else(|first| {
@@ -30,19 +33,19 @@ impl Namespace {
         })
     }
 
-    /// Another, with the same owner.
-    pub(crate) fn inner(&self) -> Result<Self, String> {
+    /// Creates another namespace with the same owner, so that the two can be linked.
+    pub fn inner(&self) -> Result<Self, String> {
         let mut command = self.enter();
         command.args(["unshare", "--net"]);
         Self::held_by(command, self.users)
     }
 
-    /// A process that lives in it.
-    pub(crate) fn id(&self) -> u32 {
+    /// Returns the id of a process in the namespace, for use with `ip link ... netns`.
+    pub fn id(&self) -> u32 {
         self.holder.id()
     }
 
-    /// What `command` is put before runs in the new namespace.
+    /// Starts the holder process through `command`, which creates the namespace.
     fn held_by(mut command: Command, users: bool) -> Result<Self, String> {
         let mut holder = command
             .args(["sh", "-c", "echo there; exec cat"])
@@ -57,7 +60,7 @@ impl Namespace {
         let heard = BufReader::new(output).read_line(&mut line);
         if heard.is_ok() && line == "there\n" {
             return Ok(Self {
-                holder,
+                holder: ChildGuard(holder),
                 _input: input,
                 users,
             });
@@ -66,12 +69,12 @@ impl Namespace {
         let output = holder
             .wait_with_output()
             .map_err(|error| error.to_string())?;
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        Err(format!("{command:?}: {}", complaint.trim()))
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        Err(format!("{command:?}: {}", stderr.trim()))
     }
 
-    /// The beginning of a command that runs in it.
-    pub(crate) fn enter(&self) -> Command {
+    /// Returns a command that runs its further arguments inside the namespace.
+    pub fn enter(&self) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.holder.id().to_string(), "--net"]);
         if self.users {
@@ -81,8 +84,8 @@ impl Namespace {
         command
     }
 
-    /// Runs a command in it to its end.
-    pub(crate) fn run(&self, words: &[&str], input: &str) -> Result<(), String> {
+    /// Runs a command inside the namespace, with `input` on its standard input.
+    pub fn run(&self, words: &[&str], input: &str) -> Result<(), String> {
         let mut command = self.enter();
         let mut child = command
             .args(words)
@@ -100,15 +103,7 @@ impl Namespace {
         if output.status.success() && written.is_ok() {
             return Ok(());
         }
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        Err(format!("{command:?}: {}", complaint.trim()))
-    }
-}
-
-impl Drop for Namespace {
-    fn drop(&mut self) {
-        // A holder that has ended by itself needs no more.
-        let _ = self.holder.kill();
-        let _ = self.holder.wait();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        Err(format!("{command:?}: {}", stderr.trim()))
     }
 }

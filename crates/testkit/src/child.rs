@@ -1,0 +1,105 @@
+//! Starts and stops child processes. The caller reads their output.
+
+use std::{
+    env,
+    io::{BufRead, BufReader, Read},
+    ops::{Deref, DerefMut},
+    process::{Child, Command, ExitStatus, Stdio},
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+/// Returns a command that runs one test of the current test binary, without capturing its output.
+///
+/// A `launcher`, such as [`Namespace::enter`](crate::Namespace::enter), receives that command as
+/// its last arguments.
+pub fn test_command(launcher: Option<Command>, test: &str) -> Command {
+    let binary = env::current_exe().expect("the test binary has a path");
+    let mut command = match launcher {
+        Some(mut launcher) => {
+            launcher.arg(binary);
+            launcher
+        }
+        None => Command::new(binary),
+    };
+    command.args(["--exact", test, "--nocapture"]);
+    command
+}
+
+/// Pipes a command's standard output and standard error, and gives it empty input.
+pub fn piped(command: &mut Command) -> &mut Command {
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+}
+
+/// Spawns a thread that passes every line of `pipe` to `handle`.
+pub fn for_each_line(
+    pipe: impl Read + Send + 'static,
+    handle: impl FnMut(String) + Send + 'static,
+) -> JoinHandle<()> {
+    let lines = BufReader::new(pipe).lines();
+    thread::spawn(move || lines.map_while(Result::ok).for_each(handle))
+}
+
+/// A child process that is killed on drop, so that a failing test does not leave it running.
+#[derive(Debug)]
+pub struct ChildGuard(pub(crate) Child);
+
+impl ChildGuard {
+    /// Starts the command.
+    pub fn spawn(command: &mut Command) -> Self {
+        match command.spawn() {
+            Ok(child) => Self(child),
+            Err(error) => panic!("failed to start {command:?}: {error}"),
+        }
+    }
+
+    /// Kills the process and waits for it to exit.
+    pub fn kill_and_wait(&mut self) {
+        self.kill().expect("the child can be killed");
+        self.wait().expect("the child can be awaited");
+    }
+
+    /// Sends the signal of this name, such as `STOP`.
+    pub fn signal(&self, name: &str) {
+        let id = self.id().to_string();
+        let status = Command::new("kill").args(["-s", name, &id]).status();
+        assert!(status.expect("`kill` is installed").success());
+    }
+
+    /// Waits for the process to exit. Returns `None` on timeout.
+    pub fn wait_timeout(&mut self, timeout: Duration) -> Option<ExitStatus> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            let status = self.try_wait().expect("the child can be awaited");
+            if status.is_some() || Instant::now() >= deadline {
+                return status;
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+impl Deref for ChildGuard {
+    type Target = Child;
+
+    fn deref(&self) -> &Child {
+        &self.0
+    }
+}
+
+impl DerefMut for ChildGuard {
+    fn deref_mut(&mut self) -> &mut Child {
+        &mut self.0
+    }
+}
+
+impl Drop for ChildGuard {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.kill();
+        let _ = self.wait();
+    }
+}

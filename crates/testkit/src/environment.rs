@@ -1,0 +1,71 @@
+//! Adapts tests to the speed and the capabilities of the machine.
+
+use std::{
+    env,
+    fmt::Display,
+    io::{self, Write},
+    thread,
+    time::Duration,
+};
+
+/// If this environment variable is set, a test fails instead of skipping.
+const NO_SKIP: &str = "MOSAIK_TEST_NO_SKIP";
+
+/// Returns a timeout of `count` seconds, multiplied by the environment variable `TIME_FACTOR`.
+///
+/// The factor defaults to 1 and is at least 0.1.
+pub fn seconds(count: impl Into<f64>) -> Duration {
+    let factor = env::var("TIME_FACTOR").ok();
+    let factor = factor.and_then(|text| text.parse::<f64>().ok());
+    Duration::from_secs_f64(count.into() * factor.unwrap_or(1.0).max(0.1))
+}
+
+/// Returns the result of a set-up that needs `requirement`, or reports a skip if it failed.
+///
+/// Panics instead of skipping if `MOSAIK_TEST_NO_SKIP` is set, as it is in CI.
+pub fn or_skip<T>(requirement: &str, setup: Result<T, impl Display>) -> Option<T> {
+    if let Err(error) = &setup {
+        let thread = thread::current();
+        let test = thread.name().unwrap_or("a test");
+        let reason = format!("{test} needs {requirement}: {error}");
+        assert!(
+            env::var_os(NO_SKIP).is_none(),
+            "{NO_SKIP} is set, but {reason}"
+        );
+        // The test harness hides the output of `eprintln!` when a test passes.
+        let written = writeln!(io::stderr(), "SKIPPED: {reason}");
+        written.expect("standard error is writable");
+    }
+    setup.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{Process, piped},
+        std::process::Command,
+    };
+
+    #[test]
+    fn a_skip_is_visible_and_fails_where_skips_are_forbidden() {
+        const CHILD: &str = "MOSAIK_TEST_SKIPPING_CHILD";
+        if env::var_os(CHILD).is_some() {
+            assert_eq!(or_skip("a tool", Err::<(), _>("not found")), None);
+            return;
+        }
+        let test = "environment::tests::a_skip_is_visible_and_fails_where_skips_are_forbidden";
+        // Unlike `test_command`, this leaves output capturing on.
+        let mut command = Command::new(env::current_exe().unwrap());
+        piped(&mut command).args(["--exact", test]).env(CHILD, "1");
+
+        let mut child = Process::start(command.env_remove(NO_SKIP));
+        child.succeed(seconds(60));
+        let message = child.said().concat();
+        assert!(message.starts_with("SKIPPED: "), "{message}");
+        assert!(message.ends_with("needs a tool: not found"), "{message}");
+
+        let mut child = Process::start(command.env(NO_SKIP, "1"));
+        assert!(!child.wait(seconds(60)).success());
+    }
+}
