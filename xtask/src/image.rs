@@ -95,10 +95,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     let files = compare(&images)?;
     println!("two builds gave the same {files} files");
 
-    let factor = std::env::var("TIME_FACTOR")
-        .ok()
-        .and_then(|factor| factor.parse().ok());
-    let deadline = START.mul_f64(factor.unwrap_or(1.0));
+    let deadline = testkit::seconds(START.as_secs_f64());
     let mut ids = BTreeSet::new();
     for run in 1..=runs {
         let started = Instant::now();
@@ -150,7 +147,7 @@ fn is_installed(tool: &str) -> bool {
     std::env::split_paths(&path).any(|directory| directory.join(tool).is_file())
 }
 
-fn call(command: &mut Command) -> Result<()> {
+pub(crate) fn call(command: &mut Command) -> Result<()> {
     let status = command.status()?;
     if status.success() {
         return Ok(());

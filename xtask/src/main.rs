@@ -1,9 +1,8 @@
-//! The project's own chores: `cargo xtask tidy` checks the tree, `cargo xtask examples` lists what
-//! the continuous integration runs, `cargo xtask outside` compiles the README's programs as users would;
-//! `image` starts a guest in emulation; `soak`, `faults`, `lifecycles`, `upgrade` and `fuzz` are the
-//! long runs outside of it.
+//! Project checks that the compiler and clippy do not cover.
 //!
-//! Absent on purpose: anything a compiler or clippy checks already.
+//! CI runs `tidy`, `outside` and the programs that `examples` lists. `release` and `image` run
+//! before a release (see `CONTRIBUTING.md`). The other commands are long test runs (see
+//! `docs/testing.md`).
 
 mod cargo;
 mod examples;
@@ -12,6 +11,7 @@ mod fuzz;
 mod image;
 mod lifecycles;
 mod outside;
+mod release;
 mod soak;
 mod tidy;
 
@@ -22,7 +22,7 @@ use std::{
 
 const USAGE: &str = "usage: cargo xtask \
      <tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
-     | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL>";
+     | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK]>";
 /// What the long runs do when nothing else is asked for.
 const SOAK_RUNS: u32 = 20;
 const FAULTS_MINUTES: f64 = 30.0;
@@ -44,6 +44,8 @@ fn main() -> ExitCode {
             outside::check(&root).map_err(std::io::Error::other),
         ),
         ["examples"] => list_examples(&root),
+        ["release"] => ended("release", release::run(&root, None)),
+        ["release", check] => ended("release", release::run(&root, Some(check))),
         ["soak"] => ended("soak", soak::run(&root, SOAK_RUNS)),
         ["soak", runs] => match runs.parse() {
             Ok(runs) => ended("soak", soak::run(&root, runs)),

@@ -1,6 +1,6 @@
 //! `cargo xtask soak`: the whole test suite again and again while every processor is busy.
 //!
-//! What passes only on an idle machine fails here. Nothing is retried: the first failure ends it.
+//! What passes only on an idle machine fails here. Nothing is retried: the first failing run ends it.
 
 use {
     crate::cargo,
@@ -17,7 +17,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     let factor = std::env::var("TIME_FACTOR").unwrap_or_else(|_| "4".into());
     let suite = |extra: &[&str]| {
         cargo::fresh()
-            .args(["test", "--workspace", "--locked"])
+            .args(["test", "--workspace", "--locked", "--no-fail-fast"])
             .args(extra)
             .env("TIME_FACTOR", &factor)
             .current_dir(root)

@@ -1,0 +1,123 @@
+//! `cargo xtask release`: checks that are too slow for CI, or whose result can change without a
+//! commit. `CONTRIBUTING.md` lists the tools that they need.
+
+use {
+    crate::{
+        cargo,
+        image::{self, call},
+    },
+    std::{
+        env, fs,
+        io::{Error, Result},
+        path::{Path, PathBuf},
+        process::Command,
+    },
+};
+
+/// The oldest supported version of Rust.
+const MSRV: &str = env!("CARGO_PKG_RUST_VERSION");
+/// The environment variable that names a toolchain of that version to use instead of rustup's.
+const SYSROOT: &str = "MOSAIK_MSRV_SYSROOT";
+const TARGETS: [&str; 3] = [
+    "aarch64-apple-darwin",
+    "aarch64-unknown-linux-gnu",
+    "x86_64-pc-windows-msvc",
+];
+
+type Check = fn(&Path) -> Result<()>;
+
+const CHECKS: [(&str, Check); 4] = [
+    ("deny", deny),
+    ("targets", targets),
+    ("image", |root| image::run(root, 1)),
+    ("newest", newest),
+];
+
+/// Runs all checks, or only the named one, and reports every failure.
+pub(crate) fn run(root: &Path, only: Option<&str>) -> Result<()> {
+    let names = CHECKS.map(|(name, _)| name);
+    if let Some(name) = only
+        && !names.contains(&name)
+    {
+        let names = names.join(", ");
+        return Err(Error::other(format!(
+            "unknown check {name}; choose one of {names}"
+        )));
+    }
+    let mut failed = Vec::new();
+    for (name, check) in CHECKS {
+        if only.is_none_or(|only| only == name) {
+            println!("== {name}");
+            if let Err(error) = check(root) {
+                failed.push(format!("{name} failed: {error}"));
+            }
+        }
+    }
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::other(failed.join("\n")))
+    }
+}
+
+/// Checks the dependencies for security advisories, and against the rules in `deny.toml`.
+fn deny(root: &Path) -> Result<()> {
+    if cargo::run(root, &["deny", "--version"]).is_err() {
+        return Err(Error::other(
+            "cargo-deny is missing; run `cargo install --locked cargo-deny`",
+        ));
+    }
+    let arguments = ["deny", "--workspace", "--locked", "check"];
+    call(cargo::fresh().current_dir(root).args(arguments))
+}
+
+/// Type-checks the library and the tool for other systems, with the oldest supported Rust.
+fn targets(root: &Path) -> Result<()> {
+    let Some(sysroot) = msrv_sysroot() else {
+        return Err(Error::other(format!(
+            "Rust {MSRV} or one of its targets is missing; run `rustup toolchain install {MSRV} \
+             --target {}`, or set {SYSROOT} to the directory of such a toolchain",
+            TARGETS.join(",")
+        )));
+    };
+    let mut command = cargo::fresh();
+    command
+        .current_dir(root)
+        .env("RUSTC", sysroot.join("bin/rustc"))
+        .args(["check", "--locked", "--keep-going", "--all-features"])
+        .args(["--package", "mosaik", "--package", "mosaik-cli"])
+        // Keeps the empty C libraries away from real builds.
+        .args(["--target-dir", "target/type-check"]);
+    let no_cc = root.join("xtask/no-cc.sh");
+    for target in TARGETS {
+        let suffix = target.replace('-', "_");
+        command
+            .args(["--target", target])
+            .env(format!("CC_{suffix}"), &no_cc)
+            .env(format!("AR_{suffix}"), &no_cc);
+    }
+    call(&mut command)
+}
+
+/// Finds a toolchain of version [`MSRV`] that has the standard library for all [`TARGETS`].
+fn msrv_sysroot() -> Option<PathBuf> {
+    let stdout = |command: &mut Command| String::from_utf8(command.output().ok()?.stdout).ok();
+    let sysroot = env::var(SYSROOT).ok().or_else(|| {
+        stdout(Command::new("rustup").args(["run", MSRV, "rustc", "--print", "sysroot"]))
+    })?;
+    let sysroot = fs::canonicalize(sysroot.trim_end()).ok()?;
+    let version = stdout(Command::new(sysroot.join("bin/rustc")).arg("--version"))?;
+    let libraries = sysroot.join("lib/rustlib");
+    let has_targets = TARGETS.iter().all(|target| libraries.join(target).is_dir());
+    (has_targets && version.starts_with(&format!("rustc {MSRV}"))).then_some(sysroot)
+}
+
+/// Type-checks with the newest compatible dependencies, which users get instead of the locked ones.
+fn newest(root: &Path) -> Result<()> {
+    let lock_file = root.join("Cargo.lock");
+    let locked = fs::read(&lock_file)?;
+    let run = |arguments: &[&str]| call(cargo::fresh().current_dir(root).args(arguments));
+    let outcome = run(&["update"]).and_then(|()| run(&["check", "--workspace", "--all-targets"]));
+    fs::write(lock_file, locked)?;
+    outcome
+}
