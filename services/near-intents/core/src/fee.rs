@@ -1,4 +1,4 @@
-//! [`Fee`]: what the verifier keeps of what an account gives away.
+//! [`Fee`]: the fee that the verifier deducts from every amount sold.
 
 use {
     crate::types::{Deltas, Intent, Payload, Standard, TokenId},
@@ -11,7 +11,7 @@ use {
 #[serde(try_from = "u32", into = "u32")]
 pub struct Fee(u32);
 
-/// What is wrong with a fee.
+/// The error for a fee of 100% or more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a fee is less than {} pips", Fee::WHOLE)]
 pub struct TooHigh;
@@ -19,10 +19,10 @@ pub struct TooHigh;
 impl Fee {
     /// No fee.
     pub const ZERO: Self = Self(0);
-    /// One whole, in pips.
+    /// 100%, in pips.
     const WHOLE: u32 = 1_000_000;
 
-    /// A fee of so many millionths; less than a whole.
+    /// Creates a fee of `pips` millionths, which must be less than 100%.
     pub const fn from_pips(pips: u32) -> Result<Self, TooHigh> {
         if pips < Self::WHOLE {
             Ok(Self(pips))
@@ -31,14 +31,14 @@ impl Fee {
         }
     }
 
-    /// The fee in pips.
+    /// Returns the fee in pips.
     pub const fn pips(self) -> u32 {
         self.0
     }
 
-    /// The fee on this amount of the token, rounded up.
+    /// Returns the fee on `amount` of `token`, rounded up.
     ///
-    /// Tokens that exist once are exempt: nothing can be taken from them.
+    /// Non-fungible tokens and single units of multi-tokens are indivisible and therefore exempt.
     pub fn of(self, token: &TokenId, amount: u128) -> u128 {
         let exempt = match token.standard() {
             Standard::Nep141 => false,
@@ -48,12 +48,12 @@ impl Fee {
         if exempt { 0 } else { self.ceil(amount) }
     }
 
-    /// What of this amount arrives at the other side.
+    /// Returns `amount` minus the fee.
     pub fn net(self, token: &TokenId, amount: u128) -> u128 {
         amount - self.of(token, amount)
     }
 
-    /// The smallest amount of which `net` arrives, if there is one.
+    /// Returns the smallest amount that leaves `net` after the fee, if there is one.
     pub fn gross(self, token: &TokenId, net: u128) -> Option<u128> {
         let (whole, rest) = (u128::from(Self::WHOLE), u128::from(Self::WHOLE - self.0));
         // Split, so that the multiplication does not overflow before the result does.
@@ -64,15 +64,17 @@ impl Fee {
             .find(|amount| self.net(token, *amount) == net)
     }
 
-    /// What others see of a change of balance: all that is asked for, and what the fee leaves of what
-    /// is given. `None` if that is too large to count.
+    /// Returns a balance change as counterparties see it: an amount bought is unchanged, and an
+    /// amount sold is reduced by the fee. Returns `None` on overflow.
     pub(crate) fn arriving(self, token: &TokenId, delta: i128) -> Option<i128> {
         let given = delta.min(0).unsigned_abs();
         delta.checked_add(i128::try_from(self.of(token, given)).ok()?)
     }
 
-    /// What the trades of a payload leave for others to complement: negative is on offer, positive is
-    /// asked for. `None` if that is too large to count.
+    /// Returns the balance changes of a payload's trades after fees, or `None` on overflow.
+    ///
+    /// Counterparties must offset these changes. Negative amounts are offered and positive amounts
+    /// are requested.
     pub fn imbalance(self, payload: &Payload) -> Option<Deltas> {
         let mut open = Deltas::default();
         for intent in &payload.intents {
@@ -85,8 +87,7 @@ impl Fee {
         Some(open)
     }
 
-    /// The trade that another account has to sign for the two to match. `None` if there is none that
-    /// can be counted.
+    /// Returns the trade that a counterparty must sign to match `payload`, or `None` on overflow.
     pub fn complement(self, payload: &Payload) -> Option<Deltas> {
         let mut trade = Deltas::default();
         for (token, delta) in self.imbalance(payload)?.complement()?.iter() {

@@ -1,14 +1,14 @@
-//! The part of the near-intents service that decides: what users and solvers signed, whom it
-//! matches, and what everybody has afterwards.
+//! The deterministic core of the near-intents service: signature verification, matching and
+//! balances.
 //!
-//! NEAR Intents settles trades between chains. A user signs the changes of balance that he wants,
-//! a solver signs changes that complement them, and a contract, the *verifier*, carries out both or
-//! neither. This crate reads and checks what they signed ([`Signed`], [`Verified`]), does the
-//! verifier's arithmetic ([`Ledger`]), matches users with solvers and with each other ([`Auction`]),
-//! and speaks the language of today's relay with their programs ([`relay`]).
+//! NEAR Intents settles trades between chains. A user signs the balance changes that they want, a
+//! solver signs complementary changes, and a contract, the *verifier*, executes both or neither.
+//! This crate parses and verifies the signed messages ([`Signed`], [`Verified`]), models the
+//! verifier ([`Ledger`]), matches users with solvers and with each other ([`Auction`]), and
+//! implements the JSON-RPC protocol of the central NEAR Intents relay ([`relay`]).
 //!
-//! Absent on purpose: sockets, clocks and randomness. The time is an argument, so members of a
-//! group that run the same commands have the same state, to the byte.
+//! The crate uses no sockets, clocks or randomness. Time is passed as an argument, so group members
+//! that apply the same commands reach byte-identical states.
 
 pub mod auction;
 mod fee;

@@ -7,27 +7,28 @@ use {
 
 /// Why an intent, a quote or a request is refused.
 ///
-/// The texts contain the phrases of the verifier contract by which clients of today's relay tell
-/// refusals apart.
+/// The messages contain the verifier contract's error phrases, because clients of the central relay
+/// match on them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It is longer than [`MAX_SIGNED_BYTES`](crate::MAX_SIGNED_BYTES).
+    /// The message exceeds [`MAX_SIGNED_BYTES`](crate::MAX_SIGNED_BYTES), or its terms have too
+    /// many entries.
     #[error("the signed message is too large")]
     TooLarge,
-    /// It is not what the protocol describes.
+    /// The message could not be parsed.
     #[error("malformed intent: {0}")]
     Malformed(String),
-    /// The signature does not belong to the message and the key.
+    /// The signature does not match the message and the key.
     #[error("invalid signature")]
     InvalidSignature,
-    /// It was signed for another contract.
+    /// The message was signed for another contract.
     #[error("wrong verifying contract")]
     WrongContract,
-    /// Its deadline has passed, or is too near to settle in time.
+    /// The deadline has passed, or is too close to settle in time.
     #[error("deadline has expired")]
     Expired,
-    /// The account does not have the key.
+    /// The key is not authorized to sign for the account.
     #[error("public key doesn't exist for account '{0}': {1}")]
     UnknownKey(AccountId, PublicKey),
     /// The account has the key already.
@@ -42,37 +43,37 @@ pub enum Refusal {
     /// The intent outlives its nonce.
     #[error("deadline is greater than nonce deadline")]
     DeadlineAfterNonce,
-    /// The nonce has a version that does not exist.
+    /// The nonce has an unknown version.
     #[error("invalid nonce")]
     InvalidNonce,
     /// The salt in the nonce is not, or no longer, valid.
     #[error("invalid salt")]
     InvalidSalt,
-    /// The account has used all nonces without a deadline that one account may use.
+    /// The account has reached its limit of nonces without a deadline.
     #[error("too many nonces without a deadline; use versioned nonces")]
     TooManyNonces,
-    /// An empty or zero change of balance, or a transfer to oneself.
+    /// The intent is meaningless, such as an empty or zero balance change or a transfer to oneself.
     #[error("invalid intent")]
     InvalidIntent,
-    /// Intents of this kind are read but not executed.
+    /// Intents of this kind can be parsed but not executed.
     #[error("unsupported intent: {0}")]
     Unsupported(String),
-    /// The account has too little of a token, or an amount is too large to count.
+    /// The account's balance is insufficient, or an amount overflows.
     #[error("insufficient balance or overflow")]
     Balance,
-    /// The changes of balance do not add up to zero.
+    /// The balance changes do not sum to zero.
     #[error("invariant violated: unmatched deltas")]
     Unmatched(Deltas),
-    /// The request or intent that a quote is for does not exist, or is decided.
+    /// The referenced request, intent or settlement is unknown or no longer open.
     #[error("quote for an unknown or closed request")]
     NotOpen,
-    /// The time for quotes is over.
+    /// The quote arrived after the quote window closed.
     #[error("the quote came after the window closed")]
     WindowClosed,
-    /// The quote gives or takes other tokens or amounts than it was asked for.
+    /// The quote's tokens or amounts differ from the requested ones.
     #[error("the quote does not match the request")]
     DoesNotMatch,
-    /// The intent's terms exclude it.
+    /// The intent's terms exclude the quote.
     #[error("excluded by the terms of the intent")]
     Excluded,
     /// No match was found in the rounds that the intent allows.
@@ -81,30 +82,30 @@ pub enum Refusal {
     /// The submission to the chain failed.
     #[error("internal: {0}")]
     Failed(String),
-    /// An account or a requester has as many as one may have.
+    /// The account or requester has reached its limit of intents, quotes, requests or keys.
     #[error("too many open intents, quotes or requests of one account")]
     TooMany,
-    /// The auction has as much to do as it can hold.
+    /// The auction is at capacity.
     #[error("internal: busy, try again later")]
     Busy,
 }
 
 impl Refusal {
-    /// The longest text of others that a refusal repeats, in bytes.
+    /// The maximum length of untrusted text included in a refusal, in bytes.
     const MAX_DETAIL: usize = 160;
 
-    /// A malformed message, with the reason cut to a bounded length.
+    /// Creates a [`Self::Malformed`], truncating a long reason.
     pub(crate) fn malformed(why: &impl ToString) -> Self {
         Self::Malformed(shortened(why.to_string()))
     }
 
-    /// A failed submission, with the reason cut to a bounded length.
+    /// Creates a [`Self::Failed`], truncating a long reason.
     pub fn failed(why: impl Into<String>) -> Self {
         Self::Failed(shortened(why.into()))
     }
 }
 
-/// Cuts text at a character boundary.
+/// Truncates `text` to at most `MAX_DETAIL` bytes, at a character boundary.
 fn shortened(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(Refusal::MAX_DETAIL));
     text

@@ -1,4 +1,4 @@
-//! [`Signed`]: messages signed by wallets, each kind in its own way.
+//! [`Signed`]: signed messages in the formats of the supported wallets.
 
 use {
     crate::refusal::Refusal,
@@ -9,67 +9,67 @@ use {
     sha3::Keccak256,
 };
 
-/// A signed message as wallets make it and as the verifier contract takes it, in JSON.
+/// A signed message in the JSON format that wallets produce and the verifier contract accepts.
 ///
-/// Its signature is not checked yet, see [`Verified`](crate::Verified).
+/// The signature has not been verified; see [`Verified`](crate::Verified).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "standard", rename_all = "snake_case")]
 pub enum Signed {
     /// NEAR wallets, [NEP-413](https://github.com/near/NEPs/blob/master/neps/nep-0413.md).
     Nep413 {
-        /// What was signed.
+        /// The signed payload.
         payload: Nep413,
-        /// By this key.
+        /// The signer's key.
         public_key: PublicKey,
-        /// With this signature.
+        /// The signature over the payload's hash.
         signature: Signature,
     },
     /// Ethereum wallets, [ERC-191](https://eips.ethereum.org/EIPS/eip-191) version `0x45`.
     Erc191 {
-        /// What was signed.
+        /// The signed JSON text.
         payload: String,
-        /// The key follows from the signature.
+        /// The signature, from which the signer's key is recovered.
         signature: Signature,
     },
     /// TRON wallets, [TIP-191](https://github.com/tronprotocol/tips/blob/master/tip-191.md).
     Tip191 {
-        /// What was signed.
+        /// The signed JSON text.
         payload: String,
-        /// The key follows from the signature.
+        /// The signature, from which the signer's key is recovered.
         signature: Signature,
     },
-    /// Solana wallets: the bare text.
+    /// Solana wallets, which sign the text without a prefix.
     RawEd25519 {
-        /// What was signed.
+        /// The signed JSON text.
         payload: String,
-        /// By this key.
+        /// The signer's key.
         public_key: PublicKey,
-        /// With this signature.
+        /// The signature over the text.
         signature: Signature,
     },
     /// Stellar wallets,
     /// [SEP-53](https://github.com/stellar/stellar-protocol/blob/master/ecosystem/sep-0053.md).
     Sep53 {
-        /// What was signed.
+        /// The signed JSON text.
         payload: String,
-        /// By this key.
+        /// The signer's key.
         public_key: PublicKey,
-        /// With this signature.
+        /// The signature over the hash of the prefixed text.
         signature: Signature,
     },
 }
 
-/// What NEAR wallets sign: a message, and around it what it is for.
+/// The NEP-413 envelope that NEAR wallets sign.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Nep413 {
-    /// The rest of the payload.
+    /// The payload's signer, deadline and intents, as JSON.
     pub message: String,
     /// The payload's nonce.
     pub nonce: Nonce,
-    /// The payload's contract.
+    /// The payload's verifying contract.
     pub recipient: String,
-    /// Where a wallet in a browser returned to.
+    /// The URL to which a browser wallet redirects after signing.
     #[serde(
         default,
         alias = "callback_url",
@@ -79,10 +79,10 @@ pub struct Nep413 {
 }
 
 impl Nep413 {
-    /// Tells such messages from transactions: 2^31 + 413.
+    /// The prefix that distinguishes NEP-413 messages from transactions: 2^31 + 413.
     const TAG: u32 = 2_147_484_061;
 
-    /// The hash that is signed.
+    /// Returns the hash that the wallet signs.
     pub(crate) fn hash(&self) -> Hash {
         let text = |hash: Sha256, text: &str| {
             let len = u32::try_from(text.len()).expect("messages are shorter than 4 GiB");
@@ -98,7 +98,7 @@ impl Nep413 {
     }
 }
 
-/// The longest signed message that is read, as JSON in bytes.
+/// The maximum size of a signed message's JSON, in bytes.
 pub const MAX_SIGNED_BYTES: usize = 16 * 1024;
 
 impl Signed {
@@ -110,12 +110,12 @@ impl Signed {
         serde_json::from_str(text).map_err(|why| Refusal::malformed(&why))
     }
 
-    /// The message in JSON, as the verifier contract takes it.
+    /// Returns the message as JSON, in the format that the verifier contract accepts.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("text and numbers can be written")
     }
 
-    /// The text that was signed, which is JSON.
+    /// Returns the signed JSON text.
     pub fn text(&self) -> &str {
         match self {
             Self::Nep413 { payload, .. } => &payload.message,
@@ -126,9 +126,9 @@ impl Signed {
         }
     }
 
-    /// The hash by which the whole protocol knows this message.
+    /// Returns the hash that identifies this message throughout the protocol.
     ///
-    /// It does not cover the signature, so a second valid signature does not make another message.
+    /// The hash excludes the signature, so signing the same payload again yields the same hash.
     pub fn hash(&self) -> Hash {
         let prefixed = |prefix: &str, text: &str| {
             let hash = Keccak256::new().chain_update(prefix);
@@ -150,10 +150,10 @@ impl Signed {
         })
     }
 
-    /// The key that made the signature, if it is valid for a message of this `hash`.
+    /// Verifies the signature and returns the signer's key. `hash` must be this message's hash.
     ///
-    /// A signature of secp256k1 is valid for some key whatever was signed. Only the account tells
-    /// whether that is the right one.
+    /// With secp256k1, recovery yields some key for any message, so the caller must still check
+    /// that the key belongs to the account.
     pub(crate) fn signer(&self, hash: Hash) -> Option<PublicKey> {
         match self {
             Self::Nep413 {
@@ -177,9 +177,9 @@ impl Signed {
         }
     }
 
-    /// Reads what was signed.
+    /// Parses the signed payload.
     pub(crate) fn payload(&self) -> Result<Payload, serde_json::Error> {
-        /// NEP-413 has the other fields outside the message.
+        /// A payload without the nonce and contract, which NEP-413 puts in the envelope.
         #[derive(Deserialize)]
         struct Message {
             signer_id: AccountId,
@@ -215,7 +215,7 @@ fn ed25519(key: &PublicKey, signature: &Signature, message: &[u8]) -> Option<Pub
         return None;
     };
     let verifying = ed25519_dalek::VerifyingKey::from_bytes(bytes).ok()?;
-    // Strict: with the other check, anybody can sign for certain weak keys.
+    // Non-strict verification would let anybody forge signatures for certain weak keys.
     let valid = verifying.verify_strict(message, &signature.into());
     valid.ok().map(|()| *key)
 }

@@ -1,11 +1,11 @@
-//! How values become text in JSON, and what base58 may cost.
+//! Serde and base58 helpers for values that are strings in JSON.
 
 use {
     core::{fmt, marker::PhantomData, str::FromStr},
     serde::de::{self, Visitor},
 };
 
-/// Reads a value from the text that it displays as.
+/// A visitor that parses a string with `FromStr`.
 pub(crate) struct FromText<T>(pub(crate) PhantomData<T>);
 
 impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for FromText<T> {
@@ -20,7 +20,7 @@ impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for FromText<T> {
     }
 }
 
-/// Serializes types as the text that they display as and are parsed from.
+/// Implements `Serialize` and `Deserialize` through `Display` and `FromStr`.
 macro_rules! serde_as_text {
     ($($name:ty),+ $(,)?) => {$(
         impl serde::Serialize for $name {
@@ -37,7 +37,7 @@ macro_rules! serde_as_text {
     )+};
 }
 
-/// Serializes byte arrays as text for people and as bytes for machines.
+/// Serializes byte-array newtypes as strings in human-readable formats and as bytes otherwise.
 macro_rules! serde_as_text_or_bytes {
     ($($name:ident),+ $(,)?) => {$(
         impl serde::Serialize for $name {
@@ -66,8 +66,7 @@ pub(crate) use {serde_as_text, serde_as_text_or_bytes};
 
 /// Decodes exactly `N` bytes.
 ///
-/// The time that base58 takes grows with the square of the length, so text that is too long is
-/// refused unread.
+/// Decoding base58 takes quadratic time, so overlong input is rejected up front.
 pub(crate) fn base58<const N: usize>(text: &str) -> Option<[u8; N]> {
     if text.len() > 2 * N {
         return None;

@@ -11,14 +11,14 @@ use {
     std::{borrow::Cow, sync::Arc},
 };
 
-/// A signed message that was read completely and whose signature is valid for its key.
+/// A fully parsed message whose signature is valid for its key.
 ///
-/// Whether the account has the key, and whether the message still counts, depends on the ledger
-/// and the time.
+/// The ledger still has to check that the key belongs to the account, that the nonce is unused and
+/// that the deadline has not passed.
 ///
-/// **Reading a value back does not check the signature again.** The members of a group can thereby
-/// share the work: who proposes a command has checked what is in it. Take values only from those
-/// who are trusted to do so, and make them from [`Signed`] everywhere else.
+/// **Deserializing does not verify the signature again**, so only the group member that proposes a
+/// command pays for verification. Deserialize values from trusted members only, and construct all
+/// others from [`Signed`].
 #[derive(Clone, PartialEq, Eq)]
 pub struct Verified(Arc<Inner>);
 
@@ -31,19 +31,19 @@ struct Inner {
 }
 
 impl Verified {
-    /// Reads and checks a message in JSON.
+    /// Parses a message from JSON and verifies its signature.
     pub fn from_json(text: &str) -> Result<Self, Refusal> {
         Signed::from_json(text).and_then(Self::new)
     }
 
-    /// Checks a message.
+    /// Verifies the signature of a message and parses its payload.
     pub fn new(signed: Signed) -> Result<Self, Refusal> {
         let hash = signed.hash();
         let key = signed.signer(hash).ok_or(Refusal::InvalidSignature)?;
         Self::read(signed, hash, key)
     }
 
-    /// Checks the signature once more, for members that do not take others' word.
+    /// Verifies the signature again, for members that do not trust the proposer.
     pub fn check_again(&self) -> Result<(), Refusal> {
         if self.0.signed.signer(self.0.hash) == Some(self.0.key) {
             Ok(())
@@ -62,22 +62,22 @@ impl Verified {
         })))
     }
 
-    /// The message as it was signed.
+    /// Returns the original signed message.
     pub fn signed(&self) -> &Signed {
         &self.0.signed
     }
 
-    /// The key that signed it.
+    /// Returns the signer's key.
     pub fn key(&self) -> PublicKey {
         self.0.key
     }
 
-    /// The message's hash, which identifies it.
+    /// Returns the hash that identifies the message.
     pub fn hash(&self) -> Hash {
         self.0.hash
     }
 
-    /// What was signed.
+    /// Returns the parsed payload.
     pub fn payload(&self) -> &Payload {
         &self.0.payload
     }
@@ -92,8 +92,8 @@ impl fmt::Debug for Verified {
     }
 }
 
-/// A signed message as members of a group send and save it: without names and base58, and with the
-/// key that some signatures do not contain.
+/// The compact form in which group members send and store a message. It has no field names or
+/// base58, and always includes the key, so that readers need not recover it.
 #[derive(Serialize, Deserialize)]
 enum Stored<'s> {
     Nep413 {

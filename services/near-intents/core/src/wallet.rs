@@ -1,4 +1,4 @@
-//! [`Wallet`]: signs for programs, as wallets do for people.
+//! [`Wallet`]: signs messages with an in-memory key.
 
 use {
     crate::{
@@ -10,7 +10,7 @@ use {
     serde_json::json,
 };
 
-/// A key and the account that is named after it.
+/// An Ed25519 signing key and its implicit account.
 #[derive(Clone)]
 pub struct Wallet {
     key: SigningKey,
@@ -18,24 +18,24 @@ pub struct Wallet {
 }
 
 impl Wallet {
-    /// The wallet of this secret, which has to be random and to stay secret.
+    /// Creates a wallet from a secret key, which must be random and kept private.
     pub fn from_secret(secret: &[u8; 32]) -> Self {
         let key = SigningKey::from_bytes(secret);
         let account = PublicKey::Ed25519(key.verifying_key().to_bytes()).implicit_account();
         Self { key, account }
     }
 
-    /// Whom it signs for, unless the payload says otherwise.
+    /// Returns the implicit account of the wallet's key.
     pub fn account(&self) -> &AccountId {
         &self.account
     }
 
-    /// The key that others can verify with.
+    /// Returns the wallet's public key.
     pub fn public_key(&self) -> PublicKey {
         PublicKey::Ed25519(self.key.verifying_key().to_bytes())
     }
 
-    /// Signs as NEAR wallets do, by NEP-413.
+    /// Signs `payload` according to NEP-413, as NEAR wallets do.
     pub fn sign(&self, payload: &Payload) -> Signed {
         let message = json!({
             "signer_id": payload.signer_id,
@@ -50,7 +50,7 @@ impl Wallet {
         })
     }
 
-    /// Signs a message as it is, whatever it says.
+    /// Signs a NEP-413 message without validating its contents.
     pub fn sign_message(&self, payload: Nep413) -> Signed {
         let Hash(hash) = payload.hash();
         Signed::Nep413 {

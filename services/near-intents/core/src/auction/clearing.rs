@@ -1,4 +1,4 @@
-//! Finds the other side of an intent.
+//! Finds counterparties for an intent and records the match.
 
 use {
     super::{
@@ -15,14 +15,14 @@ use {
     core::cmp::Reverse,
 };
 
-/// How many opposite intents are tried at once. Each that fails does so because an account can not
-/// pay.
+/// The maximum number of complementary intents tried per matching attempt. A candidate fails if an
+/// account cannot pay.
 const MAX_OPPOSITE: usize = 16;
-/// How many intents are tried as the next in a ring.
+/// The maximum number of candidates tried for each position in a three-party ring.
 const MAX_RINGS: usize = 16;
 
-/// What the other side gives on top, in the token that decides. `None` if the intent's terms exclude
-/// the other side.
+/// Returns the bonus that `other` transfers to the intent's signer, in the token that ranks quotes.
+/// Returns `None` if the intent's terms exclude `other`.
 pub(super) fn gain(pending: &Pending, other: &Payload) -> Option<u128> {
     let (payload, terms) = (pending.signed.payload(), &pending.terms);
     let account = &payload.signer_id;
@@ -51,7 +51,8 @@ fn accept_each_other(one: &Pending, other: &Pending) -> bool {
 }
 
 impl Auction {
-    /// Ends a round of a pending intent: matches it, gives it up, or opens the next round.
+    /// Ends the current round of a pending intent by matching it, abandoning it or opening another
+    /// window.
     pub(super) fn clear(&mut self, hash: Hash) {
         let pending = &self.state.pending[&hash];
         let payload = pending.signed.payload();
@@ -82,8 +83,10 @@ impl Auction {
         self.keep_best_quotes(hash);
     }
 
-    /// Matches a pending intent with nobody, if it needs nobody, with one or two other intents, or with
-    /// the best quote. Returns whether it did.
+    /// Tries to match a pending intent, and returns whether that succeeded.
+    ///
+    /// An intent without an imbalance settles alone. Any other is tried against a complementary
+    /// intent, then a ring of three intents, then its quotes from best to worst.
     pub(super) fn match_now(&mut self, hash: Hash) -> bool {
         let pending = &self.state.pending[&hash];
         if pending.terms.not_before_ms > self.state.now_ms {
@@ -114,7 +117,7 @@ impl Auction {
             .any(|quote| self.settle(vec![signed.clone(), quote]))
     }
 
-    /// Intents of other users that complement this one, the oldest first.
+    /// Returns other users' intents that complement `pending`, oldest first.
     fn opposite(&self, pending: &Pending) -> Vec<Verified> {
         let Some(complement) = pending.imbalance.complement() else {
             return Vec::new();
@@ -128,8 +131,8 @@ impl Auction {
             .collect()
     }
 
-    /// Pairs of other users' intents that complement this one together: each gets from the next what
-    /// it asks for.
+    /// Returns pairs of other users' intents that form a ring with `pending`, in which each intent
+    /// buys exactly what the next one sells.
     fn rings(&self, pending: &Pending) -> Vec<[Verified; 2]> {
         let Some((_, asked)) = exchange(&pending.imbalance) else {
             return Vec::new();
@@ -156,14 +159,13 @@ impl Auction {
             .collect()
     }
 
-    /// Whether a pending intent may be matched now.
+    /// Returns whether the intent's deadline and terms allow matching it now.
     fn is_ready(&self, pending: &Pending) -> bool {
         pending.signed.payload().deadline > self.soonest_deadline()
             && pending.terms.not_before_ms <= self.state.now_ms
     }
 
-    /// Quotes that complement an intent and are valid long enough: the highest gain first, of equal
-    /// ones the earliest.
+    /// Returns the usable quotes for an intent, highest bonus first. Ties go to the earlier quote.
     pub(super) fn ranked_quotes(&self, pending: &Pending) -> Vec<&Quote> {
         let complement = pending.imbalance.complement();
         let quotes = pending.quotes.iter().map(|hash| &self.state.quotes[hash]);
@@ -175,8 +177,8 @@ impl Auction {
         ranked.into_iter().map(|(_, quote)| quote).collect()
     }
 
-    /// Whether a quote is valid long enough and its nonce, which its solver may have used for several
-    /// quotes, still free.
+    /// Returns whether a quote's deadline leaves time to settle and its nonce is unused. A solver
+    /// may sign several quotes with the same nonce.
     fn is_live(&self, quote: &Quote) -> bool {
         let payload = quote.signed.payload();
         payload.deadline > self.soonest_deadline()
@@ -186,8 +188,8 @@ impl Auction {
                 .is_used(&payload.signer_id, &payload.nonce)
     }
 
-    /// What the user would sign for a quote with this imbalance, as (in, out). `None` if it is not
-    /// what he asked for.
+    /// Returns the `(amount_in, amount_out)` that the user would sign to take a quote with this
+    /// imbalance, or `None` if the quote does not match the request.
     pub(super) fn offer(&self, request: &Request, imbalance: &Deltas) -> Option<(u128, u128)> {
         let taken = u128::try_from(imbalance.get(&request.asset_in)).ok()?;
         let given = imbalance.get(&request.asset_out);
@@ -206,7 +208,7 @@ impl Auction {
         }
     }
 
-    /// The quotes for a request: the best price first, of equal ones the earliest.
+    /// Returns the quotes for a request, best price first. Ties go to the earlier quote.
     pub(super) fn ranked_offers(&self, asked: &Asked) -> Vec<Offer> {
         let quotes = asked.quotes.iter().map(|hash| &self.state.quotes[hash]);
         let mut ranked: Vec<_> = quotes
@@ -237,7 +239,7 @@ impl Auction {
         ranked.into_iter().map(|(_, offer)| offer).collect()
     }
 
-    /// Drops quotes that can not win any more, and the worst if there are too many.
+    /// Drops the quotes for `subject` that can no longer win, and the worst ones beyond the limit.
     pub(super) fn keep_best_quotes(&mut self, subject: Hash) {
         let max = self.config.limits.quotes_per_subject;
         let mut best: Vec<_> = if let Some(asked) = self.state.requests.get(&subject) {
@@ -267,13 +269,14 @@ impl Auction {
         self.drop_quotes(before);
     }
 
-    /// Executes the taking half of a match and records it. Returns whether everybody could pay.
+    /// Debits the parties of a match and records the settlement. Returns `false` if the ledger
+    /// refuses the match.
     fn settle(&mut self, members: Vec<Verified>) -> bool {
         let now_ms = self.state.now_ms;
         let outcome = match self.state.ledger.hold(&members, now_ms) {
             Ok(outcome) => outcome,
             Err(why) => {
-                // Only what complements each other is tried, so this never happens.
+                // Callers only pass complementary messages, so an imbalance is a bug.
                 if let Refusal::Unmatched(_) = why {
                     self.events.push(Event::Unbalanced(members[0].hash()));
                 }
@@ -314,7 +317,7 @@ impl Auction {
 
     pub(super) fn give_up(&mut self, hash: Hash, why: Refusal) {
         let pending = self.end(hash).expect("only pending intents are given up");
-        // So that it can not come back when its status is forgotten.
+        // Consume the nonce, so the intent cannot be published again after its status is evicted.
         let payload = pending.signed.payload();
         self.state
             .ledger
@@ -322,7 +325,7 @@ impl Auction {
         self.decide(hash, Status::Refused(why));
     }
 
-    /// Takes an intent from those that are pending, if it is one.
+    /// Removes the pending intent with this hash, if any, and releases its quotes.
     fn end(&mut self, hash: Hash) -> Option<Pending> {
         let mut pending = self.state.pending.remove(&hash)?;
         self.index.remove_intent(&pending);

@@ -1,4 +1,4 @@
-//! What an auction is started with.
+//! The configuration of an auction.
 
 use {
     crate::{
@@ -19,53 +19,53 @@ pub struct Config {
     pub fee: Fee,
     /// The contract's salt.
     pub salt: Salt,
-    /// The longest time for quotes, and the time between two attempts to match an intent.
+    /// The maximum length of a quote window, and the interval between attempts to match an intent.
     pub window_ms: u64,
-    /// The time that submitting a settlement may take. What expires sooner is not matched.
+    /// The time reserved for submitting a settlement. Messages that expire sooner are not matched.
     pub margin_ms: u64,
-    /// How long a decision can be looked up after it is final.
+    /// How long the final status of a message can still be looked up.
     pub memory_ms: u64,
-    /// Who checks signatures.
+    /// Which members verify signatures.
     pub signatures: Signatures,
-    /// How much may be open at once.
+    /// Capacity limits.
     pub limits: Limits,
 }
 
-/// Who checks the signatures in commands.
+/// Which group members verify the signatures in commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Signatures {
-    /// The member that proposes a command, alone. One verification for each message.
+    /// Only the member that proposes a command verifies it.
     CheckedOnce,
-    /// Also every member that applies it. A member that forges commands is then found out, for the
-    /// price of a verification on each.
+    /// Every member also verifies a command when applying it. This rejects forged commands at the
+    /// cost of one verification per member.
     CheckedByAll,
 }
 
-/// Bounds on what others can make an auction hold.
+/// Limits on the state that clients can make an auction hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// Pending intents, together with settlements that are not reported yet.
+    /// The maximum number of pending intents plus settlements that are not final yet.
     pub intents: usize,
-    /// Pending intents of one account.
+    /// The maximum number of pending intents per account.
     pub intents_per_account: usize,
-    /// Requests for quotes.
+    /// The maximum number of quote requests.
     pub requests: usize,
-    /// Requests for quotes of one requester.
+    /// The maximum number of quote requests per requester.
     pub requests_per_requester: usize,
-    /// Quotes. The best of them are kept for each request or intent.
+    /// The maximum number of quotes.
     pub quotes: usize,
-    /// Quotes for one request or intent.
+    /// The maximum number of quotes per request or intent. The best ones are kept.
     pub quotes_per_subject: usize,
-    /// Quotes of one solver.
+    /// The maximum number of quotes per solver.
     pub quotes_per_solver: usize,
-    /// Final settlements, for those who read the list of settlements.
+    /// The maximum number of final settlements retained for queries.
     pub settlements: usize,
-    /// Decisions, for those who ask for the status of an intent.
+    /// The maximum number of final message statuses retained for queries.
     pub decisions: usize,
 }
 
 impl Config {
-    /// The rules of the contract `intents.near`, without a fee.
+    /// Creates a configuration with no fee and the default timings and limits.
     pub fn new(contract: AccountId, collector: AccountId) -> Self {
         Self {
             contract,

@@ -1,4 +1,4 @@
-//! [`Index`]: finds things in the state without looking at all of it.
+//! [`Index`]: lookup tables that avoid scanning the auction's state.
 
 use {
     super::{
@@ -12,29 +12,28 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Follows from the state, and is not saved with it.
+/// Lookup tables derived from [`State`]. They are not saved, but rebuilt on restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
-    /// When the windows of requests and intents close, in order; of those that close together, the
-    /// oldest first.
+    /// The windows of requests and intents as `(closes_ms, sequence, subject)`.
     windows: BTreeSet<(u64, u64, Hash)>,
-    /// When decisions are forgotten.
+    /// Final statuses, ordered by eviction time.
     decisions: BTreeSet<(u64, Hash)>,
-    /// Pending intents by what they leave to others, the oldest first.
+    /// Pending intents by imbalance, oldest first.
     imbalances: BTreeMap<Deltas, BTreeMap<u64, Hash>>,
-    /// Pending intents that offer one token for another, by what they offer, the oldest first.
+    /// Pending two-token swaps by the token and amount that they sell, oldest first.
     offers: BTreeMap<(TokenId, u128), BTreeMap<u64, Hash>>,
-    /// Of pending intents.
+    /// The nonces of pending intents.
     nonces: BTreeSet<(AccountId, Nonce)>,
     intents: Counts<AccountId>,
     quotes: Counts<AccountId>,
     requests: Counts<Hash>,
     settlements: BTreeMap<Hash, u64>,
-    /// Settlements to which nothing more happens.
+    /// The indices of final settlements.
     finished: BTreeSet<u64>,
 }
 
-/// How many there are of each owner.
+/// The number of items per owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Counts<K>(BTreeMap<K, usize>);
 
@@ -68,7 +67,7 @@ impl<K: Ord + Clone> Counts<K> {
     }
 }
 
-/// What is offered and what is asked for, if that is one token each.
+/// Splits an imbalance into `(offered, asked)` if it swaps exactly one token for another.
 pub(super) fn exchange(imbalance: &Deltas) -> Option<((TokenId, u128), (TokenId, u128))> {
     let mut sides = imbalance.iter();
     let (Some(first), Some(second), None) = (sides.next(), sides.next(), sides.next()) else {
@@ -115,7 +114,7 @@ impl Index {
         self.windows.insert((window.closes_ms, sequence, subject));
     }
 
-    /// After the windows have changed.
+    /// Rebuilds `windows` from `state` after closing times have changed.
     pub(super) fn set_windows(&mut self, state: &State) {
         let asked = state
             .requests
@@ -131,7 +130,7 @@ impl Index {
             .collect();
     }
 
-    /// Takes out a window that has closed by now.
+    /// Removes the earliest window if it has closed by `now_ms`, and returns its subject.
     pub(super) fn pop_window(&mut self, now_ms: u64) -> Option<Hash> {
         let first = self
             .windows
@@ -142,7 +141,7 @@ impl Index {
         Some(subject)
     }
 
-    /// When windows close and whose they are, in order.
+    /// Returns the closing time and subject of every window, earliest first.
     pub(super) fn windows(&self) -> impl Iterator<Item = (u64, Hash)> {
         self.windows
             .iter()
@@ -222,7 +221,7 @@ impl Index {
             .flat_map(BTreeMap::values)
     }
 
-    /// Intents that offer exactly this for one other token, the oldest first.
+    /// Returns the intents that sell exactly `offer` for one other token, oldest first.
     pub(super) fn offering(&self, offer: &(TokenId, u128)) -> impl Iterator<Item = &Hash> {
         self.offers
             .get(offer)
@@ -248,14 +247,14 @@ impl Index {
         }
     }
 
-    /// After a decision was replaced or taken back.
+    /// Cancels the scheduled eviction of a decision that was replaced or removed.
     pub(super) fn forget_decision(&mut self, decided: Option<Decided>, hash: Hash) {
         if let Some(forget_ms) = decided.and_then(|decided| decided.forget_ms) {
             self.decisions.remove(&(forget_ms, hash));
         }
     }
 
-    /// Takes out a decision that is old enough to forget, or the oldest if there are too many.
+    /// Removes and returns the oldest decision if it has expired or there are more than `max`.
     pub(super) fn pop_decision(&mut self, now_ms: u64, max: usize) -> Option<Hash> {
         let (forget_ms, hash) = *self.decisions.first()?;
         if forget_ms > now_ms && self.decisions.len() <= max {
@@ -277,7 +276,7 @@ impl Index {
         self.settlements.remove(id);
     }
 
-    /// Notes that a settlement is final. Returns the oldest of these if there are too many.
+    /// Marks a settlement as final. If more than `max` are final, returns the oldest for eviction.
     pub(super) fn finish(&mut self, settlement: u64, max: usize) -> Option<u64> {
         self.finished.insert(settlement);
         (self.finished.len() > max)
@@ -285,7 +284,7 @@ impl Index {
             .flatten()
     }
 
-    /// The settlements to which something is still to happen.
+    /// Returns the number of settlements that are not final yet.
     pub(super) fn unreported(&self) -> usize {
         self.settlements.len() - self.finished.len()
     }

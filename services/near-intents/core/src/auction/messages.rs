@@ -1,4 +1,4 @@
-//! What an auction is told and what it answers.
+//! The commands, events and query results of an auction.
 
 use {
     crate::{
@@ -12,10 +12,10 @@ use {
     std::collections::BTreeSet,
 };
 
-/// What changes an auction. Every command can be repeated without harm.
+/// An input to the auction. Every command is safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Only lets time pass, see [`Auction::next_tick_ms`](super::Auction::next_tick_ms).
+    /// Only advances the clock; see [`Auction::next_tick_ms`](super::Auction::next_tick_ms).
     Tick,
     /// Asks solvers for quotes, before anything is signed.
     Ask(Request),
@@ -26,30 +26,31 @@ pub enum Command {
         /// The solver's half of the trade.
         signed: Verified,
     },
-    /// Wants a signed intent carried out.
+    /// Submits a signed intent for matching.
     Publish {
         /// The intent.
         signed: Verified,
-        /// What it says about the match. Not signed, so the first to publish an intent decides.
+        /// Conditions on the match. They are not signed, so the first publisher's terms apply.
         terms: Terms,
     },
-    /// Something happened on the chain.
+    /// Records an on-chain event.
     Observe {
-        /// Counts what happened, from 1. What is not above the last position was seen already.
+        /// The event's sequence number, starting at 1. An event at or below the last recorded
+        /// position is ignored as a duplicate.
         position: u64,
-        /// What happened.
+        /// The event.
         news: News,
     },
-    /// A settlement got further.
+    /// Reports the progress of a settlement.
     Report {
         /// The settlement's id.
         settlement: Hash,
-        /// How far.
+        /// The stage that the settlement has reached.
         progress: Progress,
     },
-    /// Asks for, or prolongs, the right to submit settlements.
+    /// Acquires or renews the lease to submit settlements.
     Lease {
-        /// Who asks.
+        /// The id of the requesting relayer.
         relayer: Hash,
     },
 }
@@ -57,15 +58,15 @@ pub enum Command {
 /// A request for quotes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// Whom to count it for.
+    /// The client whose quota the request counts against.
     pub requester: Hash,
-    /// Tells it from the requester's other ones.
+    /// Random bytes that distinguish otherwise identical requests.
     pub random: [u8; 16],
-    /// The token to give.
+    /// The token that the user sells.
     pub asset_in: TokenId,
-    /// The token to get.
+    /// The token that the user buys.
     pub asset_out: TokenId,
-    /// How much of one of them.
+    /// The fixed amount of one of the two tokens.
     pub amount: Exact,
     /// How long quotes have to be valid.
     pub min_deadline_ms: u64,
@@ -74,10 +75,10 @@ pub struct Request {
 }
 
 impl Request {
-    /// What identifies the request.
+    /// Returns the request's id, a hash of all its fields.
     ///
-    /// It follows from all of its fields. If the requester chose it, another one could take it first,
-    /// or choose the hash of an intent and get the quotes for that.
+    /// If requesters chose their ids, one could claim another's id first, or choose the hash of an
+    /// intent and receive its quotes.
     pub fn id(&self) -> Hash {
         let fields = postcard::to_stdvec(self).expect("text and numbers can be written");
         Hash(blake3::derive_key(
@@ -86,8 +87,8 @@ impl Request {
         ))
     }
 
-    /// The fixed amount as the solver signs it: the verifier keeps a fee of what each side gives.
-    /// `None` if no amount leaves what was asked for.
+    /// Returns the fixed amount that the solver must sign, adjusted for the verifier's fee, or
+    /// `None` if no such amount exists.
     pub fn solver_amount(&self, fee: Fee) -> Option<Exact> {
         match self.amount {
             Exact::In(amount) => Some(Exact::In(fee.net(&self.asset_in, amount))),
@@ -99,35 +100,37 @@ impl Request {
 /// Which side of a trade is fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Exact {
-    /// Gives this much; the more it gets, the better.
+    /// The user sells exactly this amount. The quote with the highest output wins.
     In(u128),
-    /// Gets this much; the less it gives, the better.
+    /// The user buys exactly this amount. The quote with the lowest input wins.
     Out(u128),
 }
 
-/// Conditions for matching an intent, besides what it says itself.
+/// Conditions for matching an intent, in addition to its signed contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// Quotes to take at once if they fit, the best first.
+    /// Quotes that the user chose. The best one that fits is matched immediately.
     pub quotes: Vec<Hash>,
-    /// What the account has to get at least, gifts of the solver included.
+    /// The minimum amounts that the account must receive, including the solver's bonus.
     pub min_out: Amounts,
-    /// What the account gives at most, less what the solver gives back.
+    /// The maximum amounts that the account pays, net of the solver's bonus.
     pub max_in: Amounts,
-    /// If there are any, only these accounts may be on the other side.
+    /// If not empty, only these accounts may be counterparties.
     pub allowed: BTreeSet<AccountId>,
-    /// These accounts may not be on the other side.
+    /// Accounts that must not be counterparties.
     pub excluded: BTreeSet<AccountId>,
-    /// Not to be matched earlier, in milliseconds since the Unix epoch.
+    /// The earliest time to match the intent, in milliseconds since the Unix epoch.
     pub not_before_ms: u64,
-    /// After how many windows to give up: 0 if there is no match at once, `None` at the deadline.
+    /// The number of windows after which the intent is abandoned. `Some(0)` requires an immediate
+    /// match, and `None` keeps trying until the deadline.
     pub rounds: Option<u32>,
-    /// The token in which gifts decide between quotes. `None` for the first that the account gets.
+    /// The token in which the bonuses of quotes are compared. Defaults to the first token that the
+    /// account buys.
     pub prefer: Option<TokenId>,
 }
 
 impl Terms {
-    /// The most entries of each list.
+    /// The maximum number of entries in each collection of the terms.
     pub const MAX_ENTRIES: usize = 64;
 
     pub(super) fn is_bounded(&self) -> bool {
@@ -146,41 +149,41 @@ impl Terms {
     }
 }
 
-/// What happened on the chain and matters here.
+/// An on-chain event that affects the auction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum News {
-    /// Tokens arrived at the verifier.
+    /// Tokens were deposited with the verifier.
     Deposit {
-        /// For whom.
+        /// The account to credit.
         account: AccountId,
-        /// What.
+        /// The deposited token.
         token: TokenId,
-        /// How much.
+        /// The amount, in the token's smallest unit.
         amount: u128,
     },
-    /// An account lets a key sign for it.
+    /// An account authorized a signing key.
     KeyAdded {
         /// The account.
         account: AccountId,
         /// The key.
         key: PublicKey,
     },
-    /// The contract has a new salt; the one before it still counts.
+    /// The contract has a new salt. The previous one stays valid.
     SaltChanged(Salt),
-    /// A former salt no longer counts.
+    /// A former salt is no longer valid.
     SaltRevoked(Salt),
 }
 
-/// How far a settlement is.
+/// The stage that a settlement has reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
-    /// Decided and binding for everybody, but not on the chain yet.
+    /// The match is binding, but has not been submitted to the chain yet.
     Matched,
-    /// Submitted in this transaction.
+    /// Submitted in the transaction with this hash.
     Broadcast(String),
-    /// Executed in this transaction. Final.
+    /// Executed in the transaction with this hash. This stage is final.
     Settled(String),
-    /// Refused by the chain. Final.
+    /// Rejected by the chain for this reason. This stage is final.
     Failed(String),
 }
 
@@ -188,7 +191,7 @@ impl Progress {
     /// The longest transaction hash or reason that is kept, in bytes.
     const MAX_TEXT: usize = 160;
 
-    /// Whether nothing comes after it.
+    /// Returns whether the settlement has either been executed or failed.
     pub fn is_final(&self) -> bool {
         matches!(self, Self::Settled(_) | Self::Failed(_))
     }
@@ -204,22 +207,23 @@ impl Progress {
 /// Messages that were matched and are executed together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settlement {
-    /// The hash of its messages' hashes.
+    /// The hash of the sorted hashes of `members`.
     pub id: Hash,
-    /// Its place in the list of all settlements, from 0.
+    /// The settlement's sequence number, starting at 0.
     pub index: u64,
-    /// When it was decided.
+    /// When the match was made, in milliseconds since the Unix epoch.
     pub matched_ms: u64,
-    /// How far it is.
+    /// The stage that the settlement has reached.
     pub progress: Progress,
-    /// What is executed, in this order: a user's intent, then whoever is on the other side.
+    /// The messages in execution order: a user's intent, then its counterparties.
     pub members: Vec<Verified>,
-    /// What accounts gave and did not get back yet. Empty once the settlement is final.
+    /// The ledger changes whose debits are applied and whose credits are outstanding. `None` once
+    /// the settlement is final.
     pub(super) held: Option<Effects>,
 }
 
 impl Settlement {
-    /// The list of signed messages that the contract's `execute_intents` takes, in JSON.
+    /// Returns the JSON array of signed messages to pass to the contract's `execute_intents`.
     pub fn to_json(&self) -> String {
         let signed: Vec<_> = self
             .members
@@ -230,66 +234,66 @@ impl Settlement {
     }
 }
 
-/// What became of an intent.
+/// The status of an intent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
-    /// Not here, or no longer.
+    /// The intent was never published, or its status has been evicted.
     Unknown,
-    /// Waits for a match.
+    /// The intent is waiting for a match.
     Pending,
-    /// Part of the settlement with this id.
+    /// The intent is part of a settlement.
     Matched {
         /// The settlement's id.
         settlement: Hash,
-        /// How far it is.
+        /// The stage that the settlement has reached.
         progress: Progress,
     },
-    /// Not accepted, or given up.
+    /// The intent was refused, or abandoned without a match.
     Refused(Refusal),
 }
 
 /// A quote as the requester sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// To name in [`Terms::quotes`].
+    /// The quote's hash, for use in [`Terms::quotes`].
     pub quote: Hash,
-    /// What to sign as given.
+    /// The amount that the user's intent must sell.
     pub amount_in: u128,
-    /// What to sign as received.
+    /// The amount that the user's intent must buy.
     pub amount_out: u128,
-    /// Until when the solver's signature counts.
+    /// When the quote expires.
     pub deadline: Deadline,
 }
 
-/// What a command brought about.
+/// An effect of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
     /// Solvers may quote for this request.
     Asked(Hash),
-    /// No more quotes for this request.
+    /// The quote window of this request has closed.
     Closed(Hash),
-    /// A quote counts.
+    /// A quote was accepted.
     Quoted {
         /// The request or intent.
         subject: Hash,
         /// The quote's hash.
         quote: Hash,
     },
-    /// An intent waits for a match.
+    /// An intent was accepted for matching.
     Published(Hash),
-    /// The settlement with this index was decided.
+    /// The settlement with this index was created.
     Matched(u64),
-    /// The settlement with this index got further.
+    /// Progress was reported for the settlement with this index.
     Progressed(u64),
-    /// A match for this intent would not have added up to zero, and was not made. A defect of the
-    /// auction.
+    /// A match for this intent was discarded because its balance changes did not sum to zero. This
+    /// indicates a bug in the auction.
     Unbalanced(Hash),
-    /// A request, quote or intent was refused, or a pending intent was given up.
+    /// A request, quote or intent was refused, or a pending intent was abandoned.
     Refused {
         /// The request's id or the message's hash.
         subject: Hash,
-        /// Why.
+        /// The reason for the refusal.
         why: Refusal,
     },
 }

@@ -1,22 +1,22 @@
 //! [`Auction`]: matches users with solvers and with each other.
 //!
-//! It is a state machine: [`Auction::apply`] takes a command and the time at which it was committed,
-//! and nothing else influences the state. Members of a group that apply the same commands agree on
-//! every match, every winner and every balance.
+//! The auction is a deterministic state machine: its only inputs are the commands passed to
+//! [`Auction::apply`] and their commit times. Group members that apply the same commands agree on
+//! every match, winner and balance.
 //!
 //! There are two ways to trade:
 //!
-//! - **Ask first.** A user asks for quotes ([`Command::Ask`]), signs the complement of the one that
-//!   he likes, and names it when he publishes. The two settle at once.
-//! - **Sign first.** A user publishes what he wants. Solvers have [`Config::window_ms`] to complement
-//!   it exactly, and compete by what they give on top: a transfer to the user in the same message.
-//!   If nobody does, the next window opens, until the deadline.
+//! - **Ask first.** A user requests quotes ([`Command::Ask`]), signs the complement of one of them,
+//!   and references that quote when publishing the intent. The two are matched immediately.
+//! - **Sign first.** A user publishes a signed intent. Solvers have [`Config::window_ms`] to sign
+//!   its exact complement, and compete on a bonus: a transfer to the user in the same message.
+//!   Without a match, another window opens, until the intent's deadline.
 //!
-//! Either way, intents of two or three users that complement each other are matched without a solver.
+//! In both cases, complementary intents of two or three users are matched without a solver.
 //!
-//! What is matched is taken from the ledger at once and given to the other side when the settlement
-//! is reported as executed, so nobody can spend what the chain may still refuse him. A message that was
-//! part of a match, or was given up, never becomes pending again: its nonce is used.
+//! A match debits the ledger immediately, but credits the recipients only when the settlement is
+//! reported as executed, so nobody can spend the proceeds of a trade that the chain may still
+//! reject. Matching or abandoning a message consumes its nonce, so it never becomes pending again.
 
 mod clearing;
 mod config;
@@ -42,29 +42,28 @@ pub use {
     open::{Open, Subject},
 };
 
-/// Requests, quotes, intents, settlements and the ledger behind them.
+/// The auction state machine, which holds requests, quotes, intents, settlements and the ledger.
 #[derive(Clone, Debug)]
 pub struct Auction {
     config: Config,
     state: State,
-    /// Follows from `state`.
+    /// Lookup tables derived from `state`.
     index: Index,
-    /// Of the command being applied.
+    /// The events emitted by the command being applied.
     events: Vec<Event>,
 }
 
-/// If no command was applied for longer than this, the group was without a leader, and quotes could
-/// not arrive.
+/// A longer gap between commands counts as a leader outage, during which no quotes could arrive.
 const MAX_SILENCE_MS: u64 = 1000;
-/// The most by which such a silence prolongs a window.
+/// The maximum extension of a quote window after an outage.
 const MAX_GRACE_MS: u64 = 5000;
-/// How long a relayer may submit settlements without asking again.
+/// How long a relayer's lease lasts unless it is renewed.
 const LEASE_MS: u64 = 5000;
-/// How often expired nonces are forgotten.
+/// How often expired nonces are removed from the ledger.
 const SWEEP_MS: u64 = 10_000;
 
 impl Auction {
-    /// An auction in which nobody has anything.
+    /// Creates an auction with an empty ledger.
     pub fn new(config: Config) -> Self {
         let ledger = Ledger::new(
             config.contract.clone(),
@@ -80,8 +79,9 @@ impl Auction {
         }
     }
 
-    /// Lets time pass until `time_ms`, then applies the command. Time that runs backwards stands
-    /// still.
+    /// Advances the clock to `time_ms`, applies `command` and returns the resulting events.
+    ///
+    /// A `time_ms` in the past leaves the clock unchanged.
     pub fn apply(&mut self, time_ms: u64, command: Command) -> Vec<Event> {
         self.pass_time(time_ms);
         match command {
@@ -122,7 +122,8 @@ impl Auction {
         }
     }
 
-    /// Quotes that could not arrive during a silence get that time, once for each window.
+    /// Extends the open quote windows to make up for an outage. Each window is extended at most
+    /// once.
     fn prolong_windows(&mut self, by_ms: u64) {
         let asked = self
             .state
@@ -168,7 +169,7 @@ impl Auction {
         self.events.push(Event::Asked(id));
     }
 
-    /// Ends the time for quotes of a request, and later forgets it.
+    /// Closes a request's quote window, or removes the request if it was already closed.
     fn close(&mut self, id: Hash) {
         let Some(asked) = self.state.requests.get_mut(&id) else {
             return;
@@ -178,7 +179,7 @@ impl Auction {
             self.index.remove_request(&asked);
             self.drop_quotes(asked.quotes);
         } else {
-            // The user still has to choose and sign.
+            // Keep the quotes while the user chooses one and signs.
             asked.closed = true;
             let keep_ms = asked.request.min_deadline_ms.min(self.config.memory_ms);
             asked.window = Window::new(self.state.now_ms.saturating_add(keep_ms));
@@ -263,7 +264,7 @@ impl Auction {
         }
         let imbalance = match self.check_intent(&signed, &terms) {
             Ok(imbalance) => imbalance,
-            // Its own nonce: what it was refused for then still holds.
+            // An intent consumes its nonce when it is abandoned, so keep the original refusal.
             Err(Refusal::NonceUsed) if before.is_some() => return,
             Err(why) => return self.decide(hash, Status::Refused(why)),
         };
@@ -280,7 +281,7 @@ impl Auction {
             None => false,
         });
         let now_ms = self.state.now_ms;
-        // Whatever the terms say, nothing waits beyond its deadline.
+        // The terms cannot delay matching beyond the intent's deadline.
         let not_before_ms = terms
             .not_before_ms
             .min(signed.payload().deadline.to_millis());
@@ -302,7 +303,7 @@ impl Auction {
         }
     }
 
-    /// Whether solvers could be asked this now.
+    /// Checks whether the auction would accept `request` now.
     pub fn check_request(&self, request: &Request) -> Result<(), Refusal> {
         let limits = &self.config.limits;
         let valid = request.asset_in != request.asset_out
@@ -319,7 +320,8 @@ impl Auction {
         Ok(())
     }
 
-    /// Whether the intent could become pending now. Says what it leaves for others to complement.
+    /// Checks whether the auction would accept the intent now, and returns the imbalance that a
+    /// counterparty must offset.
     pub fn check_intent(&self, signed: &Verified, terms: &Terms) -> Result<crate::Deltas, Refusal> {
         let limits = &self.config.limits;
         let payload = signed.payload();
@@ -346,7 +348,8 @@ impl Auction {
         Ok(alone.unmatched)
     }
 
-    /// Whether the quote would count now. Says what it leaves for others to complement.
+    /// Checks whether the auction would accept the quote now, and returns the imbalance that a
+    /// counterparty must offset.
     pub fn check_quote(&self, subject: &Hash, signed: &Verified) -> Result<crate::Deltas, Refusal> {
         let limits = &self.config.limits;
         let payload = signed.payload();
@@ -401,7 +404,8 @@ impl Auction {
         }
     }
 
-    /// What expires by then could not be submitted in time.
+    /// Returns the cutoff for deadlines: a message that expires by then cannot be submitted in
+    /// time.
     fn soonest_deadline(&self) -> Deadline {
         Deadline::from_millis(self.state.now_ms.saturating_add(self.config.margin_ms))
     }
@@ -500,31 +504,33 @@ impl Auction {
         }
     }
 
-    /// The time of the last command, in milliseconds since the Unix epoch.
+    /// Returns the time of the last command, in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         self.state.now_ms
     }
 
-    /// The longest time for quotes.
+    /// Returns the configured length of a quote window.
     pub fn window_ms(&self) -> u64 {
         self.config.window_ms
     }
 
-    /// When the next command is needed, at the latest; [`Command::Tick`] will do. `None` while
-    /// nothing is open.
+    /// Returns the time by which the next command, such as [`Command::Tick`], must be applied, or
+    /// `None` if no window is open.
     ///
-    /// It is never far off: a longer silence would count as an outage and prolong all windows.
+    /// The time is at most half a second after the last command, because a long gap between
+    /// commands counts as an outage and extends all windows.
     pub fn next_tick_ms(&self) -> Option<u64> {
         let soon = self.state.now_ms.saturating_add(MAX_SILENCE_MS / 2);
         self.index.next_window().map(|closes| closes.min(soon))
     }
 
-    /// Whether this message is known here: as an intent, as a quote, or by what became of it.
+    /// Returns whether `hash` identifies a pending intent, a stored quote or a recently decided
+    /// message.
     pub fn knows(&self, hash: &Hash) -> bool {
         self.state.quotes.contains_key(hash) || self.status(hash) != Status::Unknown
     }
 
-    /// What became of an intent or a quote that was matched.
+    /// Returns the status of an intent or of a matched quote.
     pub fn status(&self, hash: &Hash) -> Status {
         if self.state.pending.contains_key(hash) {
             return Status::Pending;
@@ -533,12 +539,12 @@ impl Auction {
         decided.map_or(Status::Unknown, |decided| decided.status.clone())
     }
 
-    /// The pending intent with this hash.
+    /// Returns the pending intent with this hash.
     pub fn intent(&self, hash: &Hash) -> Option<&Verified> {
         self.state.pending.get(hash).map(|pending| &pending.signed)
     }
 
-    /// Pending intents in the order in which they came.
+    /// Returns the pending intents in order of arrival.
     pub fn pending(&self) -> Vec<Verified> {
         let mut pending: Vec<_> = self.state.pending.values().collect();
         pending.sort_unstable_by_key(|pending| pending.sequence);
@@ -548,13 +554,13 @@ impl Auction {
             .collect()
     }
 
-    /// The request with this id, and whether solvers may still quote.
+    /// Returns the request with this id, and whether it still accepts quotes.
     pub fn request(&self, id: &Hash) -> Option<(&Request, bool)> {
         let asked = self.state.requests.get(id);
         asked.map(|asked| (&asked.request, !asked.closed))
     }
 
-    /// The quotes for a request so far, the best first.
+    /// Returns the quotes received for a request so far, best first.
     pub fn offers(&self, request: &Hash) -> Vec<Offer> {
         let asked = self.state.requests.get(request);
         asked
@@ -562,8 +568,9 @@ impl Auction {
             .unwrap_or_default()
     }
 
-    /// The settlements from this index on, in order, at most `max`. Those that are final are
-    /// forgotten after [`Limits::settlements`] others.
+    /// Returns up to `max` settlements in order, starting at index `from`.
+    ///
+    /// Only the last [`Limits::settlements`] final settlements are retained.
     pub fn settlements(&self, from: u64, max: usize) -> impl Iterator<Item = &Settlement> {
         self.state
             .settlements
@@ -572,35 +579,35 @@ impl Auction {
             .take(max)
     }
 
-    /// The last settlements, at most `max`, the latest first.
+    /// Returns up to `max` of the latest settlements, newest first.
     pub fn latest(&self, max: usize) -> impl Iterator<Item = &Settlement> {
         self.state.settlements.values().rev().take(max)
     }
 
-    /// The settlement with this id.
+    /// Returns the settlement with this id.
     pub fn settlement(&self, id: &Hash) -> Option<&Settlement> {
         self.state.settlements.get(&self.index.settlement(id)?)
     }
 
-    /// Who may submit settlements at this time, and until when.
+    /// Returns the relayer that holds the lease to submit settlements, and when the lease expires.
     pub fn relayer(&self) -> Option<(Hash, u64)> {
         self.state
             .lease
             .filter(|(_, until_ms)| *until_ms > self.state.now_ms)
     }
 
-    /// The position of the last [`Command::Observe`].
+    /// Returns the position of the last [`Command::Observe`].
     pub fn position(&self) -> u64 {
         self.state.position
     }
 
-    /// Balances, keys and nonces.
+    /// Returns the ledger of balances, keys and nonces.
     pub fn ledger(&self) -> &Ledger {
         &self.state.ledger
     }
 
-    /// Whether all balances, together with what is held for settlements, add up to what was
-    /// deposited and not withdrawn.
+    /// Returns whether all balances plus the funds held for settlements equal deposits minus
+    /// withdrawals.
     pub fn adds_up(&self) -> bool {
         self.state.adds_up()
     }

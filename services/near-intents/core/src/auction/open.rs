@@ -1,4 +1,4 @@
-//! [`Open`]: what waits for quotes, for those who watch an auction.
+//! [`Open`]: a view of the requests and intents that are waiting for quotes.
 
 use {
     super::{Auction, messages::Request},
@@ -11,30 +11,31 @@ use {
 pub struct Open {
     /// The request's id or the intent's hash.
     pub id: Hash,
-    /// What quotes are for.
+    /// The request or intent itself.
     pub subject: Subject,
-    /// Until when quotes count, in milliseconds since the Unix epoch. The next window follows, if
-    /// nobody matches an intent until then.
+    /// When the quote window closes, in milliseconds since the Unix epoch. An intent that is still
+    /// unmatched then may get another window.
     pub closes_ms: u64,
-    /// The best first.
+    /// The quotes received so far, best first.
     pub quotes: Vec<Verified>,
 }
 
-/// What quotes are for.
+/// A request or intent that solvers can quote for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
-    /// Somebody asks before he signs.
+    /// A quote request from a user who has not signed yet.
     Request(Request),
-    /// Somebody has signed.
+    /// A signed intent.
     Intent(Verified),
 }
 
 impl Auction {
-    /// What waits for quotes, at most `max`: whose window closes first comes first.
+    /// Returns up to `max` requests and intents that are waiting for quotes, ordered by closing
+    /// time.
     pub fn open(&self, max: usize) -> Vec<Open> {
         let mut open = Vec::new();
-        // Closed requests are there as well, until the user has had the time to decide. So that
-        // looking costs the same however many there are, they count.
+        // The index also holds closed requests whose user is still choosing. They count towards
+        // `max`, which bounds the cost of this call.
         for (closes_ms, id) in self.index.windows().take(max) {
             let (subject, quotes) = if let Some(asked) = self.state.requests.get(&id) {
                 if asked.closed {

@@ -1,4 +1,4 @@
-//! [`State`]: all that an auction remembers, and how it is saved.
+//! [`State`]: the auction's replicated state and its snapshots.
 
 use {
     super::{
@@ -15,13 +15,13 @@ use {
     std::{collections::BTreeMap, io},
 };
 
-/// Everything from which the next command's effect follows. Written in one order on every member.
+/// The replicated state. Its maps are ordered, so every member serializes it identically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
     pub(super) now_ms: u64,
     pub(super) swept_ms: u64,
     pub(super) position: u64,
-    /// Counts what was accepted, to tell what came first.
+    /// The last arrival number assigned to a request, intent or quote.
     sequence: u64,
     pub(super) next_settlement: u64,
     pub(super) lease: Option<(Hash, u64)>,
@@ -33,7 +33,7 @@ pub(super) struct State {
     pub(super) settlements: BTreeMap<u64, Settlement>,
 }
 
-/// Until when quotes count.
+/// The period during which quotes are accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Window {
     pub(super) closes_ms: u64,
@@ -46,7 +46,7 @@ pub(super) struct Asked {
     pub(super) request: Request,
     pub(super) opened_ms: u64,
     pub(super) sequence: u64,
-    /// For quotes, and once `closed`, for the user's decision.
+    /// The quote window or, once `closed`, the time that the user has to choose a quote.
     pub(super) window: Window,
     pub(super) closed: bool,
     pub(super) quotes: Vec<Hash>,
@@ -57,7 +57,7 @@ pub(super) struct Asked {
 pub(super) struct Pending {
     pub(super) signed: Verified,
     pub(super) terms: Terms,
-    /// What others have to complement.
+    /// The balance changes that counterparties must offset.
     pub(super) imbalance: Deltas,
     pub(super) sequence: u64,
     pub(super) rounds: u32,
@@ -65,21 +65,21 @@ pub(super) struct Pending {
     pub(super) quotes: Vec<Hash>,
 }
 
-/// What a solver offers.
+/// A solver's signed offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Quote {
     pub(super) signed: Verified,
     pub(super) imbalance: Deltas,
     pub(super) sequence: u64,
-    /// The requests and intents that list it.
+    /// The number of requests and intents that reference this quote.
     pub(super) uses: u32,
 }
 
-/// What became of a message.
+/// The outcome of a message, retained for status queries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Decided {
     pub(super) status: Status,
-    /// `None` while the status can still change.
+    /// When to evict this entry. `None` while the status can still change.
     pub(super) forget_ms: Option<u64>,
 }
 
@@ -129,8 +129,8 @@ impl State {
         self.ledger.adds_up(held)
     }
 
-    /// Whether everything that refers to something finds it. What the auction relies on later is
-    /// checked here, once.
+    /// Validates the references and balances of a restored state, so that the auction can rely on
+    /// them afterwards.
     fn is_consistent(&self) -> bool {
         let asked = self.requests.values().flat_map(|asked| &asked.quotes);
         let pending = self.pending.values().flat_map(|pending| &pending.quotes);
@@ -161,7 +161,7 @@ impl State {
     }
 }
 
-/// The format of a saved state. It changes whenever [`State`] does.
+/// The version of the snapshot format. Increment it whenever [`State`] changes.
 const VERSION: u16 = 1;
 
 impl Auction {
@@ -172,7 +172,7 @@ impl Auction {
         Ok(())
     }
 
-    /// Replaces the state with a saved one. After an error, it is as it was.
+    /// Replaces the state with a saved one. On error, the state is unchanged.
     pub fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<()> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
@@ -188,7 +188,7 @@ impl Auction {
         Ok(())
     }
 
-    /// Equal for members with the same state.
+    /// Returns a hash of the state, for comparing replicas.
     pub fn digest(&self) -> Hash {
         let mut hasher = blake3::Hasher::new();
         self.save(&mut hasher)

@@ -1,4 +1,4 @@
-//! [`Account`]: what the ledger knows of one account.
+//! [`Account`]: the balances, keys and nonces of one account.
 
 use {
     crate::types::{Amounts, Deadline, Nonce, PublicKey},
@@ -9,13 +9,13 @@ use {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Account {
     pub(super) balances: Amounts,
-    /// Added keys (true), and the key that the account is named after if it was removed (false).
+    /// Added keys map to `true`. The key of an implicit account maps to `false` if it was removed.
     pub(super) keys: BTreeMap<PublicKey, bool>,
     pub(super) nonces: Nonces,
 }
 
 impl Account {
-    /// The most keys that an account may add.
+    /// The maximum number of keys that an account may add.
     pub(super) const MAX_KEYS: usize = 100;
 
     pub(super) fn is_empty(&self) -> bool {
@@ -23,16 +23,16 @@ impl Account {
     }
 }
 
-/// Used nonces, as far as they can still do harm.
+/// Used nonces, kept for as long as they could be replayed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Nonces {
-    /// Without a deadline: remembered for ever.
+    /// Nonces without a deadline, which must be kept forever.
     random: BTreeSet<Nonce>,
     versioned: BTreeSet<(Deadline, Nonce)>,
 }
 
 impl Nonces {
-    /// The most nonces without a deadline that one account may use.
+    /// The maximum number of nonces without a deadline per account.
     const MAX_RANDOM: usize = 100_000;
 
     fn deadline(nonce: &Nonce) -> Option<Deadline> {
@@ -54,7 +54,7 @@ impl Nonces {
         };
     }
 
-    /// Whether the account may use another nonce without a deadline.
+    /// Returns whether the account may use another nonce without a deadline.
     pub(super) fn has_room(&self) -> bool {
         self.random.len() < Self::MAX_RANDOM
     }

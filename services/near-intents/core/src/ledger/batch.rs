@@ -12,21 +12,21 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// What a batch would do.
+/// The result of simulating a batch.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// In the order of execution.
+    /// The messages in execution order.
     pub executed: Vec<Verified>,
-    /// What trades took from nobody or gave to nobody. The contract executes a batch only if this
-    /// is empty.
+    /// The balance changes that no trade in the batch offsets. The contract executes a batch only
+    /// if this is empty.
     pub unmatched: Deltas,
-    /// What changes in the ledger.
+    /// The changes to apply to the ledger.
     pub effects: Effects,
 }
 
 type Holding = (AccountId, TokenId);
 
-/// What changes in a ledger, summed up per account.
+/// The net changes that a batch makes to a ledger, per account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Effects {
     pub(super) debits: BTreeMap<Holding, u128>,
@@ -38,7 +38,7 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Whether of each token as much arrives somewhere as is taken.
+    /// Returns whether debits equal credits plus withdrawals for every token.
     pub(crate) fn adds_up(&self) -> bool {
         let sum = |holdings: &BTreeMap<Holding, u128>, mut sum: Amounts| {
             let mut add = |((_, token), amount): (&Holding, &u128)| sum.add(token, *amount);
@@ -49,7 +49,7 @@ impl Effects {
     }
 }
 
-/// A batch being run. Reads go through what the batch has changed so far to the ledger.
+/// A batch being simulated. Reads see the batch's own changes first and fall back to the ledger.
 pub(super) struct Batch<'l> {
     ledger: &'l Ledger,
     now: Deadline,
@@ -74,7 +74,7 @@ impl<'l> Batch<'l> {
         }
     }
 
-    /// Runs one message, with the contract's checks in the contract's order.
+    /// Executes one message, making the same checks in the same order as the contract.
     pub(super) fn execute(&mut self, signed: &Verified) -> Result<(), Refusal> {
         let (payload, key) = (signed.payload(), signed.key());
         let signer = &payload.signer_id;
@@ -95,7 +95,7 @@ impl<'l> Batch<'l> {
         Ok(())
     }
 
-    /// The effects of adding a key.
+    /// Returns the effects of adding `key` to `account`.
     pub(super) fn with_key(
         mut self,
         account: &AccountId,
@@ -105,7 +105,7 @@ impl<'l> Batch<'l> {
         Ok(self.effects)
     }
 
-    /// Sums up what changed for whom.
+    /// Computes the net debits and credits of each account.
     pub(super) fn finish(mut self) -> Outcome {
         for (holding, now) in self.balances {
             let before = self.ledger.balance(&holding.0, &holding.1);

@@ -1,9 +1,9 @@
-//! [`Ledger`]: what accounts have, and what signed messages do to it.
+//! [`Ledger`]: a model of the verifier contract and its account balances.
 //!
-//! It follows the verifier contract: the same checks in the same order, the same fee, the same rule
-//! that the changes of a batch add up to zero per token. So it can stand in for the contract in
-//! tests and demonstrations, and it tells the auction beforehand what the contract would refuse.
-//! Tokens that are withdrawn leave the ledger; delivering them is left to the chain.
+//! The ledger makes the same checks in the same order as the contract, charges the same fee, and
+//! also requires the changes of a batch to sum to zero per token. The auction uses it to predict
+//! what the contract would refuse, and tests and demos use it in place of the contract. Withdrawn
+//! tokens simply leave the ledger; the chain delivers them.
 
 mod account;
 mod batch;
@@ -34,15 +34,15 @@ pub struct Ledger {
     collector: AccountId,
     fee: Fee,
     salt: Salt,
-    /// Those that were current before and still count.
+    /// Previous salts that have not been revoked.
     former_salts: BTreeSet<Salt>,
     accounts: BTreeMap<AccountId, Account>,
-    /// Of each token, what all accounts have together, including what is held.
+    /// The total of each token across all accounts, including funds held for settlements.
     supply: Amounts,
 }
 
 impl Ledger {
-    /// An empty ledger of the contract with this name, which gives its `fee` to `collector`.
+    /// Creates an empty ledger for `contract`, which pays its `fee` to `collector`.
     pub fn new(contract: AccountId, collector: AccountId, fee: Fee, salt: Salt) -> Self {
         Self {
             contract,
@@ -55,7 +55,7 @@ impl Ledger {
         }
     }
 
-    /// Adds tokens that arrived from outside.
+    /// Credits a deposit to the account `to`.
     pub fn deposit(
         &mut self,
         to: &AccountId,
@@ -65,39 +65,39 @@ impl Ledger {
         if token.standard() == Standard::Nep171 && (amount > 1 || self.supply.get(token) > 0) {
             return Err(Refusal::Balance);
         }
-        // Bounds every balance, so nothing below can overflow one.
+        // No balance exceeds the supply, so this check also keeps balances from overflowing.
         self.supply.add(token, amount).ok_or(Refusal::Balance)?;
         self.credit(to, token, amount);
         Ok(())
     }
 
-    /// Lets a key sign for an account, as the account itself arranged with the contract.
+    /// Authorizes `key` for `account`, mirroring a direct call from the account to the contract.
     pub fn add_key(&mut self, account: &AccountId, key: PublicKey) -> Result<(), Refusal> {
         let outcome = Batch::new(self, Deadline::from_millis(0)).with_key(account, key)?;
         self.release(outcome);
         Ok(())
     }
 
-    /// Makes `salt` the current one. The one before it counts until it is revoked.
+    /// Sets the current salt. The previous salt stays valid until it is revoked.
     pub fn change_salt(&mut self, salt: Salt) {
         self.former_salts
             .insert(core::mem::replace(&mut self.salt, salt));
         self.former_salts.remove(&salt);
     }
 
-    /// Declares every nonce with this former salt invalid. The current one cannot be revoked.
+    /// Invalidates every nonce with this former salt. The current salt cannot be revoked.
     pub fn revoke_salt(&mut self, salt: Salt) {
         self.former_salts.remove(&salt);
     }
 
-    /// What an account has of a token.
+    /// Returns the account's balance of `token`.
     pub fn balance(&self, account: &AccountId, token: &TokenId) -> u128 {
         self.accounts
             .get(account)
             .map_or(0, |account| account.balances.get(token))
     }
 
-    /// All that an account has.
+    /// Returns all balances of the account.
     pub fn balances(&self, account: &AccountId) -> Amounts {
         self.accounts
             .get(account)
@@ -105,12 +105,12 @@ impl Ledger {
             .unwrap_or_default()
     }
 
-    /// Of each token, what all accounts have together, including what is held for settlements.
+    /// Returns the total of each token across all accounts, including funds held for settlements.
     pub fn supply(&self) -> &Amounts {
         &self.supply
     }
 
-    /// Whether the key may sign for the account.
+    /// Returns whether the key may sign for the account.
     pub fn has_key(&self, account: &AccountId, key: &PublicKey) -> bool {
         let known = self
             .accounts
@@ -121,19 +121,19 @@ impl Ledger {
             .unwrap_or_else(|| key.implicit_account() == *account)
     }
 
-    /// Whether an account has used the nonce.
+    /// Returns whether the account has used the nonce.
     pub fn is_used(&self, account: &AccountId, nonce: &Nonce) -> bool {
         self.accounts
             .get(account)
             .is_some_and(|account| account.nonces.contains(nonce))
     }
 
-    /// The fee on everything that is traded.
+    /// Returns the fee charged on trades.
     pub fn fee(&self) -> Fee {
         self.fee
     }
 
-    /// Tells what a batch would do at this time. It may leave something unmatched.
+    /// Simulates a batch at `now_ms` without changing the ledger. The batch need not sum to zero.
     pub fn simulate(&self, batch: &[Verified], now_ms: u64) -> Result<Outcome, Refusal> {
         let mut run = Batch::new(self, Deadline::from_millis(now_ms));
         for signed in batch {
@@ -142,7 +142,7 @@ impl Ledger {
         Ok(run.finish())
     }
 
-    /// Executes a batch, or nothing of it.
+    /// Executes a batch atomically.
     pub fn execute(&mut self, batch: &[Verified], now_ms: u64) -> Result<Report, Refusal> {
         let outcome = self.hold(batch, now_ms)?;
         let report = outcome.report(self);
@@ -150,9 +150,9 @@ impl Ledger {
         Ok(report)
     }
 
-    /// Executes the half of a batch that takes: its nonces are used up, and what it gives away can
-    /// not be spent again. The other half follows with [`Self::release`], or is called off with
-    /// [`Self::cancel`].
+    /// Applies the debits of a batch and consumes its nonces, so the funds cannot be spent twice.
+    ///
+    /// Call [`Self::release`] to complete the batch, or [`Self::cancel`] to refund it.
     pub(crate) fn hold(&mut self, batch: &[Verified], now_ms: u64) -> Result<Outcome, Refusal> {
         let outcome = self.simulate(batch, now_ms)?;
         if !outcome.unmatched.is_empty() {
@@ -173,7 +173,7 @@ impl Ledger {
         Ok(outcome)
     }
 
-    /// Gives what was held to those who get it.
+    /// Completes a held batch by applying its credits, withdrawals and key changes.
     pub(crate) fn release(&mut self, effects: Effects) {
         for ((account, token), amount) in effects.credits {
             self.credit(&account, &token, amount);
@@ -185,7 +185,7 @@ impl Ledger {
         }
         for ((account, key), allowed) in effects.keys {
             let keys = &mut self.accounts.entry(account.clone()).or_default().keys;
-            // A key that owns the account is remembered when it is removed, any other when added.
+            // Store only deviations from the default, which authorizes just the implicit key.
             if allowed == (key.implicit_account() == account) {
                 keys.remove(&key);
             } else {
@@ -194,7 +194,7 @@ impl Ledger {
         }
     }
 
-    /// Gives what was held back. The nonces stay used.
+    /// Refunds the debits of a held batch. Its nonces stay used.
     pub(crate) fn cancel(&mut self, effects: Effects) {
         for ((account, token), amount) in effects.debits {
             self.credit(&account, &token, amount);
@@ -210,7 +210,7 @@ impl Ledger {
             .insert(nonce);
     }
 
-    /// Forgets nonces whose own deadline has passed, and accounts that have nothing left.
+    /// Removes expired nonces and empty accounts.
     pub fn forget_expired(&mut self, now_ms: u64) {
         let now = Deadline::from_millis(now_ms);
         self.accounts.retain(|_, account| {
@@ -219,7 +219,7 @@ impl Ledger {
         });
     }
 
-    /// Whether every token's balances, together with what is `held`, add up to its supply.
+    /// Returns whether every token's balances plus the `held` debits equal its supply.
     pub(crate) fn adds_up<'e>(&self, held: impl Iterator<Item = &'e Effects>) -> bool {
         let of_accounts = self
             .accounts

@@ -1,4 +1,4 @@
-//! [`Report`]: what the contract's `simulate_intents` answers.
+//! [`Report`]: the response of the contract's `simulate_intents`.
 
 use {
     super::{Ledger, Outcome},
@@ -10,29 +10,29 @@ use {
     serde_json::{Value, json},
 };
 
-/// What a batch does, in the shape of the contract's answer.
+/// The result of a batch, in the contract's response format.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// In the order of execution.
+    /// The messages in execution order.
     pub intents_executed: Vec<Executed>,
-    /// Events of the contract's standard, `dip4`, as it logs them.
+    /// The events that the contract would log, in its `dip4` format.
     pub logs: Vec<String>,
-    /// Until when the whole batch can be executed.
+    /// The earliest deadline in the batch.
     pub min_deadline: Deadline,
     /// Why the contract would refuse the batch as a whole.
     pub invariant_violated: Option<InvariantViolated>,
-    /// What the next signatures depend on.
+    /// The contract parameters that clients need to sign new intents.
     pub state: State,
 }
 
 /// A message that was executed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Executed {
-    /// What identifies it.
+    /// The message's hash.
     pub intent_hash: Hash,
-    /// Who signed it.
+    /// The signer's account.
     pub account_id: AccountId,
-    /// The nonce that is used now.
+    /// The nonce that the message consumed.
     pub nonce: Nonce,
 }
 
@@ -40,19 +40,19 @@ pub struct Executed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "error", rename_all = "snake_case")]
 pub enum InvariantViolated {
-    /// Trades took from nobody or gave to nobody.
+    /// The balance changes of the trades do not sum to zero.
     UnmatchedDeltas {
-        /// What, per token.
+        /// The remainder per token.
         unmatched_deltas: Deltas,
     },
 }
 
-/// What signatures depend on.
+/// The contract parameters that clients need to sign new intents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct State {
-    /// In pips.
+    /// The fee in pips.
     pub fee: u32,
-    /// For new nonces.
+    /// The salt to use in new nonces.
     pub current_salt: Salt,
 }
 
@@ -92,7 +92,7 @@ impl Outcome {
     }
 }
 
-/// One event for each intent of a message: its fields, who signed it, and what it cost.
+/// Returns one log event per intent of a message, with the intent's fields, signer and fees.
 fn events(ledger: &Ledger, signed: &Verified) -> impl Iterator<Item = String> {
     let payload = signed.payload();
     payload.intents.iter().map(move |intent| {

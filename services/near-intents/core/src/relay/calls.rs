@@ -1,4 +1,4 @@
-//! [`Call`]: what wallets want of the relay, and how they are answered.
+//! [`Call`]: the JSON-RPC methods for wallets, and their responses.
 
 use {
     super::{
@@ -24,14 +24,14 @@ pub enum Call {
     Status(Hash),
 }
 
-/// Signed intents to carry out.
+/// A request to publish signed intents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publish {
-    /// What was signed, or why it can not be read.
+    /// The signed messages, or the reason why one could not be parsed.
     pub signed: Result<Vec<Signed>, Refusal>,
     /// The quotes that the user chose.
     pub quotes: Vec<Hash>,
-    /// Whether the client named several, and expects a list.
+    /// Whether the client called `publish_intents` and therefore expects a list of hashes.
     pub many: bool,
 }
 
@@ -54,7 +54,7 @@ struct Which {
     intent_hash: Hash,
 }
 
-/// The most intents that are published at once.
+/// The maximum number of intents in one `publish_intents` call.
 const MAX_PUBLISHED: usize = 20;
 
 impl TryFrom<Method> for Call {
@@ -108,14 +108,14 @@ impl Publish {
     }
 }
 
-/// Reads a signed message that is part of a request.
+/// Parses a signed message embedded in a request.
 pub(super) fn signed_data(data: &Value) -> Result<Signed, Refusal> {
     Signed::from_json(&data.to_string())
 }
 
-/// The answer to a wallet that published these intents: all accepted, or why one was not.
+/// Builds the result of `publish_intent` or, if `many` is set, of `publish_intents`.
 ///
-/// An intent that was accepted before is accepted again.
+/// `refused` is `None` if every intent was accepted, by this call or an earlier one.
 pub fn published(intents: &[Hash], refused: Option<&Refusal>, many: bool) -> Value {
     let mut answer = match refused {
         None => json!({ "status": "OK" }),
@@ -129,7 +129,7 @@ pub fn published(intents: &[Hash], refused: Option<&Refusal>, many: bool) -> Val
     answer
 }
 
-/// The answer to a wallet that asks what became of an intent.
+/// Builds the result of `get_status`.
 pub fn status(intent: Hash, status: &Status) -> Value {
     let tell = |status: &str| json!({ "intent_hash": intent, "status": status });
     let on_chain = |status: &str, transaction: &str| {

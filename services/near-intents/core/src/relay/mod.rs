@@ -1,11 +1,11 @@
-//! The language of today's relay: what its clients and solvers send and expect, in JSON.
+//! The JSON-RPC protocol of the central NEAR Intents relay.
 //!
-//! Wallets ask for quotes, publish what was signed and look up what became of it, by JSON-RPC over
-//! HTTP ([`Call`]). Solvers are told of requests and answer them, by JSON-RPC over a WebSocket
-//! ([`Session`]). Both go through [`rpc`], which reads envelopes and never fails: whatever a client
-//! sends, there is an answer that says what is wrong.
+//! Wallets request quotes, publish signed intents and query their status over HTTP ([`Call`]).
+//! Solvers receive quote requests and respond over a WebSocket ([`Session`]). Both use [`rpc`],
+//! which parses envelopes and turns any invalid input into an error response.
 //!
-//! Absent on purpose: sockets, and who may say how much. Everything here is a function of text.
+//! This module only parses and formats messages. Sockets, authentication and rate limits are left
+//! to the caller.
 
 mod calls;
 mod quotes;

@@ -10,27 +10,28 @@ use {
     serde_json::{Value, json},
 };
 
-/// What a wallet asks for, before it signs anything.
+/// The validated parameters of a wallet's `quote` call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {
     asset_in: TokenId,
     asset_out: TokenId,
     amount: Exact,
     min_deadline_ms: u64,
-    /// After this time, one quote is enough.
+    /// After this delay, the call returns as soon as there is a quote.
     pub min_wait_ms: u64,
-    /// After this time, there is an answer in any case.
+    /// After this delay, the call returns even without a quote.
     pub max_wait_ms: u64,
 }
 
-/// Whose amounts a client speaks of. The verifier keeps a fee of everything that is given away, so
-/// what one side signs is not what the other gets.
+/// Whether a client's amounts are those that the user signs or those that the solver signs.
+///
+/// The two differ because the verifier deducts a fee from every amount sold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// What the user signs: a client copies the amounts of a quote into its intent.
+    /// The user's amounts, which the client copies from a quote into its intent.
     #[default]
     User,
-    /// What the solver signs: a client adds the fee to what it gives, and takes it from what it gets.
+    /// The solver's amounts. The client adds the fee to the input and subtracts it from the output.
     Solver,
 }
 
@@ -52,7 +53,7 @@ pub(super) struct Params {
     max_wait_ms: Option<u64>,
 }
 
-/// How long quotes have to be valid if the wallet does not say.
+/// The default for how long quotes must stay valid.
 const MIN_DEADLINE_MS: u64 = 60_000;
 
 impl TryFrom<Params> for Ask {
@@ -86,7 +87,7 @@ impl TryFrom<Params> for Ask {
 }
 
 impl Ask {
-    /// What the auction is asked. `random` tells the request from others.
+    /// Builds the request for the auction. `random` distinguishes otherwise identical requests.
     pub fn request(
         &self,
         requester: Hash,
@@ -112,7 +113,7 @@ impl Ask {
         })
     }
 
-    /// The answer: the quotes, the best first, or `null` if there are none.
+    /// Builds the result of `quote`: the offers in the given order, or `null` if there are none.
     pub fn answer(&self, offers: &[Offer], basis: Basis, fee: Fee) -> Value {
         let quote = |offer: &Offer| {
             let (amount_in, amount_out) = match basis {

@@ -1,4 +1,4 @@
-//! [JSON-RPC 2.0](https://www.jsonrpc.org/specification): envelopes of requests and answers.
+//! Request and response envelopes of [JSON-RPC 2.0](https://www.jsonrpc.org/specification).
 
 use {
     core::fmt::Display,
@@ -6,67 +6,67 @@ use {
     serde_json::{Value, json},
 };
 
-/// What a text contains.
+/// A parsed JSON-RPC message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Incoming {
     /// One request, answered by one object.
     One(Request),
-    /// Several at once, answered by a list.
+    /// A batch of requests, answered by an array.
     Batch(Vec<Request>),
 }
 
-/// A request, or what is wrong with it.
+/// A JSON-RPC request, which may be invalid.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Request {
-    /// To be repeated in the answer. `None` if the client wants no answer.
+    /// The id to echo in the response. `None` for a notification, which gets no response.
     pub id: Option<Value>,
-    /// What is wanted.
+    /// The method call, or the reason why the request is invalid.
     pub method: Result<Method, Problem>,
 }
 
 /// A method and its parameters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Method {
-    /// Its name.
+    /// The method name.
     pub name: String,
-    /// As they came: a list, an object, or `null` if there are none.
+    /// The unvalidated parameters: an array, an object, or `null` if there are none.
     pub params: Value,
 }
 
-/// Why a request has no result.
+/// A JSON-RPC error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
-    /// One of the constants below.
+    /// The error code, one of this type's associated constants.
     pub code: i32,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
 }
 
-/// The most requests of a batch.
+/// The maximum number of requests in a batch.
 pub const MAX_BATCH: usize = 20;
-/// The longest text of others that an answer repeats, in bytes.
+/// The maximum length of client input echoed in a response, in bytes.
 const MAX_QUOTED: usize = 100;
 
 impl Problem {
     /// The text is not JSON.
     pub const PARSE: i32 = -32700;
-    /// It is JSON, but no request.
+    /// The JSON is not a valid request.
     pub const INVALID_REQUEST: i32 = -32600;
     /// The method does not exist here.
     pub const METHOD_NOT_FOUND: i32 = -32601;
     /// The method does not take these parameters.
     pub const INVALID_PARAMS: i32 = -32602;
-    /// Not the client's fault; it may try again.
+    /// The server failed. The client may retry.
     pub const INTERNAL: i32 = -32603;
-    /// The auction refuses it.
+    /// The auction refused the request.
     pub const REFUSED: i32 = -32000;
-    /// The client did not say who it is.
+    /// The client is not authorized.
     pub const UNAUTHORIZED: i32 = -32001;
-    /// The client asks too much, or too often.
+    /// The client exceeded a limit, such as the request size or rate.
     pub const LIMIT: i32 = -32002;
 
-    /// A problem with this code.
+    /// Creates an error with this code and message.
     pub fn new(code: i32, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { code, message }
@@ -77,7 +77,7 @@ impl Problem {
     }
 }
 
-/// Reads what a client sent.
+/// Parses a client's message. Invalid input yields a request whose `method` is an error.
 pub fn read(text: &[u8]) -> Incoming {
     let alone = |problem| {
         Incoming::One(Request {
@@ -100,7 +100,7 @@ pub fn read(text: &[u8]) -> Incoming {
 }
 
 impl Request {
-    /// The same request, refused because its client asks too much.
+    /// Replaces the method with a rate-limit error, keeping the id.
     #[must_use]
     pub fn too_many(self) -> Self {
         let problem = Problem::new(Problem::LIMIT, "too many requests: wait a second");
@@ -146,7 +146,7 @@ impl Request {
 }
 
 impl Method {
-    /// The parameters of a method that takes one object, alone or as the only one in a list.
+    /// Deserializes parameters that consist of one object, either bare or in a one-element array.
     pub(super) fn object<T: DeserializeOwned>(self) -> Result<T, Problem> {
         let object = match self.params {
             Value::Array(mut params) if params.len() == 1 => params.remove(0),
@@ -159,7 +159,7 @@ impl Method {
         serde_json::from_value(object).map_err(|why| Problem::params(shortened(&why.to_string())))
     }
 
-    /// The parameter of a method that takes one text in a list.
+    /// Returns the parameter of a method that takes an array with one string.
     pub(super) fn text(&self) -> Result<&str, Problem> {
         match self.params.as_array().map(Vec::as_slice) {
             Some([Value::String(text)]) => Ok(text),
@@ -173,7 +173,7 @@ impl Method {
     }
 }
 
-/// The answer to a request with this id.
+/// Builds the response to the request with this id.
 pub fn answer(id: &Value, result: Result<Value, Problem>) -> Value {
     match result {
         Ok(result) => json!({ "jsonrpc": "2.0", "id": id, "result": result }),

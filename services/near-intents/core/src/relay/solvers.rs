@@ -1,4 +1,4 @@
-//! [`Session`]: a solver at the relay's WebSocket.
+//! [`Session`]: the protocol state of a solver's WebSocket connection.
 
 use {
     super::{
@@ -14,7 +14,7 @@ use {
     std::collections::BTreeMap,
 };
 
-/// What a solver can be told of.
+/// A kind of event that a solver can subscribe to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
     /// Requests for quotes: `quote`.
@@ -23,22 +23,22 @@ pub enum Topic {
     Settlements,
 }
 
-/// In which of its two shapes a solver gets an event.
+/// The JSON format in which a solver receives events.
 ///
-/// The relay's documentation shows `subscribe` as the method of an event, with the data among the
-/// parameters. Its published sample solver expects `event`, and the data in a field of its own.
+/// The relay's documentation uses the method `subscribe`, with the data directly in `params`. Its
+/// published sample solver expects the method `event`, with the data in `params.data`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shapes {
-    /// Each event comes twice, and a solver ignores the one whose method it does not know.
+    /// Sends each event in both formats. A solver ignores the method that it does not know.
     #[default]
     Both,
-    /// As in the documentation.
+    /// Uses the method `subscribe`, as the relay's documentation does.
     Subscribe,
-    /// As in the sample solver.
+    /// Uses the method `event`, as the sample solver expects.
     Event,
 }
 
-/// Something that solvers are told, the same for all of them.
+/// A notification for all solvers that subscribe to its topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
     topic: Topic,
@@ -46,10 +46,10 @@ pub struct Event {
 }
 
 impl Event {
-    /// Quotes are wanted.
+    /// Creates the event that announces a quote request.
     ///
-    /// The fixed amount is what the solver has to sign, which differs by the verifier's fee from what
-    /// the user signs. `None` if there is no such amount.
+    /// The event carries the amount that the solver must sign, which differs from the user's amount
+    /// by the verifier's fee. Returns `None` if there is no such amount.
     pub fn request(request: &auction::Request, fee: Fee) -> Option<Self> {
         let mut data = json!({
             "quote_id": request.id(),
@@ -65,7 +65,7 @@ impl Event {
         Some(Self { topic, data })
     }
 
-    /// A quote was executed for this intent, in this transaction.
+    /// Creates the event that reports that `quote` settled with `intent` in `transaction`.
     pub fn settled(quote: Hash, intent: Hash, transaction: &str) -> Self {
         Self {
             topic: Topic::Settlements,
@@ -74,7 +74,7 @@ impl Event {
     }
 }
 
-/// What a solver has subscribed to.
+/// The subscriptions of one solver connection.
 #[derive(Clone, Debug, Default)]
 pub struct Session {
     shapes: Shapes,
@@ -82,16 +82,16 @@ pub struct Session {
     subscriptions: BTreeMap<String, Topic>,
 }
 
-/// What a message of a solver calls for.
+/// The action that the caller must take for a solver's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// This answer.
+    /// Send this response.
     Answer(String),
-    /// Nothing: no answer was wanted.
+    /// Do nothing: the message was a notification.
     Done,
-    /// A quote for the auction. [`Reply::decided`] makes the answer from the auction's verdict.
+    /// Submit this quote to the auction, then build the response with [`Reply::decided`].
     Quote {
-        /// Whom to answer.
+        /// The handle for responding to the solver.
         reply: Reply,
         /// The request's id.
         request: Hash,
@@ -100,7 +100,7 @@ pub enum Step {
     },
 }
 
-/// The request that an answer belongs to; none if the solver wants no answer.
+/// A handle for responding to a solver's request. It produces no response for a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply(Option<Value>);
 
@@ -111,10 +111,10 @@ struct Response {
 }
 
 impl Session {
-    /// The most subscriptions of one solver.
+    /// The maximum number of subscriptions per connection.
     const MAX: usize = 8;
 
-    /// A solver that has just connected.
+    /// Creates a session with no subscriptions.
     pub fn new(shapes: Shapes) -> Self {
         Self {
             shapes,
@@ -122,7 +122,7 @@ impl Session {
         }
     }
 
-    /// Takes a message of the solver.
+    /// Handles a message from the solver.
     pub fn take(&mut self, message: &[u8]) -> Step {
         let Request { id, method } = match rpc::read(message) {
             Incoming::One(request) => request,
@@ -166,7 +166,7 @@ impl Session {
             return Err(Problem::new(Problem::LIMIT, why));
         }
         self.next += 1;
-        // Some clients read it as a UUID.
+        // Some clients parse the subscription id as a UUID.
         let id = format!("00000000-0000-0000-0000-{:012x}", self.next);
         self.subscriptions.insert(id.clone(), topic);
         Ok(id.into())
@@ -179,7 +179,7 @@ impl Session {
         }
     }
 
-    /// The messages that tell this solver of an event.
+    /// Returns the messages to send to this solver for `event`, according to its subscriptions.
     pub fn tell(&self, event: &Event) -> Vec<String> {
         let subscribed = self
             .subscriptions
@@ -202,7 +202,7 @@ impl Session {
     }
 }
 
-/// Amounts that a solver states besides what it signed are not read: only the signature counts.
+/// Parses the parameters of `quote_response`. Amounts outside the signed message are ignored.
 fn quote(method: Method) -> Result<(Hash, Signed), Problem> {
     let Response {
         quote_id,
@@ -217,13 +217,13 @@ fn refused(why: &Refusal) -> Problem {
 }
 
 impl Reply {
-    /// The answer to a quote, which the auction took or refused.
+    /// Builds the response for a quote that the auction accepted or refused.
     pub fn decided(self, verdict: Result<(), Refusal>) -> Option<String> {
         let result = verdict.map(|()| "OK".into()).map_err(|why| refused(&why));
         self.text(result)
     }
 
-    /// The answer to a quote that did not reach the auction.
+    /// Builds the error response for a quote that did not reach the auction.
     pub fn failed(self, problem: Problem) -> Option<String> {
         self.text(Err(problem))
     }

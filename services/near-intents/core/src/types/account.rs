@@ -1,4 +1,4 @@
-//! [`AccountId`]: who owns something.
+//! [`AccountId`]: a validated NEAR account id.
 
 use {
     super::Malformed,
@@ -14,7 +14,7 @@ use {
 pub struct AccountId(Arc<str>);
 
 impl AccountId {
-    /// The account's name.
+    /// Returns the account id as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }

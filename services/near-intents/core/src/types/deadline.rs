@@ -1,4 +1,4 @@
-//! [`Deadline`]: until when something counts.
+//! [`Deadline`]: the expiry time of a message or nonce.
 
 use {
     super::Malformed,
@@ -11,11 +11,11 @@ use {
 
 /// A point in time, to the nanosecond.
 ///
-/// Wallets write it as text of RFC 3339, and some as `{"timestamp": <seconds>}`. Both are read, the
-/// first is written.
+/// In JSON, it is read from an RFC 3339 string or from `{"timestamp": <seconds>}`, because wallets
+/// use both. It is always written as RFC 3339.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Deadline {
-    /// Since the Unix epoch.
+    /// Seconds since the Unix epoch.
     seconds: i64,
     nanos: u32,
 }
@@ -24,18 +24,18 @@ const SECOND: i64 = 1_000_000_000;
 const DAY: i64 = 86_400;
 
 impl Deadline {
-    /// The latest that text of RFC 3339 can express. Read values are cut to it.
+    /// The latest time that RFC 3339 can express. Later values are clamped to it.
     const MAX_SECONDS: i64 = 253_402_300_799;
-    /// The earliest.
+    /// The earliest time that RFC 3339 can express.
     const MIN_SECONDS: i64 = -62_167_219_200;
 
-    /// So many seconds after the Unix epoch, within the years 0 to 9999.
+    /// Creates a deadline from seconds since the Unix epoch, clamped to the years 0 to 9999.
     pub fn from_seconds(seconds: i64) -> Self {
         let seconds = seconds.clamp(Self::MIN_SECONDS, Self::MAX_SECONDS);
         Self { seconds, nanos: 0 }
     }
 
-    /// So many milliseconds after the Unix epoch, until the year 9999.
+    /// Creates a deadline from milliseconds since the Unix epoch, clamped to the year 9999.
     pub fn from_millis(millis: u64) -> Self {
         let seconds = i64::try_from(millis / 1000).unwrap_or(i64::MAX);
         let nanos = (millis % 1000 * 1_000_000) as u32;
@@ -45,28 +45,29 @@ impl Deadline {
         }
     }
 
-    /// So many nanoseconds after the Unix epoch.
+    /// Creates a deadline from nanoseconds since the Unix epoch.
     pub fn from_nanos(nanos: i64) -> Self {
         let seconds = nanos.div_euclid(SECOND);
         let nanos = nanos.rem_euclid(SECOND) as u32;
         Self { seconds, nanos }
     }
 
-    /// Nanoseconds after the Unix epoch, as far as they fit.
+    /// Returns the nanoseconds since the Unix epoch, saturating on overflow.
     pub fn to_nanos(self) -> i64 {
         let whole = self.seconds.saturating_mul(SECOND);
         whole.saturating_add(i64::from(self.nanos))
     }
 
-    /// Whole milliseconds after the Unix epoch, and zero before it.
+    /// Returns the whole milliseconds since the Unix epoch, or zero for earlier times.
     pub fn to_millis(self) -> u64 {
         let millis = self.seconds * 1000 + i64::from(self.nanos / 1_000_000);
         u64::try_from(millis).unwrap_or(0)
     }
 
-    /// Days between the Unix epoch and a date of the Gregorian calendar.
+    /// Returns the number of days from the Unix epoch to a Gregorian date.
     ///
-    /// Counts years from March, so that leap days come last: every 400 of them have 146,097 days.
+    /// Years start in March here, so that leap days come last. An era of 400 years has 146,097
+    /// days.
     fn days(year: i64, month: i64, day: i64) -> i64 {
         let year = year - i64::from(month <= 2);
         let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
@@ -74,7 +75,7 @@ impl Deadline {
         era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
     }
 
-    /// The date so many days after the Unix epoch; the inverse of [`Self::days`].
+    /// Converts days since the Unix epoch to `(year, month, day)`; the inverse of [`Self::days`].
     fn date(days: i64) -> (i64, i64, i64) {
         let days = days + 719_468;
         let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -87,7 +88,7 @@ impl Deadline {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        // Before the fraction, every field has its place: 2025-05-21T10:34:04
+        // The fields before the fraction have fixed offsets: 2025-05-21T10:34:04
         if !text.is_ascii() {
             return None;
         }
@@ -104,7 +105,7 @@ impl Deadline {
         let (year, month, day) = (field(0, 4)?, field(5, 7)?, field(8, 10)?);
         let (hour, minute, second) = (field(11, 13)?, field(14, 16)?, field(17, 19)?);
         let days = Self::days(year, month, day);
-        // Second 60 is a leap second. A day that does not exist comes back as another.
+        // An invalid date fails the round trip through `days`. Second 60 is a leap second.
         let exists = (1..=12).contains(&month) && Self::date(days) == (year, month, day);
         if !exists || hour > 23 || minute > 59 || second > 60 {
             return None;
@@ -113,7 +114,7 @@ impl Deadline {
             Some(rest) => {
                 let len = rest.bytes().take_while(u8::is_ascii_digit).count();
                 let (digits, zone) = rest.split_at(len);
-                // More digits than a nanosecond has are cut off.
+                // Truncate to nanosecond precision.
                 let used = &digits[..len.min(9)];
                 let nanos = number(used)? * 10_i64.pow(9 - used.len() as u32);
                 (nanos as u32, zone)
@@ -140,7 +141,7 @@ impl Deadline {
     }
 }
 
-/// One or more digits, and nothing else.
+/// Parses a non-empty string of ASCII digits.
 fn number(text: &str) -> Option<i64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()

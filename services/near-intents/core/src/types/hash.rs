@@ -1,4 +1,4 @@
-//! [`Hash`]: what identifies a signed message.
+//! [`Hash`]: the identifier of a message or settlement.
 
 use {
     super::Malformed,

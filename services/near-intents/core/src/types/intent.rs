@@ -1,28 +1,29 @@
-//! [`Payload`]: what somebody signs, and the [`Intent`]s in it.
+//! [`Payload`]: the contents of a signed message, including its [`Intent`]s.
 
 use {
     super::{AccountId, Amount, Amounts, Deadline, Deltas, Nonce, PublicKey},
     serde::{Deserialize, Serialize},
 };
 
-/// What an account wants done, in order, all or nothing.
+/// An account's list of intents, executed in order and atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Payload {
-    /// The account whose intents these are.
+    /// The account on whose behalf the intents are executed.
     pub signer_id: AccountId,
-    /// The contract that may execute them.
+    /// The contract that may execute the intents.
     pub verifying_contract: AccountId,
-    /// Until when.
+    /// When the payload expires.
     pub deadline: Deadline,
-    /// Makes them count once.
+    /// The nonce that prevents replay.
     pub nonce: Nonce,
-    /// May be empty: the nonce is then used up, which revokes everything else signed with it.
+    /// The intents. An empty list just consumes the nonce, which cancels other messages that use
+    /// it.
     #[serde(default)]
     pub intents: Vec<Intent>,
 }
 
 impl Payload {
-    /// What the account gives and gets in trades. `None` if a sum is too large.
+    /// Returns the net balance changes of all trades, or `None` on overflow.
     pub fn trades(&self) -> Option<Deltas> {
         let mut sum = Deltas::default();
         for intent in &self.intents {
@@ -35,7 +36,7 @@ impl Payload {
         Some(sum)
     }
 
-    /// What the account gives to another without getting anything for it.
+    /// Returns the total that this payload transfers to `account`, or `None` on overflow.
     pub fn gifts_to(&self, account: &AccountId) -> Option<Amounts> {
         let mut sum = Amounts::default();
         for intent in &self.intents {
@@ -54,98 +55,99 @@ impl Payload {
     }
 }
 
-/// One thing that an account wants done. Fields of the protocol that mean nothing here are not kept;
-/// the signed text has them.
+/// An action requested by an account.
+///
+/// Protocol fields that this crate does not use are dropped, but remain in the signed text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "intent", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Intent {
-    /// Trade: give what is negative and get what is positive.
+    /// Trade tokens, selling the negative amounts and buying the positive ones.
     TokenDiff {
-        /// The changes of balance.
+        /// The balance changes.
         diff: Deltas,
     },
-    /// Give to another account.
+    /// Transfer tokens to another account.
     Transfer {
-        /// Who gets it.
+        /// The recipient.
         receiver_id: AccountId,
-        /// What.
+        /// The amounts to transfer.
         tokens: Amounts,
     },
-    /// Take a currency out of the verifier.
+    /// Withdraw a fungible token from the verifier.
     FtWithdraw {
-        /// The currency's contract.
+        /// The token's contract.
         token: AccountId,
-        /// Who gets it there.
+        /// The recipient.
         receiver_id: AccountId,
-        /// How much.
+        /// The amount to withdraw.
         amount: Amount,
-        /// What to pay, in wrapped NEAR, for the receiver's place in that contract.
+        /// The wrapped NEAR to pay for the recipient's storage in the token's contract.
         #[serde(skip_serializing_if = "Option::is_none")]
         storage_deposit: Option<Amount>,
     },
-    /// Take a work out of the verifier.
+    /// Withdraw a non-fungible token from the verifier.
     NftWithdraw {
-        /// The work's contract.
+        /// The token's contract.
         token: AccountId,
-        /// Who gets it there.
+        /// The recipient.
         receiver_id: AccountId,
-        /// Which work.
+        /// The token's id within its contract.
         token_id: String,
         /// See [`Intent::FtWithdraw`].
         #[serde(skip_serializing_if = "Option::is_none")]
         storage_deposit: Option<Amount>,
     },
-    /// Take tokens of a contract that has many out of the verifier.
+    /// Withdraw tokens of a multi-token contract from the verifier.
     MtWithdraw {
         /// The tokens' contract.
         token: AccountId,
-        /// Who gets them there.
+        /// The recipient.
         receiver_id: AccountId,
-        /// Which tokens.
+        /// The tokens' ids within their contract.
         token_ids: Vec<String>,
-        /// How much of each.
+        /// The amount of each token, in the order of `token_ids`.
         amounts: Vec<Amount>,
         /// See [`Intent::FtWithdraw`].
         #[serde(skip_serializing_if = "Option::is_none")]
         storage_deposit: Option<Amount>,
     },
-    /// Take NEAR out of the verifier, from the balance of wrapped NEAR.
+    /// Withdraw native NEAR from the account's balance of wrapped NEAR.
     NativeWithdraw {
-        /// Who gets it.
+        /// The recipient.
         receiver_id: AccountId,
-        /// How much, in yoctoNEAR.
+        /// The amount, in yoctoNEAR.
         amount: Amount,
     },
-    /// Pay for an account's place in another contract. Not executed here.
+    /// Pay for an account's storage in another contract. The ledger does not support this.
     StorageDeposit {
         /// The contract.
         contract_id: AccountId,
-        /// Whose place.
+        /// The account whose storage is paid for.
         account_id: AccountId,
-        /// How much, in yoctoNEAR.
+        /// The amount, in yoctoNEAR.
         amount: Amount,
     },
-    /// Let a key sign for the account.
+    /// Authorize a key to sign for the account.
     AddPublicKey {
         /// The key.
         public_key: PublicKey,
     },
-    /// No longer let a key sign for the account.
+    /// Revoke one of the account's keys.
     RemovePublicKey {
         /// The key.
         public_key: PublicKey,
     },
-    /// Let the account act without signatures, or not. Not executed here.
+    /// Set whether the account may act without signed intents. The ledger does not support this.
     SetAuthByPredecessorId {
-        /// Whether it may.
+        /// Whether unsigned calls from the account are allowed.
         enabled: bool,
     },
-    /// Call another contract in the account's name. Not executed here.
+    /// Call another contract on the account's behalf. The ledger does not support this.
     AuthCall {
         /// The contract.
         contract_id: AccountId,
-        /// What it is told.
+        /// The message passed to the contract.
         msg: String,
     },
 }

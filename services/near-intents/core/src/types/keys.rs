@@ -20,7 +20,7 @@ enum Curve {
 }
 
 impl Curve {
-    /// In the order of their numbers, with the names that they have in text.
+    /// Every curve and its text prefix, indexed by discriminant.
     const ALL: [(Self, &'static str); 3] = [
         (Self::Ed25519, "ed25519"),
         (Self::Secp256k1, "secp256k1"),
@@ -28,19 +28,19 @@ impl Curve {
     ];
 }
 
-/// A public key. Those of secp256k1 and P-256 are the two coordinates, without a prefix.
+/// A public key. Keys on secp256k1 and P-256 hold both coordinates, without a prefix byte.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PublicKey {
-    /// Of NEAR, Solana and Stellar wallets.
+    /// Used by NEAR, Solana and Stellar wallets.
     Ed25519([u8; 32]),
-    /// Of Ethereum and TRON wallets.
+    /// Used by Ethereum and TRON wallets.
     Secp256k1([u8; 64]),
-    /// Of passkeys.
+    /// Used by passkeys.
     P256([u8; 64]),
 }
 
 impl PublicKey {
-    /// The account that this key owns without having been added to it.
+    /// Returns the account derived from this key, for which the key may sign by default.
     pub fn implicit_account(&self) -> AccountId {
         let address = |parts: &[&[u8]]| {
             let mut hash = Keccak256::new();
@@ -62,18 +62,17 @@ impl PublicKey {
 /// A signature.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Signature {
-    /// R and S.
+    /// The Ed25519 components `R` and `S`.
     Ed25519([u8; 64]),
-    /// r, s and the parity of R's y coordinate, 0 or 1.
+    /// The ECDSA components `r` and `s`, then the recovery id (0 or 1).
     Secp256k1([u8; 65]),
-    /// r and s.
+    /// The ECDSA components `r` and `s`.
     P256([u8; 64]),
 }
 
 macro_rules! curves {
     ($name:ident) => {
         impl $name {
-            /// The curve and the bytes.
             fn parts(&self) -> (Curve, &[u8]) {
                 match self {
                     Self::Ed25519(bytes) => (Curve::Ed25519, bytes),

@@ -1,7 +1,7 @@
-//! What messages of the protocol consist of, each with the text that it has in JSON.
+//! The protocol's value types and their JSON representations.
 //!
-//! All of them are checked when they are read, so nothing behind this module meets an impossible
-//! account, a zero change of balance or an amount that wrapped around.
+//! Values are validated when parsed, so other modules never see an invalid account id, a zero
+//! balance change or an overflowed amount.
 
 mod account;
 mod deadline;
@@ -23,7 +23,7 @@ pub use {
     token::{Standard, TokenId},
 };
 
-/// What a text is not.
+/// A parse error. The variant names the type that was expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Malformed {
@@ -36,7 +36,7 @@ pub enum Malformed {
     /// Not a whole number in decimal digits, or too large for its type.
     #[error("invalid amount")]
     Amount,
-    /// Neither RFC 3339 nor an existing point in time.
+    /// Not in RFC 3339 format, or not an existing date and time.
     #[error("invalid deadline")]
     Deadline,
     /// Not 32 bytes in base64.

@@ -1,4 +1,4 @@
-//! [`Nonce`]: what makes a signed message count once.
+//! [`Nonce`]: replay protection for signed messages.
 
 use {
     super::{Deadline, Malformed},
@@ -9,33 +9,34 @@ use {
 
 /// 32 bytes that an account uses once.
 ///
-/// They are random, or [`Versioned`] and then forgotten after their deadline.
+/// A nonce is either fully random or [`Versioned`]. The ledger discards versioned nonces after
+/// their deadline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Nonce(pub [u8; 32]);
 
-/// Four bytes in versioned nonces that the verifier can declare invalid, and all those nonces with
-/// them.
+/// Four bytes embedded in versioned nonces. Revoking a salt invalidates every nonce that contains
+/// it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Salt(pub [u8; 4]);
 
-/// What a versioned nonce contains besides random bytes.
+/// The non-random fields of a versioned nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versioned {
-    /// Has to be one of the verifier's.
+    /// The salt, which must be one that the verifier currently accepts.
     pub salt: Salt,
-    /// When the nonce can be forgotten, because nothing signed with it is accepted any more.
+    /// When the nonce expires. Messages that use it are refused afterwards, so it can be discarded.
     pub deadline: Deadline,
 }
 
 /// The first bytes of every versioned nonce.
 const MAGIC: [u8; 4] = [0x56, 0x28, 0xf6, 0xc6];
-/// The only version there is.
+/// The version byte of the only defined nonce format.
 const V1: u8 = 0;
 
 impl Nonce {
-    /// A versioned nonce; `random` tells it from others with the same deadline.
+    /// Creates a versioned nonce. `random` distinguishes nonces with the same deadline.
     ///
-    /// The deadline is cut to what fits into 64 bits of nanoseconds, which end in the year 2262.
+    /// The deadline is stored as 64-bit nanoseconds and saturates in the year 2262.
     pub fn versioned(versioned: Versioned, random: [u8; 15]) -> Self {
         let mut bytes = [0; 32];
         bytes[..4].copy_from_slice(&MAGIC);
@@ -46,8 +47,8 @@ impl Nonce {
         Self(bytes)
     }
 
-    /// What the nonce contains, `None` if it is only random. A version that does not exist is an
-    /// error.
+    /// Returns the fields of a versioned nonce, or `None` for a random nonce. Fails if the version
+    /// is unknown.
     pub fn contents(&self) -> Result<Option<Versioned>, Malformed> {
         let Some((version, rest)) = self.0.strip_prefix(&MAGIC).and_then(<[u8]>::split_first)
         else {

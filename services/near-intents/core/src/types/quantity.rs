@@ -1,4 +1,4 @@
-//! Amounts and changes of balance: whole numbers in decimal text, added without wrapping.
+//! Amounts and balance changes: integers with checked arithmetic, serialized as decimal strings.
 
 use {
     super::{Malformed, TokenId},
@@ -31,9 +31,9 @@ impl fmt::Display for Amount {
 
 serde_as_text!(Amount);
 
-/// A number that can be counted per token.
+/// An integer type that [`PerToken`] can hold.
 pub trait Quantity: Copy + Default + PartialEq + fmt::Display + FromStr {
-    /// The sum, unless it is too large.
+    /// Returns the sum, or `None` on overflow.
     fn plus(self, other: Self) -> Option<Self>;
 }
 
@@ -53,7 +53,7 @@ impl Quantity for i128 {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PerToken<Q>(BTreeMap<TokenId, Q>);
 
-/// What somebody gives (negative) and gets (positive).
+/// Balance changes per token: negative for amounts sold, positive for amounts bought.
 pub type Deltas = PerToken<i128>;
 /// Amounts of several tokens.
 pub type Amounts = PerToken<u128>;
@@ -65,8 +65,7 @@ impl<Q> Default for PerToken<Q> {
 }
 
 impl<Q: Quantity> PerToken<Q> {
-    /// Adds to the quantity of a token. Returns `None`, and changes nothing, if the sum is too
-    /// large.
+    /// Adds to the quantity of a token. On overflow, returns `None` and changes nothing.
     #[must_use = "the sum may be too large"]
     pub fn add(&mut self, token: &TokenId, quantity: Q) -> Option<()> {
         if quantity == Q::default() {
@@ -88,24 +87,24 @@ impl<Q: Quantity> PerToken<Q> {
         Some(())
     }
 
-    /// The quantity of this token, zero if it has none.
+    /// Returns the quantity of `token`, or zero if it is absent.
     pub fn get(&self, token: &TokenId) -> Q {
         self.0.get(token).copied().unwrap_or_default()
     }
 
-    /// All tokens that have a quantity, in order.
+    /// Iterates over the non-zero quantities, ordered by token id.
     pub fn iter(&self) -> impl Iterator<Item = (&TokenId, Q)> {
         self.0.iter().map(|(token, quantity)| (token, *quantity))
     }
 
-    /// Whether there is nothing of any token.
+    /// Returns whether all quantities are zero.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 impl Amounts {
-    /// Takes an amount of a token away. Returns `None`, and changes nothing, if there is less.
+    /// Subtracts `amount` of `token`. On underflow, returns `None` and changes nothing.
     #[must_use = "there may be less"]
     pub fn take(&mut self, token: &TokenId, amount: u128) -> Option<()> {
         match self.get(token).checked_sub(amount)? {
@@ -121,7 +120,7 @@ impl Amounts {
 }
 
 impl Deltas {
-    /// What has to be added for nothing to remain. `None` if that is too large.
+    /// Returns the negation of every change, or `None` on overflow.
     pub fn complement(&self) -> Option<Self> {
         let negate =
             |(token, delta): (&TokenId, &i128)| Some((token.clone(), delta.checked_neg()?));
@@ -161,7 +160,7 @@ impl<'de, Q: Quantity> Deserialize<'de> for PerToken<Q> {
                     if quantity == Q::default() {
                         return Err(de::Error::custom("an amount is zero"));
                     }
-                    // Readers that keep the first and readers that keep the last would disagree.
+                    // Reject duplicate keys, because JSON parsers disagree on which one wins.
                     if tokens.insert(token, quantity).is_some() {
                         return Err(de::Error::custom("a token is named twice"));
                     }

@@ -1,4 +1,4 @@
-//! [`TokenId`]: what is owned.
+//! [`TokenId`]: a validated token identifier.
 
 use {
     super::{AccountId, Malformed},
@@ -15,9 +15,9 @@ pub struct TokenId(Arc<str>);
 /// The standard that a token's contract follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Standard {
-    /// A currency: any amount of one token.
+    /// A fungible token.
     Nep141,
-    /// Works that exist once each.
+    /// Non-fungible tokens.
     Nep171,
     /// Many tokens in one contract, each in any amount.
     Nep245,
@@ -27,27 +27,27 @@ impl TokenId {
     /// The longest id of a token within its contract, in bytes.
     const MAX_TOKEN: usize = 127;
 
-    /// The currency of this contract.
+    /// Returns the id of the fungible token of `contract`.
     pub fn nep141(contract: &AccountId) -> Self {
         Self(format!("nep141:{contract}").into())
     }
 
-    /// The work of this contract, if its id is not too long.
+    /// Returns the id of a non-fungible token. Fails if `token` is too long.
     pub fn nep171(contract: &AccountId, token: &str) -> Result<Self, Malformed> {
         format!("nep171:{contract}:{token}").parse()
     }
 
-    /// The token of this contract, if its id is not too long.
+    /// Returns the id of a token in a multi-token contract. Fails if `token` is too long.
     pub fn nep245(contract: &AccountId, token: &str) -> Result<Self, Malformed> {
         format!("nep245:{contract}:{token}").parse()
     }
 
-    /// The whole text.
+    /// Returns the full id as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The standard of its contract.
+    /// Returns the standard that the token's contract follows.
     pub fn standard(&self) -> Standard {
         match self.0.as_bytes()[..6] {
             [.., b'1', b'4', b'1'] => Standard::Nep141,
