@@ -63,7 +63,7 @@ pub fn deserialize<T: DeserializeOwned>(bytes: impl AsRef<[u8]>) -> Result<T, De
     postcard::from_bytes(bytes.as_ref())
 }
 
-/// Decodes a value from the front of `bytes`, and gives back what follows it.
+/// Decodes a value from the start of `bytes` and returns it with the remaining bytes.
 pub(crate) fn take_from_bytes<T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<(T, &[u8]), DecodeError> {

@@ -17,7 +17,7 @@ use {
     std::sync::Arc,
 };
 
-/// A value that can be sent to other nodes. Every owned type that implements serde's traits is one.
+/// A value that can be sent to other nodes. Implemented for all owned serde types.
 ///
 /// Values are encoded with postcard, without names, if that is enough. Otherwise the encoding
 /// contains the names of fields and variants. This applies to types that need self-describing data
@@ -34,7 +34,7 @@ pub trait Datum: Sized + Send + 'static {
     /// Why bytes could not be decoded.
     type DecodeError: Error + Send + Sync + 'static;
 
-    /// The id of a stream of this type if the program gives none: the hash of the type's path.
+    /// Returns the default id for streams of this type: the hash of the type's path.
     ///
     /// The path changes when the type is moved or renamed. To keep the id, give the stream an
     /// explicit one.
@@ -48,12 +48,12 @@ pub trait Datum: Sized + Send + 'static {
     /// Decodes a value.
     fn decode(bytes: &[u8]) -> Result<Self, Self::DecodeError>;
 
-    /// Appends the value's bytes to `buffer`, for serde types without an allocation of its own.
-    /// On error `buffer` is as it was.
+    /// Appends the encoded value to `buffer`, which is unchanged on error. Serde types need no
+    /// intermediate buffer.
     #[doc(hidden)]
     fn encode_into(&self, buffer: &mut BytesMut) -> Result<(), EncodeError> {
         let bytes = self.encode().map_err(|error| {
-            // Of a foreign error this one can say no more than that there was one.
+            // `EncodeError` cannot wrap other error types, so they become `SerdeSerCustom`.
             let error: &dyn Any = &error;
             let same: Option<&EncodeError> = error.downcast_ref();
             same.cloned().unwrap_or(EncodeError::SerdeSerCustom)
@@ -62,34 +62,34 @@ pub trait Datum: Sized + Send + 'static {
         Ok(())
     }
 
-    /// What the type's values are made of; `None` where it cannot be told. See [`Shape::of`].
+    /// Returns the type's shape, or `None` if it is unknown. See [`Shape::of`].
     #[doc(hidden)]
     fn shape() -> Option<Arc<Shape>> {
         None
     }
 
-    /// A value from the bytes of one that may be of another type, of which this is the shape.
+    /// Decodes a value that was encoded by a possibly different type, whose shape is `writer`.
     #[doc(hidden)]
     fn decode_from(writer: Option<&Shape>, bytes: &[u8]) -> Result<Self, Unreadable> {
         let _ = writer;
         Self::decode(bytes).map_err(Unreadable::new)
     }
 
-    /// Whether the type reads these bytes, which it has just written.
+    /// Checks that this type can decode `bytes`, which it has just encoded.
     #[doc(hidden)]
     fn reads_back(bytes: &[u8]) -> Result<(), Unreadable> {
         Self::decode(bytes).map(drop).map_err(Unreadable::new)
     }
 
-    /// Whether the bytes are without names and the type cannot be read so, whatever they are. Earlier
-    /// versions wrote such values.
+    /// Returns `true` if `bytes` use the compact encoding but this type needs field names to
+    /// decode. Earlier versions wrote such values.
     #[doc(hidden)]
     fn lacks_names(bytes: &[u8]) -> bool {
         let _ = bytes;
         false
     }
 
-    /// Why the value cannot be encoded, for people.
+    /// Returns a human-readable reason why the value cannot be encoded.
     #[doc(hidden)]
     fn why_refused(&self) -> String {
         match self.encode() {
@@ -98,8 +98,8 @@ pub trait Datum: Sized + Send + 'static {
         }
     }
 
-    /// Hands the value to a serde serializer: how selection looks at fields without a schema.
-    /// A value that is opaque is an error.
+    /// Passes the value to a serde serializer, so that selection criteria can inspect its fields
+    /// without a schema. Fails for types without serde support.
     #[doc(hidden)]
     fn inspect<S: Serializer>(&self, _serializer: S) -> Result<S::Ok, S::Error> {
         Err(ser::Error::custom("the datum is opaque"))
@@ -149,8 +149,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 }
 
-/// A datum that is serialised as its own encoding, so that containers which carry it do not need to
-/// know its type.
+/// Wraps a datum so that serde sees its encoding as an opaque byte string. Containers can then
+/// carry the value without knowing its type.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Encoded<T>(pub T);
 
@@ -194,7 +194,7 @@ impl<'de, T: Datum> Deserialize<'de> for Encoded<T> {
 mod tests {
     use {super::*, crate::codec};
 
-    /// No serde type; the empty one cannot be encoded.
+    /// A datum without serde support. Encoding fails for the empty string.
     #[derive(Clone, Debug, PartialEq)]
     struct Opaque(&'static str);
 
@@ -221,7 +221,7 @@ mod tests {
         }
     }
 
-    /// No serde type either; cannot be encoded, for a reason in our own words.
+    /// A datum without serde support whose encoding always fails with an `EncodeError`.
     struct Full;
 
     impl Datum for Full {

@@ -73,7 +73,7 @@ impl Digest {
         self.0.as_bytes()
     }
 
-    /// Always 32.
+    /// Returns the length in bytes, which is always 32.
     #[expect(clippy::len_without_is_empty, reason = "a digest is never empty")]
     pub const fn len(&self) -> usize {
         Self::LEN

@@ -1,7 +1,7 @@
-//! How identifiers and values are shown to people: shortened, spread out, or hidden.
+//! Formatting wrappers that abbreviate, pretty-print or redact values.
 //!
-//! The byte-wise wrappers work on anything that is `AsRef<[u8]>`, so they serve identifiers of
-//! other crates too. Absent on purpose: parsing. What is shown here cannot be read back.
+//! The abbreviating wrappers accept any `AsRef<[u8]>`, including identifiers from other crates. The
+//! output is not meant to be parsed.
 
 use core::{
     fmt::{self, Debug, Display, Formatter},
@@ -9,15 +9,15 @@ use core::{
     ops::Deref,
 };
 
-/// Bytes that [`Short`] shows.
+/// The number of bytes that [`Short`] displays.
 const SHORT_BYTES: usize = 5;
 
 fn write_hex(bytes: &[u8], f: &mut Formatter<'_>) -> fmt::Result {
     bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
 }
 
-/// What [`Short`] can show: identifiers by their first bytes, and values that say here what they
-/// are called in a log.
+/// A value with a short form for logs, displayed by [`Short`]. Byte strings use their first five
+/// bytes.
 pub trait ShowShort {
     /// Writes the short form.
     fn show_short(&self, f: &mut Formatter<'_>) -> fmt::Result;
@@ -29,15 +29,14 @@ impl<T: AsRef<[u8]>> ShowShort for T {
     }
 }
 
-/// Shows the first five bytes as ten hexadecimal characters; values that are no bytes show those of
-/// what identifies them.
+/// Displays the first five bytes of a value, or of its identifier, as ten hexadecimal characters.
 ///
-/// Enough to tell peers apart in a log, far too little to identify one.
+/// This is enough to tell peers apart in a log, but is not a unique identifier.
 #[derive(Clone, Copy)]
 pub struct Short<T>(pub T);
 
 impl<T> Short<T> {
-    /// Shows every item of `iter` this way, in brackets.
+    /// Displays the short forms of the items as a list in brackets.
     pub const fn iter<I: IntoIterator<Item = T>>(iter: I) -> FmtIter<Self, I> {
         FmtIter::new(iter)
     }
@@ -55,9 +54,9 @@ impl<T: ShowShort> Debug for Short<T> {
     }
 }
 
-/// `value.short()` in place of `Short(&value)`.
+/// Provides `value.short()` as shorthand for `Short(&value)`.
 pub trait ShortFmtExt {
-    /// The value, to be shown as ten hexadecimal characters.
+    /// Wraps the value in [`Short`].
     fn short(&self) -> Short<&Self>;
 }
 
@@ -87,11 +86,11 @@ impl<const LEN: usize, T: AsRef<[u8]>> Debug for Abbreviated<LEN, T> {
     }
 }
 
-/// Shows the value's structure over several lines: its alternate debug form.
+/// Displays a value in its multi-line debug format (`{:#?}`).
 pub struct Pretty<'a, T: ?Sized>(pub &'a T);
 
 impl<T> Pretty<'_, T> {
-    /// Shows every item of `iter` this way, in brackets.
+    /// Pretty-prints the items as a list in brackets.
     pub const fn iter<I: IntoIterator<Item = T>>(iter: I) -> FmtIter<Self, I> {
         FmtIter::new(iter)
     }
@@ -123,9 +122,9 @@ impl<'a, T: ?Sized> AsRef<&'a T> for Pretty<'a, T> {
     }
 }
 
-/// `value.pretty()` in place of `Pretty(&value)`.
+/// Provides `value.pretty()` as shorthand for `Pretty(&value)`.
 pub trait PrettyFmtExt<'a> {
-    /// The value, to be shown over several lines.
+    /// Wraps the value in [`Pretty`].
     fn pretty(&'a self) -> Pretty<'a, Self>;
 }
 
@@ -138,7 +137,7 @@ where
     }
 }
 
-/// Shows `<redacted>` whatever the value: for secrets inside values that are logged.
+/// Displays `<redacted>` instead of the value, to keep secrets out of logs.
 #[derive(Clone, Copy)]
 pub struct Redacted<T>(pub T);
 
@@ -154,9 +153,9 @@ impl<T> Debug for Redacted<T> {
     }
 }
 
-/// `value.redacted()` in place of `Redacted(&value)`.
+/// Provides `value.redacted()` as shorthand for `Redacted(&value)`.
 pub trait RedactedFmtExt {
-    /// The value, to be shown as `<redacted>`.
+    /// Wraps the value in [`Redacted`].
     fn redacted(&self) -> Redacted<&Self>;
 }
 
@@ -169,13 +168,13 @@ where
     }
 }
 
-/// Shows the items of `I`, each as the wrapper `W` shows it: `[a, b, c]`.
+/// Displays the items of `I` as `[a, b, c]`, formatting each with the wrapper `W`.
 ///
-/// Showing needs `I: Clone`: a value may be shown more than once.
+/// `Display` requires `I: Clone`, because the list may be formatted more than once.
 pub struct FmtIter<W, I>(pub I, PhantomData<W>);
 
 impl<W, I> FmtIter<W, I> {
-    /// Items to be shown through `W`.
+    /// Creates a list whose items are formatted with `W`.
     pub const fn new(iter: I) -> Self {
         Self(iter, PhantomData)
     }
@@ -232,7 +231,7 @@ where
 mod tests {
     use {super::*, crate::Digest};
 
-    /// Stands for an identifier of another crate.
+    /// A stand-in for an identifier type from another crate.
     struct Foreign([u8; 32]);
 
     impl AsRef<[u8]> for Foreign {

@@ -1,4 +1,4 @@
-//! [`Lag`]: measures how late this process runs, and so how much more time to allow its peers.
+//! [`Lag`]: measures this process's scheduling delay, in order to extend timeouts for peers.
 //!
 //! A node that lacks processor time receives everything late, and must not conclude that its peers
 //! are dead. This follows the local health of Lifeguard (Dadgar, Phillips, Currey: "Lifeguard:
@@ -8,11 +8,11 @@ use {crate::time::Instant, core::time::Duration};
 
 /// The time after which a measured delay counts half as much.
 const HALF_LIFE: Duration = Duration::from_secs(2);
-/// Queues that a question to a peer and its answer pass through on both nodes. Each of them may add
+/// The number of queues that a request and its response pass through on both nodes. Each may add
 /// the measured delay.
 const QUEUES: u32 = 8;
-/// The longest extension. A process that was suspended for minutes is healthy again as soon as it
-/// continues.
+/// The maximum timeout extension. It is capped because a process that was suspended for minutes is
+/// healthy as soon as it resumes.
 const GRACE_MAX: Duration = Duration::from_secs(3);
 
 /// The longest recent delay of this process's timers. It fades over time.

@@ -1,8 +1,7 @@
-//! What every part of mosaik agrees on: identifiers, how a value becomes bytes, how large
-//! anything may grow, and how time is counted.
+//! Types shared by all mosaik crates: identifiers, value encoding, resource limits and time.
 //!
-//! Absent on purpose: no async runtime, no sockets, no clock, and no entropy unless the feature
-//! `random` is on. State machines that import this crate stay deterministic.
+//! This crate uses no async runtime, sockets or clock, and no entropy unless the `random` feature
+//! is enabled. State machines that depend on it therefore stay deterministic.
 
 pub mod codec;
 pub mod datum;

@@ -1,8 +1,8 @@
-//! [`Limits`]: bounds on what peers can make a node hold.
+//! [`Limits`]: bounds on the resources that peers can make a node use.
 
 use core::time::Duration;
 
-/// The bounds on everything that peers can make this node hold, in one place.
+/// Bounds on the memory, connections and other resources that peers can make this node use.
 ///
 /// Exceeding a bound is a typed error or a typed close reason, and is counted in the metrics. It
 /// never leads to an unbounded buffer or a panic.
@@ -26,7 +26,7 @@ pub struct Limits {
     pub connections_per_peer: usize,
     /// Sub-streams that one peer can have open to this node. Default: 4,096.
     pub substreams_per_peer: u32,
-    /// Size of a sub-stream's header and greeting, in bytes. Default: 64 KiB.
+    /// Size of a sub-stream's header and handshake message, in bytes. Default: 64 KiB.
     pub greeting_bytes: usize,
     /// Size of the first answer on a sub-stream, in bytes. A complete discovery entry must fit.
     /// Default: 2 MiB.
@@ -42,10 +42,11 @@ pub struct Limits {
     pub entry_bytes: usize,
     /// Entries in the discovery catalog. Default: 65,536.
     pub catalog_entries: usize,
-    /// Nodes of a network up to which everybody keeps everybody's entry. In a larger one, a node keeps the
-    /// entries of the peers that share a stream, function, group or tag with it, and a few others. Networks
-    /// in which discovery takes a ticket have no such limit. All nodes should have the same.
-    /// Default: 1,024.
+    /// Network size above which nodes keep only a partial view of the catalog. Default: 1,024.
+    ///
+    /// A partial view contains the peers that share a stream, function, group or tag with the node,
+    /// and a few others. Networks that require a ticket for discovery ignore this limit. All nodes
+    /// should use the same value.
     pub crowd_above: usize,
     /// Size of all entries in the catalog together, in bytes; at least
     /// [`Limits::entry_bytes`]. Default: 256 MiB.
@@ -89,7 +90,7 @@ impl Limits {
         criteria_nodes: 1_024,
     };
 
-    /// Checks that a node can work with these limits, and that none is too high to be a bound.
+    /// Checks that every limit is within its allowed range.
     pub fn validate(&self) -> Result<(), LimitsError> {
         if self.handshake_timeout < Duration::from_millis(1) {
             return Err(LimitsError::HandshakeTimeout(self.handshake_timeout));
@@ -152,10 +153,9 @@ impl Limits {
     }
 }
 
-/// Highest value of a limit that counts things: they are numbered with 32 bits.
+/// Maximum for limits that are counts, which must fit in 32 bits.
 const MAX_COUNT: usize = u32::MAX as usize;
-/// Highest value of a limit on what is read in one piece, in bytes. Its length is sent as 32 bits,
-/// and this leaves room to spare.
+/// Maximum for limits on message size, in bytes. Lengths must fit well within 32 bits.
 const MAX_UNIT_BYTES: usize = 1 << 30;
 /// Highest value of [`Limits::entry_bytes`]: a message with an entry must fit into discovery's
 /// buffers.
@@ -169,7 +169,7 @@ const MIN_GOSSIP_BYTES: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LimitsError {
-    /// The value is too low for anything to work, or too high to be a bound.
+    /// A limit is outside its allowed range.
     #[error("{name} must be {min} to {max}, is {value}")]
     OutOfRange {
         /// The field of [`Limits`].
@@ -181,7 +181,7 @@ pub enum LimitsError {
         /// The highest allowed value.
         max: usize,
     },
-    /// No handshake can finish this quickly.
+    /// The handshake timeout is shorter than one millisecond.
     #[error("handshake_timeout must be at least one millisecond, is {0:?}")]
     HandshakeTimeout(Duration),
 }
@@ -211,7 +211,8 @@ mod tests {
         assert_eq!(refused(|l| l.handshake_timeout = zero), "handshake_timeout");
         assert_eq!(refused(|l| l.pending_handshakes = 0), "pending_handshakes");
         assert_eq!(refused(|l| l.connections = 0), "connections");
-        // Two that dial at once would each close the other's connection.
+        // With a limit of 1, two nodes that dial simultaneously would close each other's
+        // connection.
         let name = refused(|l| l.connections_per_peer = 1);
         assert_eq!(name, "connections_per_peer");
         let name = refused(|l| l.substreams_per_peer = 0);
@@ -244,7 +245,7 @@ mod tests {
         assert_eq!(refused(|l| l.reply_bytes = max), "reply_bytes");
         assert_eq!(refused(|l| l.frame_bytes = max), "frame_bytes");
         assert_eq!(refused(|l| l.entry_bytes = max), "entry_bytes");
-        // The transport would end whole connections.
+        // A larger window could make iroh close the whole connection.
         let name = refused(|l| l.substream_window_bytes += 1);
         assert_eq!(name, "substream_window_bytes");
     }

@@ -28,7 +28,7 @@ impl Prng {
     /// # Panics
     /// If `bound` is zero.
     pub const fn below(&mut self, bound: usize) -> usize {
-        assert!(bound > 0, "nothing is below zero");
+        assert!(bound > 0, "bound must be positive");
         (self.next() % bound as u64) as usize
     }
 

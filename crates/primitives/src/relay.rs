@@ -1,20 +1,22 @@
-//! What nodes and relays agree on.
+//! Protocol definitions shared by nodes and relays.
 
 use crate::Digest;
 
-/// What a node shows to a relay to say which network it belongs to. Whoever knows the network's id can
-/// make it; the id cannot be computed from it.
+/// Derives the pass that identifies a node's network to a relay.
+///
+/// Anyone who knows the network id can compute the pass, but the pass does not reveal the id.
 pub fn pass(network: &Digest) -> Digest {
     network.derive("mosaik relay pass")
 }
 
-/// Where a node shows a new ticket to a relay, with `POST`: the ticket as a bearer token, and in the header
-/// [`TICKET_PROOF`] the node's key, and the signature of [`ticket`] with it, both in hexadecimal digits.
+/// The HTTP path to which a node posts a new ticket, as a bearer token with a [`TICKET_PROOF`]
+/// header.
 pub const TICKET_PATH: &str = "/ticket";
-/// See [`TICKET_PATH`].
+/// The HTTP header that carries the node's public key and its signature of the [`ticket`] digest,
+/// both in hexadecimal.
 pub const TICKET_PROOF: &str = "x-mosaik-proof";
 
-/// What a node signs to show that a ticket is meant for itself.
+/// Returns the digest that a node signs to prove that it is the one presenting `ticket`.
 pub fn ticket(ticket: &str) -> Digest {
     Digest::from(ticket).derive("mosaik relay ticket")
 }

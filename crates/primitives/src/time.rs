@@ -52,7 +52,7 @@ impl Instant {
 impl Add<Duration> for Instant {
     type Output = Self;
 
-    /// Does not go beyond [`Instant::FAR_FUTURE`].
+    /// Saturates at [`Instant::FAR_FUTURE`].
     fn add(self, duration: Duration) -> Self {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         Self(self.0.saturating_add(nanos))

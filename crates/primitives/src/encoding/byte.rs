@@ -1,14 +1,14 @@
-//! [`byte_of`]: whether a value is a byte, as serde sees it.
+//! [`byte_of`]: detects values that serialize as a single `u8`.
 //!
-//! serde has the items of a sequence written one by one, and types do not say that theirs are bytes. Writing
-//! such sequences as a whole takes a small part of the time.
+//! serde passes sequence elements one at a time, without their type. Detecting bytes lets the
+//! encoder write them in bulk, which is much faster.
 
 use {
     core::fmt::{self, Display},
     serde::ser::{self, Impossible, Serialize, Serializer},
 };
 
-/// The byte that a value is; `None` if it is something else.
+/// Returns the byte if `value` serializes as a `u8`, and `None` otherwise.
 #[inline]
 pub(super) fn byte_of<T: ?Sized + Serialize>(value: &T) -> Option<u8> {
     value.serialize(Byte).ok()
@@ -21,7 +21,7 @@ struct NoByte;
 
 impl Display for NoByte {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the value is no byte")
+        f.write_str("the value is not a byte")
     }
 }
 

@@ -1,7 +1,7 @@
-//! [`Compact`]: writes what postcard writes, byte for byte, and notices what it cannot carry.
+//! [`Compact`]: a postcard-compatible serializer that detects values postcard cannot represent.
 //!
-//! A field that a type leaves out of one value, and a length that is not known in advance, leave
-//! bytes that nobody can read by position. Such a value is written with names instead.
+//! Values with skipped fields or sequences of unknown length cannot be decoded by position. They
+//! use the named encoding instead.
 
 use {
     super::byte::byte_of,
@@ -17,31 +17,31 @@ use {
 
 type Result<T> = core::result::Result<T, EncodeError>;
 
-/// Bytes that are collected before they are appended.
-const NEAR: usize = 64;
-/// As many as a number has at most.
-const VARINT: usize = 10;
+/// Size of the serializer's inline buffer.
+const BUFFER_BYTES: usize = 64;
+/// Maximum length of a `u64` encoded as a varint.
+const MAX_VARINT_BYTES: usize = 10;
 
-/// A serializer without names.
+/// A serializer that omits field and variant names.
 struct Compact<'b> {
     out: &'b mut BytesMut,
-    /// What comes next in `out`: appending single bytes there takes several times as long.
-    near: [u8; NEAR],
+    /// Buffers output, because appending single bytes to `out` is several times slower.
+    buffer: [u8; BUFFER_BYTES],
     len: usize,
     lacks_names: bool,
 }
 
-/// Appends a value without names; answers whether that is how it can be read. If not, or on error, what was
-/// appended is of no use.
+/// Appends the compact encoding of `value`. Returns `false` if the value needs the named encoding.
+/// In that case, and on error, the caller must discard the appended bytes.
 pub(super) fn write<T: Serialize + 'static>(value: &T, out: &mut BytesMut) -> Result<bool> {
-    // Many programs send nothing but bytes.
+    // Fast path for `Vec<u8>`, a common payload type.
     if let Some(bytes) = (value as &dyn Any).downcast_ref::<Vec<u8>>() {
         put_bytes(out, bytes);
         return Ok(true);
     }
     let mut compact = Compact {
         out,
-        near: [0; NEAR],
+        buffer: [0; BUFFER_BYTES],
         len: 0,
         lacks_names: false,
     };
@@ -54,7 +54,7 @@ pub(super) fn write<T: Serialize + 'static>(value: &T, out: &mut BytesMut) -> Re
     Ok(true)
 }
 
-/// A value from bytes without names.
+/// Decodes a value from the compact encoding.
 pub(super) fn read<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T> {
     let mut value = None::<T>;
     if let Some(value) = (&mut value as &mut dyn Any).downcast_mut::<Option<Vec<u8>>>() {
@@ -65,39 +65,39 @@ pub(super) fn read<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T> {
 }
 
 impl Compact<'_> {
-    /// Appends what was collected.
+    /// Flushes the inline buffer to `out`.
     fn append(&mut self) {
-        self.out.extend_from_slice(&self.near[..self.len]);
+        self.out.extend_from_slice(&self.buffer[..self.len]);
         self.len = 0;
     }
 
     #[inline]
     fn push(&mut self, byte: u8) {
-        if self.len == NEAR {
+        if self.len == BUFFER_BYTES {
             self.append();
         }
-        self.near[self.len] = byte;
+        self.buffer[self.len] = byte;
         self.len += 1;
     }
 
-    /// Seven bits a byte, the lowest first; all but the last have the high bit.
+    /// Writes an unsigned LEB128 varint.
     #[inline]
     fn varint(&mut self, mut value: u64) {
-        if self.len > NEAR - VARINT {
+        if self.len > BUFFER_BYTES - MAX_VARINT_BYTES {
             self.append();
         }
         while value >= 0x80 {
-            self.near[self.len] = value as u8 | 0x80;
+            self.buffer[self.len] = value as u8 | 0x80;
             self.len += 1;
             value >>= 7;
         }
-        self.near[self.len] = value as u8;
+        self.buffer[self.len] = value as u8;
         self.len += 1;
     }
 
     fn slice(&mut self, bytes: &[u8]) {
         let end = self.len + bytes.len();
-        if let Some(room) = self.near.get_mut(self.len..end) {
+        if let Some(room) = self.buffer.get_mut(self.len..end) {
             room.copy_from_slice(bytes);
             self.len = end;
         } else {
@@ -112,7 +112,7 @@ impl Compact<'_> {
     }
 }
 
-/// Seven bits a byte, the lowest first; all but the last have the high bit.
+/// Appends an unsigned LEB128 varint.
 pub(super) fn put_varint(out: &mut BytesMut, mut value: u64) {
     let mut bytes = [0u8; 10];
     let mut len = 0;
@@ -294,7 +294,7 @@ impl Serializer for &mut Compact<'_> {
             (least, Some(most)) if least == most => self.varint(least as u64),
             _ => return self.refuse(),
         }
-        let mut bytes = [0; NEAR];
+        let mut bytes = [0; BUFFER_BYTES];
         loop {
             let mut len = 0;
             for (byte, item) in bytes.iter_mut().zip(&mut items) {
@@ -307,7 +307,7 @@ impl Serializer for &mut Compact<'_> {
                 len += 1;
             }
             self.slice(&bytes[..len]);
-            if len < NEAR {
+            if len < BUFFER_BYTES {
                 return Ok(());
             }
         }
@@ -352,7 +352,7 @@ impl Serializer for &mut Compact<'_> {
     }
 }
 
-/// The parts of a value, one after the other, with nothing in between.
+/// Implements the sequence and tuple traits, which write elements without separators.
 macro_rules! parts {
     ($($of:ident :: $part:ident),*) => {$(
         impl $of for &mut Compact<'_> {
@@ -377,7 +377,7 @@ parts!(
     SerializeTupleVariant::serialize_field
 );
 
-/// As [`parts`], with names that are passed over.
+/// Implements the struct traits, which omit field names and reject skipped fields.
 macro_rules! fields {
     ($($of:ident),*) => {$(
         impl $of for &mut Compact<'_> {

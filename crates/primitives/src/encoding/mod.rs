@@ -1,4 +1,4 @@
-//! Encodes data: without names if that is enough, with names otherwise.
+//! Encodes values compactly where possible, and with field and variant names otherwise.
 //!
 //! The compact encoding is postcard's: values in the order in which their types declare them,
 //! without names. It cannot represent types that need self-describing data, or values that leave
@@ -40,18 +40,18 @@ use {
     },
 };
 
-/// Begins every value with names. Part of what is stored on disks.
+/// The prefix of every value in the named encoding. Part of the on-disk format.
 pub(crate) const MARKER: [u8; 8] = [0xd3, 0x9a, 0x5e, 0xc7, 0x1b, 0xf4, 0x82, 0x6d];
 
-/// Compact values of a type that are read back, before it is trusted to read what it writes.
+/// How many compact values of a type must pass the round-trip check before the check is skipped.
 const READ_BACK: u32 = 64;
-/// Set instead of their number where one of them was not what had been written.
+/// The value of `Plan::read_back` for types whose values must always be checked.
 const NEVER_TRUSTED: u32 = u32::MAX;
 
-/// What is known of a type.
+/// Cached information about how to encode a type.
 struct Plan {
     probed: Probed,
-    /// Whether no part of it needs names.
+    /// Whether to try the compact encoding first.
     is_compact: bool,
     read_back: AtomicU32,
 }
@@ -74,9 +74,9 @@ impl Plan {
 
     #[cold]
     fn find<T: DeserializeOwned>(id: TypeId) -> &'static Self {
-        /// As many as the program has types that it sends or receives.
+        /// One leaked entry per type that the program sends or receives, so the size is bounded.
         static PLANS: RwLock<Option<HashMap<TypeId, &'static Plan>>> = RwLock::new(None);
-        // Nothing is left half done in it.
+        // Poisoning can be ignored: a panic cannot leave the map half updated.
         let plans = PLANS.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(plan) = plans.as_ref().and_then(|plans| plans.get(&id)) {
             return plan;
@@ -91,7 +91,7 @@ impl Plan {
             read_back: AtomicU32::new(match &probed {
                 Probed::Shape(_) => 0,
                 Probed::TooLarge => NEVER_TRUSTED,
-                // It is written only.
+                // The type cannot be deserialized, so skip the round-trip check.
                 Probed::Nothing => READ_BACK,
             }),
             probed,
@@ -103,7 +103,7 @@ impl Plan {
             .or_insert_with(|| Box::leak(Box::new(plan)))
     }
 
-    /// Whether a compact value is one that the type reads.
+    /// Returns `true` if `T` is already trusted or the compact `bytes` pass the round-trip check.
     #[inline]
     fn is_readable<T: Serialize + DeserializeOwned + 'static>(&self, bytes: &[u8]) -> bool {
         self.read_back.load(Ordering::Relaxed) == READ_BACK || self.reads_back::<T>(bytes)
@@ -118,7 +118,7 @@ impl Plan {
             READ_BACK => None,
             _ => Some(read_back + 1),
         };
-        // Where nothing changes, nothing has to.
+        // `Err` only means that the counter needed no update.
         let _ = self
             .read_back
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
@@ -126,10 +126,10 @@ impl Plan {
     }
 }
 
-/// Whether what a type reads from compact bytes is what had been written. Maps may have another
-/// order then: the bytes are counted, not compared.
+/// Returns `true` if decoding and re-encoding reproduces `bytes`. Only the length and byte sum are
+/// compared, because map entries may be reordered.
 fn is_written_back<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> bool {
-    // The program's code; nothing that it leaves half done is used.
+    // User serde code may panic. Unwinding is safe because partial results are discarded.
     let again = catch_unwind(AssertUnwindSafe(|| {
         let (value, rest) = codec::take_from_bytes::<T>(bytes).ok()?;
         let mut again = BytesMut::with_capacity(bytes.len());
@@ -140,7 +140,7 @@ fn is_written_back<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> b
     matches!(again, Ok(Some(again)) if again.len() == bytes.len() && sum(&again) == sum(bytes))
 }
 
-/// The shape of a type, if it has one that can be told.
+/// Returns the shape of `T`, or `None` if it cannot be determined.
 pub(crate) fn shape<T: DeserializeOwned + 'static>() -> Option<Arc<Shape>> {
     match &Plan::of::<T>().probed {
         Probed::Shape(shape) => Some(Arc::clone(shape)),
@@ -148,7 +148,7 @@ pub(crate) fn shape<T: DeserializeOwned + 'static>() -> Option<Arc<Shape>> {
     }
 }
 
-/// Appends a value's bytes. On error `buffer` is as it was.
+/// Appends the encoding of `value` to `buffer`. On error, `buffer` is unchanged.
 pub(crate) fn encode_into<T>(value: &T, buffer: &mut BytesMut) -> Result<(), EncodeError>
 where
     T: Serialize + DeserializeOwned + 'static,
@@ -169,7 +169,7 @@ where
         return Ok(());
     };
     buffer.truncate(before);
-    // A type may ask for names and yet do without.
+    // Fall back to the compact encoding, which may work even if the shape calls for names.
     let is_whole = compact::write(value, buffer) == Ok(true);
     let bytes = &buffer[before..];
     if is_whole && !bytes.starts_with(&MARKER) && is_written_back::<T>(bytes) {
@@ -182,11 +182,11 @@ where
     })
 }
 
-/// Why a value is not written with names.
+/// Why the named encoding failed for a value.
 enum Refused {
-    /// It does not say what it is.
+    /// Serializing the value failed.
     Written(EncodeError),
-    /// Its type cannot read it.
+    /// The type cannot decode its own encoding.
     Read(Unreadable),
 }
 
@@ -200,15 +200,15 @@ where
         .serialize(&mut Named::new(buffer))
         .map_err(Refused::Written)?;
     let bytes = &buffer[before + MARKER.len()..];
-    // The program's code; nothing that it leaves half done is used.
+    // User serde code may panic. Unwinding is safe because partial results are discarded.
     let read = catch_unwind(AssertUnwindSafe(|| read::<T>(Form::Named, bytes)));
     match read {
         Ok(read) => read.map(drop).map_err(Refused::Read),
-        Err(_) => Err(Refused::Read(Unreadable::new("reading it back panics"))),
+        Err(_) => Err(Refused::Read(Unreadable::new("decoding the value panicked"))),
     }
 }
 
-/// Why a value is refused by [`encode_into`], for people.
+/// Returns a human-readable reason why [`encode_into`] rejects `value`.
 pub(crate) fn why_refused<T: Serialize + DeserializeOwned>(value: &T) -> String {
     match encode_with_names(value, &mut BytesMut::new()) {
         Ok(()) => "the value is too large".to_owned(),
@@ -230,7 +230,7 @@ fn read<T: DeserializeOwned>(form: Form<'_>, bytes: &[u8]) -> Result<T, Unreadab
     }
 }
 
-/// A value from its bytes.
+/// Decodes a value from either encoding.
 pub(crate) fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, DecodeError> {
     match bytes.strip_prefix(&MARKER) {
         Some(named) => read(Form::Named, named).map_err(|_| DecodeError::SerdeDeCustom),
@@ -238,10 +238,10 @@ pub(crate) fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, D
     }
 }
 
-/// Whether a type reads what [`encode_into`] has just written of it.
+/// Checks that `T` can decode `bytes`, which [`encode_into`] has just produced.
 pub(crate) fn reads_back<T: DeserializeOwned>(bytes: &[u8]) -> Result<(), Unreadable> {
     if bytes.starts_with(&MARKER) {
-        // That was found out when it was written.
+        // Named values were already checked during encoding.
         return Ok(());
     }
     codec::deserialize::<T>(bytes)
@@ -249,14 +249,14 @@ pub(crate) fn reads_back<T: DeserializeOwned>(bytes: &[u8]) -> Result<(), Unread
         .map_err(Unreadable::new)
 }
 
-/// Whether bytes lack the names that a type asks for, whatever else they are.
+/// Returns `true` if `bytes` use the compact encoding but `T` needs self-describing data.
 pub(crate) fn lacks_names<T: DeserializeOwned>(bytes: &[u8]) -> bool {
     !bytes.starts_with(&MARKER)
         && codec::deserialize::<T>(bytes).is_err_and(|error| error == DecodeError::WontImplement)
 }
 
-/// A value from the bytes of one whose type may be another. Without its shape, the types are taken
-/// to be the same.
+/// Decodes a value that was encoded by a type with the shape `writer`. If `writer` is `None`, that
+/// type is assumed to be `T`.
 pub(crate) fn decode_from<T: DeserializeOwned + 'static>(
     writer: Option<&Shape>,
     bytes: &[u8],

@@ -1,10 +1,9 @@
-//! [`Named`]: writes values that say themselves what they are, with the names of their fields and
-//! variants.
+//! [`Named`]: the self-describing encoding, which includes field and variant names.
 //!
-//! A value is a [`Tag`] and what belongs to it; numbers in it are written as in the compact
-//! encoding. A number below 128 is one byte, with the high bit set. Sequences end with a tag rather
-//! than begin with a length, so that a length need not be known, and nobody reserves memory for one
-//! that is announced. A name is written once, and by its number from then on.
+//! A value is a [`Tag`] followed by its payload, with numbers written as in the compact encoding.
+//! An unsigned integer below 128 is a single byte with the high bit set. Sequences have an end tag
+//! instead of a length prefix, so the encoder need not know the length and the decoder never
+//! preallocates for an untrusted one. A name is written in full once, and by index afterwards.
 
 use {
     super::compact::{put_bytes, put_varint, put_wide, zigzag, zigzag_wide},
@@ -21,7 +20,7 @@ use {
 
 type Result<T> = core::result::Result<T, EncodeError>;
 
-/// What a value is: its first byte. Part of what is stored on disks: numbers are never given anew.
+/// The first byte of a value, which gives its kind. Tags are stored on disk: never renumber them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Tag {
@@ -30,9 +29,9 @@ pub(super) enum Tag {
     True = 2,
     None = 3,
     Some = 4,
-    /// A number that is not negative, seven bits a byte.
+    /// An unsigned integer, as a varint.
     Unsigned = 5,
-    /// A number of a signed type, as its zigzag.
+    /// A signed integer, as a zigzag varint.
     Signed = 6,
     F32 = 7,
     F64 = 8,
@@ -45,9 +44,9 @@ pub(super) enum Tag {
     Map = 13,
     /// Names and values up to [`NO_NAME`].
     Struct = 14,
-    /// A name.
+    /// Followed by the variant's name.
     UnitVariant = 15,
-    /// A name and a value.
+    /// Followed by the variant's name and payload.
     Variant = 16,
     End = 17,
 }
@@ -78,18 +77,18 @@ impl Tag {
     }
 }
 
-/// The bit of a first byte that is a number itself, without a tag.
+/// If this bit is set in a value's first byte, the other seven bits are an unsigned integer.
 pub(super) const SMALL: u8 = 0x80;
-/// Ends the fields of a struct, where another name could be.
+/// Written in place of a field name to end a struct.
 pub(super) const NO_NAME: u64 = 0;
-/// A name follows that has no number yet.
+/// Precedes a name that is written in full.
 pub(super) const NEW_NAME: u64 = 1;
-/// What the number of the first name is written as.
+/// The offset added to the index of a previously written name.
 pub(super) const FIRST_NAME: u64 = 2;
-/// Names that get a number. Later ones are written each time.
+/// Maximum number of indexed names per value. Further names are always written in full.
 pub(super) const NUMBERED_NAMES: usize = 256;
 
-/// A serializer with names.
+/// A serializer that includes field and variant names.
 pub(super) struct Named<'b> {
     out: &'b mut BytesMut,
     names: Vec<&'static str>,
@@ -318,7 +317,7 @@ impl Serializer for &mut Named<'_> {
     }
 }
 
-/// Values up to the end of their sequence.
+/// Implements the sequence and tuple traits, which write the elements and an end tag.
 macro_rules! parts {
     ($($of:ident :: $part:ident),*) => {$(
         impl $of for &mut Named<'_> {
@@ -344,7 +343,7 @@ parts!(
     SerializeTupleVariant::serialize_field
 );
 
-/// Names and values; what a value leaves out is not there.
+/// Implements the struct traits, which write name-value pairs and omit skipped fields.
 macro_rules! fields {
     ($($of:ident),*) => {$(
         impl $of for &mut Named<'_> {

@@ -1,9 +1,9 @@
-//! [`Value`]: reads a value that is described, by itself or by the shape of its writer's type, as
-//! whatever type is asked for.
+//! [`Value`]: a deserializer for the named encoding, and for compact values of a known shape.
 //!
-//! Fields and variants are found by their names. A number is read as another type where it is the
-//! same number there. Everything is bounded by the input: nothing is reserved for a length that is
-//! announced, nesting ends at [`MAX_DEPTH`], and values that take no bytes are counted.
+//! The target type may differ from the writer's: fields and variants are matched by name, and
+//! numbers are converted if that is lossless. The input size bounds the work. Length prefixes are
+//! not trusted for allocation, nesting is limited to [`MAX_DEPTH`], and even zero-sized values
+//! count against a budget.
 
 use {
     super::named::{FIRST_NAME, NEW_NAME, NO_NAME, NUMBERED_NAMES, SMALL, Tag},
@@ -19,19 +19,19 @@ use {
     },
 };
 
-/// Values within each other, at most.
+/// Maximum nesting depth of a value.
 pub(super) const MAX_DEPTH: u16 = 256;
-/// Values in an input that is empty; each byte allows for [`STEPS_PER_BYTE`] more.
+/// Base budget of values to decode. Each input byte adds [`STEPS_PER_BYTE`].
 const STEPS: usize = 4_096;
 const STEPS_PER_BYTE: usize = 64;
 
-/// Why bytes could not be read as a type.
+/// The error returned when bytes cannot be decoded as the requested type.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Unreadable(Box<Reason>);
 
 #[derive(Clone, PartialEq, Eq)]
 struct Reason {
-    /// The names that lead there, the innermost first.
+    /// The path to the field that failed, innermost name first.
     path: Vec<String>,
     text: String,
 }
@@ -45,7 +45,7 @@ impl Unreadable {
     }
 
     fn within(mut self, name: &str) -> Self {
-        // The text of an error is no place for whatever a peer has sent.
+        // The name comes from a peer, so truncate it for the error message.
         self.0.path.push(name.chars().take(64).collect());
         self
     }
@@ -81,10 +81,10 @@ fn ends_early() -> Unreadable {
     Unreadable::new("the value ends early")
 }
 
-/// What there is to read.
+/// The remaining input and the decoder's state.
 pub(super) struct Input<'de> {
     rest: &'de [u8],
-    /// Those that have a number, in its order.
+    /// The field and variant names seen so far, by index.
     names: Vec<&'de str>,
     steps: usize,
 }
@@ -98,7 +98,7 @@ impl<'de> Input<'de> {
         }
     }
 
-    /// Bytes that were not read.
+    /// Returns the number of unread bytes.
     pub(super) const fn left(&self) -> usize {
         self.rest.len()
     }
@@ -127,7 +127,7 @@ impl<'de> Input<'de> {
             let byte = self.byte()?;
             let bits = u128::from(byte & 0x7f);
             if shift >= 128 || (bits << shift) >> shift != bits {
-                return Err(Unreadable::new("a number has too many digits"));
+                return Err(Unreadable::new("varint overflow"));
             }
             value |= bits << shift;
             if byte & 0x80 == 0 {
@@ -144,7 +144,7 @@ impl<'de> Input<'de> {
                 Ok((*byte).into())
             }
             _ => u64::try_from(self.wide()?)
-                .map_err(|_| Unreadable::new("a number has too many digits")),
+                .map_err(|_| Unreadable::new("varint overflow")),
         }
     }
 
@@ -166,11 +166,11 @@ impl<'de> Input<'de> {
         let mut chars = self.text()?.chars();
         match (chars.next(), chars.next()) {
             (Some(char), None) => Ok(char),
-            _ => Err(Unreadable::new("a character is not one")),
+            _ => Err(Unreadable::new("expected exactly one character")),
         }
     }
 
-    /// A name, or the end of names.
+    /// Reads a field or variant name. Returns `None` at the end of a struct.
     fn name(&mut self) -> Result<Option<&'de str>> {
         match self.varint()? {
             NO_NAME => Ok(None),
@@ -186,12 +186,12 @@ impl<'de> Input<'de> {
                 let known = self.names.get(at).copied();
                 known
                     .map(Some)
-                    .ok_or_else(|| Unreadable::new("a name is not known"))
+                    .ok_or_else(|| Unreadable::new("unknown name index"))
             }
         }
     }
 
-    /// Whether a sequence ends here; passes over its end.
+    /// Consumes the next byte and returns `true` if it is a [`Tag::End`].
     fn ends(&mut self) -> Result<bool> {
         let is_end = *self.rest.first().ok_or_else(ends_early)? == Tag::End as u8;
         if is_end {
@@ -205,16 +205,16 @@ fn text(bytes: &[u8]) -> Result<&str> {
     core::str::from_utf8(bytes).map_err(|_| Unreadable::new("a text is not UTF-8"))
 }
 
-/// What says how a value is written.
+/// How a value is encoded.
 #[derive(Clone, Copy)]
 pub(super) enum Form<'de> {
-    /// The value itself.
+    /// The self-describing encoding.
     Named,
-    /// The shape of its type.
+    /// The compact encoding, described by a node of the writer's shape.
     Shaped(&'de Shape, Id),
 }
 
-/// What a value is, with what is at its front already read.
+/// The decoded start of a value: a complete scalar, or the header of a compound value.
 enum Head<'de> {
     Unit,
     Bool(bool),
@@ -229,7 +229,7 @@ enum Head<'de> {
     Char(char),
     Text(&'de str),
     Bytes(&'de [u8]),
-    /// A sequence of numbers, each a byte.
+    /// A sequence or array of `u8`.
     Octets(&'de [u8]),
     Seq(Elements<'de>),
     Map(Entries<'de>),
@@ -266,12 +266,12 @@ impl Head<'_> {
     }
 }
 
-/// The elements of a sequence that are to come.
+/// The remaining elements of a sequence.
 enum Elements<'de> {
     Named,
     Counted(u64, Form<'de>),
     Each(&'de Shape, slice::Iter<'de, Id>),
-    /// What a struct has, for whoever counts rather than names.
+    /// The fields of a struct that is being read as a tuple.
     Fields(Fields<'de>),
 }
 
@@ -289,7 +289,7 @@ impl<'de> Elements<'de> {
         })
     }
 
-    /// As many as there can be, of those that are announced.
+    /// Returns the number of remaining elements, capping a declared length at the input size.
     fn hint(&self, input: &Input<'de>) -> Option<usize> {
         match self {
             Self::Named | Self::Fields(_) => None,
@@ -301,7 +301,7 @@ impl<'de> Elements<'de> {
     }
 }
 
-/// The entries of a map that are to come.
+/// The remaining entries of a map.
 enum Entries<'de> {
     Named,
     Counted(u64, Form<'de>, Form<'de>),
@@ -320,7 +320,7 @@ impl<'de> Entries<'de> {
     }
 }
 
-/// The fields of a struct that are to come.
+/// The remaining fields of a struct.
 enum Fields<'de> {
     Named,
     Shaped(&'de Shape, slice::Iter<'de, Field>),
@@ -337,7 +337,7 @@ impl<'de> Fields<'de> {
     }
 }
 
-/// A value of which the front is read.
+/// A deserializer for one value whose [`Head`] has been read.
 pub(super) struct Value<'i, 'de> {
     input: &'i mut Input<'de>,
     head: Head<'de>,
@@ -355,7 +355,7 @@ impl<'i, 'de> Value<'i, 'de> {
             return Err(Unreadable::new(why));
         }
         let steps = input.steps.checked_sub(1);
-        input.steps = steps.ok_or_else(|| Unreadable::new("too many values without content"))?;
+        input.steps = steps.ok_or_else(|| Unreadable::new("too many zero-sized values"))?;
         let head = match form {
             Form::Named => named(input),
             Form::Shaped(shape, id) => shaped(input, shape, id),
@@ -363,7 +363,7 @@ impl<'i, 'de> Value<'i, 'de> {
         Ok(Self { input, head, depth })
     }
 
-    /// What an optional value holds, for whoever asks for no option.
+    /// Unwraps any `Some` layers, for a target type that is not an `Option`.
     fn some(mut self) -> Result<Self> {
         while let Head::Some(form) = self.head {
             self = Self::within(self.input, form, self.depth + 1)?;
@@ -424,7 +424,7 @@ fn named<'de>(input: &mut Input<'de>) -> Result<Head<'de>> {
     if byte & SMALL != 0 {
         return Ok(Head::Unsigned((byte & !SMALL).into()));
     }
-    let tag = Tag::from_byte(byte).ok_or_else(|| Unreadable::new("a value is of no known kind"))?;
+    let tag = Tag::from_byte(byte).ok_or_else(|| Unreadable::new("unknown value tag"))?;
     Ok(match tag {
         Tag::Unit => Head::Unit,
         Tag::False => Head::Bool(false),
@@ -455,14 +455,14 @@ fn shaped<'de>(input: &mut Input<'de>, shape: &'de Shape, id: Id) -> Result<Head
     let is_octet = |id| matches!(shape.node(id), Node::Number(Number::U8));
     Ok(match shape.node(id) {
         Node::Any => {
-            let why = "a value that carries no names is of a type that needs them";
+            let why = "the type needs field names, but the value was encoded without them";
             return Err(Unreadable::new(why));
         }
         Node::Unit => Head::Unit,
         Node::Bool => match input.byte()? {
             0 => Head::Bool(false),
             1 => Head::Bool(true),
-            _ => return Err(Unreadable::new("a truth value is neither true nor false")),
+            _ => return Err(Unreadable::new("invalid boolean")),
         },
         Node::Number(number) => match number {
             Number::I8 => Head::Signed(input.byte()?.cast_signed().into()),
@@ -485,7 +485,7 @@ fn shaped<'de>(input: &mut Input<'de>, shape: &'de Shape, id: Id) -> Result<Head
             1 => Head::Some(form(*of)),
             _ => {
                 return Err(Unreadable::new(
-                    "an optional value is neither there nor not",
+                    "invalid option tag",
                 ));
             }
         },
@@ -509,7 +509,7 @@ fn shaped<'de>(input: &mut Input<'de>, shape: &'de Shape, id: Id) -> Result<Head
     })
 }
 
-/// A float that an integer is, if it is one.
+/// Converts a number to `f64`, if the conversion is exact.
 fn as_float(head: &Head<'_>) -> Option<f64> {
     match head {
         Head::Unsigned(value) => {
@@ -526,7 +526,7 @@ fn as_float(head: &Head<'_>) -> Option<f64> {
     }
 }
 
-/// Types that are read as what is there: their visitors take whatever is the same number.
+/// Forwards methods to `deserialize_any`. serde's visitors convert between integer types.
 macro_rules! as_is {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -600,7 +600,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         match this.head {
             Head::Bytes(bytes) | Head::Octets(bytes) => match core::str::from_utf8(bytes) {
                 Ok(text) => visitor.visit_borrowed_str(text),
-                // A type may take a text or what should have been one; `String` refuses it.
+                // Some visitors accept invalid UTF-8 as bytes; `String` rejects it.
                 Err(_) => visitor
                     .visit_borrowed_bytes(bytes)
                     .map_err(|_: Unreadable| Unreadable::new("a text is not UTF-8")),
@@ -630,7 +630,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         match self.head {
             Head::None | Head::Unit => visitor.visit_none(),
             Head::Some(_) => self.deserialize_any(visitor),
-            // It has become optional.
+            // The value is optional for the reader but not for the writer.
             _ => visitor.visit_some(self),
         }
     }
@@ -710,7 +710,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         let (name, of, mut pairs) = match head {
             Head::Variant(name, of) => (name, of, None),
             Head::Text(name) => (name, None, None),
-            // A type without variants writes one as an entry of a map.
+            // Types such as `serde_json::Value` represent a variant as a single-entry map.
             Head::Map(entries) => {
                 let mut pairs = Pairs::Entries(entries);
                 let Some((Name::Value(key), of)) = pairs.next(input)? else {
@@ -753,7 +753,7 @@ struct Seq<'i, 'de> {
     input: &'i mut Input<'de>,
     elements: Elements<'de>,
     depth: u16,
-    /// The end was passed over.
+    /// Whether the end of the sequence has been consumed.
     is_over: bool,
 }
 
@@ -784,7 +784,7 @@ impl<'de> SeqAccess<'de> for &mut Seq<'_, 'de> {
     }
 }
 
-/// Gives a visitor bytes as numbers.
+/// Presents a byte slice to a visitor as a sequence of `u8`.
 struct Octets<'de>(slice::Iter<'de, u8>);
 
 impl<'de> SeqAccess<'de> for &mut Octets<'de> {
@@ -801,17 +801,17 @@ impl<'de> SeqAccess<'de> for &mut Octets<'de> {
     }
 }
 
-/// What is before a value in a map.
+/// A map key: either a field or variant name, or a value still to be decoded.
 enum Name<'de> {
     Known(&'de str),
     Value(Form<'de>),
 }
 
-/// Whatever has keys and values.
+/// A source of key-value pairs for a map visitor.
 enum Pairs<'de> {
     Entries(Entries<'de>),
     Fields(Fields<'de>),
-    /// A variant, for whoever knows none.
+    /// An enum variant presented as a single-entry map.
     One(Option<(&'de str, Form<'de>)>),
 }
 
@@ -834,12 +834,12 @@ struct Map<'i, 'de> {
     input: &'i mut Input<'de>,
     pairs: Pairs<'de>,
     depth: u16,
-    /// The value whose key was given out, and its name.
+    /// The field name and encoding of the pending value, set once its key has been read.
     value: Option<(Option<&'de str>, Form<'de>)>,
 }
 
 impl<'de> Map<'_, 'de> {
-    /// The next entry. After the last one: that it was the last, as often as asked.
+    /// Returns the next entry. Keeps returning `None` after the last one.
     fn next(&mut self) -> Result<Option<(Name<'de>, Form<'de>)>> {
         let next = self.pairs.next(self.input)?;
         if next.is_none() {
@@ -871,7 +871,7 @@ impl<'de> MapAccess<'de> for &mut Map<'_, 'de> {
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
         let value = self.value.take();
-        let (name, form) = value.ok_or_else(|| Unreadable::new("a value is asked for twice"))?;
+        let (name, form) = value.ok_or_else(|| Unreadable::new("map value read without a key"))?;
         let value = Value::within(self.input, form, self.depth + 1);
         let value = value.and_then(|value| seed.deserialize(value));
         value.map_err(|error| match name {
@@ -881,7 +881,7 @@ impl<'de> MapAccess<'de> for &mut Map<'_, 'de> {
     }
 }
 
-/// Gives a visitor a variant and what it holds.
+/// Gives a visitor an enum variant and its payload.
 struct Variant<'i, 'de> {
     input: &'i mut Input<'de>,
     name: &'de str,

@@ -8,7 +8,7 @@ use {
     std::collections::{BTreeMap, HashMap},
 };
 
-/// What comes back of a value, and whether its bytes are the compact ones.
+/// Encodes and decodes `value`. Also returns whether the compact encoding was used.
 fn sent<T: Datum>(value: &T) -> (Result<T, Unreadable>, bool) {
     let bytes = value.encode().expect("it encodes");
     (T::decode_from(None, &bytes), !bytes.starts_with(&MARKER))
@@ -84,7 +84,7 @@ struct Skip {
     b: u32,
 }
 
-/// Text that is held as bytes.
+/// Serializes a `Vec<u8>` as a byte string instead of a sequence.
 mod octets {
     use super::*;
 
@@ -124,7 +124,7 @@ fn every_kind_of_type_that_serde_derives_arrives() {
     let rest = HashMap::from([("far".to_owned(), Untagged::Text("away".into()))]);
     let (base, name) = (Base { id: 1 }, "x".to_owned());
     arrives(Flat { base, name, rest }, false);
-    // The same type, in one encoding or the other.
+    // The encoding of this type depends on whether `note` is skipped.
     for note in [None, Some("n".to_owned())] {
         let is_compact = note.is_some();
         arrives(Skip { note, a: 0, b: 7 }, is_compact);
@@ -153,7 +153,7 @@ fn what_a_type_cannot_read_back_is_refused() {
         "{why}"
     );
 
-    // Nested deeper than anybody reads.
+    // A value that exceeds the decoder's nesting limit.
     let mut deep = serde_json::json!(null);
     for _ in 0..reader::MAX_DEPTH {
         deep = serde_json::Value::Array(vec![deep]);
@@ -184,7 +184,7 @@ fn a_type_that_writes_something_else_than_it_reads_by_position_is_written_with_n
     );
     assert!(!is_compact);
 
-    /// Variants that are left out are numbered by one side only.
+    /// `Serialize` counts skipped variants in its indices, but `Deserialize` does not.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Gap {
         #[serde(skip)]
@@ -219,7 +219,7 @@ fn a_type_that_is_only_written_is_sent_as_it_is() {
     assert_eq!(Out::shape(), None);
 }
 
-/// A byte that is written as one only while it is small.
+/// Serializes as a `u8` below 200, and as a string otherwise.
 #[derive(Clone, Copy)]
 struct Mostly(u8);
 
@@ -263,7 +263,7 @@ fn data_that_look_like_the_marker_stay_data() {
     arrives(Key(key), true);
 }
 
-/// What was written by the released version, or will be by this one, is on disks.
+/// The named encoding is stored on disk, so its bytes must never change.
 #[test]
 fn the_named_encoding_stays_what_it_is() {
     let value = Skip {

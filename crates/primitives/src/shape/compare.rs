@@ -1,4 +1,4 @@
-//! Whether one type reads what another one writes, and what differs where it does not.
+//! Checks whether one type can decode another type's values, and reports the differences if not.
 
 use {
     super::{Field, Id, Node, Number, Record, Shape, Shown, Variant},
@@ -7,21 +7,21 @@ use {
     std::{collections::HashSet, sync::Arc},
 };
 
-/// Differences that are told.
-const TOLD: usize = 8;
-/// Characters of one difference.
-const TOLD_CHARS: usize = 400;
-/// Parts within each other that are compared; no value that is read by names is nested deeper.
-const DEPTH: usize = 256;
-/// Pairs of parts that are compared.
-const PAIRS: usize = 65_536;
+/// Maximum number of differences reported.
+const MAX_DIFFERENCES: usize = 8;
+/// Maximum length of one reported difference, in characters.
+const MAX_DIFFERENCE_CHARS: usize = 400;
+/// Maximum nesting depth compared. The decoder rejects deeper values.
+const MAX_DEPTH: usize = 256;
+/// Maximum number of node pairs compared.
+const MAX_PAIRS: usize = 65_536;
 
-/// What differs between two types, so that one cannot read the other's values.
+/// The differences that prevent one type from decoding another type's values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch(Vec<String>);
 
 impl Mismatch {
-    /// Each difference on its own, the first few of them.
+    /// Returns descriptions of the first few differences.
     pub fn differences(&self) -> &[String] {
         &self.0
     }
@@ -35,26 +35,27 @@ impl fmt::Display for Mismatch {
 
 impl core::error::Error for Mismatch {}
 
-/// How a consumer reads what a producer writes. The default is what can be done without knowing
-/// the producer's type: its values are read as those of the consumer's.
+/// Decodes a producer's values as the consumer's type. The default assumes that both types are the
+/// same.
 #[derive(Clone, Debug, Default)]
 pub struct Reading(Option<Arc<Shape>>);
 
 impl Reading {
-    /// Reads a value.
+    /// Decodes a value sent by the producer.
     pub fn decode<D: Datum>(&self, bytes: &[u8]) -> Result<D, Unreadable> {
         D::decode_from(self.0.as_deref(), bytes)
     }
 
-    /// Whether the producer's type is laid out as the consumer's, so that nothing is translated.
+    /// Returns `true` if both types have the same layout, so that values need no translation.
     pub const fn is_direct(&self) -> bool {
         self.0.is_none()
     }
 }
 
 impl Shape {
-    /// How values of this type are read from those that a type of the shape `writer` writes, if
-    /// every one of them can be. Of parts that are open nothing is known before there is a value.
+    /// Checks that this type can decode values of the shape `writer`, and returns the decoder.
+    ///
+    /// Self-describing parts always pass, because they can only be checked when a value is decoded.
     pub fn reads(&self, writer: &Arc<Self>) -> Result<Reading, Mismatch> {
         let mut comparison = Comparison {
             reader: self,
@@ -89,7 +90,7 @@ impl Shape {
 struct Comparison<'s> {
     reader: &'s Shape,
     writer: &'s Shape,
-    /// Pairs that were looked at, or are being.
+    /// The (reader, writer) node pairs visited so far, to stop at recursive types.
     seen: HashSet<(Id, Id)>,
     path: Vec<String>,
     depth: usize,
@@ -102,20 +103,20 @@ impl<'s> Comparison<'s> {
             [] => what.to_string(),
             path => format!("field \"{}\": {what}", path.join(".")),
         };
-        self.tell(&text);
+        self.report(&text);
     }
 
-    /// What is said of a field itself, rather than of its values.
+    /// Reports a missing or rejected field.
     fn differ_at(&mut self, field: &str, what: &str) {
         self.path.push(Shown(field).to_string());
         let text = format!("field \"{}\" {what}", self.path.join("."));
         self.path.pop();
-        self.tell(&text);
+        self.report(&text);
     }
 
-    fn tell(&mut self, text: &str) {
-        if self.differences.len() < TOLD {
-            let text = text.chars().take(TOLD_CHARS).collect();
+    fn report(&mut self, text: &str) {
+        if self.differences.len() < MAX_DIFFERENCES {
+            let text = text.chars().take(MAX_DIFFERENCE_CHARS).collect();
             self.differences.push(text);
         }
     }
@@ -127,7 +128,7 @@ impl<'s> Comparison<'s> {
     }
 
     fn compare(&mut self, reader: Id, writer: Id) {
-        let is_enough = self.depth >= DEPTH || self.seen.len() >= PAIRS;
+        let is_enough = self.depth >= MAX_DEPTH || self.seen.len() >= MAX_PAIRS;
         if is_enough || !self.seen.insert((reader, writer)) {
             return;
         }
@@ -264,7 +265,7 @@ impl Shape {
         matches!(self.node(id), Node::Number(Number::U8))
     }
 
-    /// Whether it is text or bytes, whatever they are called.
+    /// Returns `true` if `node` is a string, a byte string, or a sequence or array of `u8`.
     fn is_octets(&self, node: &Node) -> bool {
         match node {
             Node::Text | Node::Bytes => true,
@@ -273,13 +274,13 @@ impl Shape {
         }
     }
 
-    /// Whether a key can be the name of a field.
+    /// Returns `true` if the map key type `key` can represent field names.
     fn takes_names(&self, key: Id) -> bool {
         matches!(self.node(key), Node::Any | Node::Text | Node::Enum(_))
     }
 }
 
-/// Whether there is nothing more to a part than its kind.
+/// Returns `true` if `node` has no parameters, so that comparing discriminants is enough.
 const fn is_plain(node: &Node) -> bool {
     matches!(
         node,
@@ -287,7 +288,7 @@ const fn is_plain(node: &Node) -> bool {
     )
 }
 
-/// Parts that are told apart by their places.
+/// The elements of an array, tuple or struct, compared by position.
 enum Elements<'s> {
     Same(usize, Id),
     Each(&'s [Id]),
@@ -303,7 +304,8 @@ impl Elements<'_> {
         }
     }
 
-    /// The parts; of an array, which may have any length, as many as others can have.
+    /// Iterates over the element types. An array yields `MAX_NODES` items regardless of its length,
+    /// which bounds the work.
     fn iter(&self) -> Box<dyn Iterator<Item = Id> + '_> {
         match self {
             Self::Same(_, id) => Box::new(core::iter::repeat_n(*id, super::MAX_NODES)),
@@ -323,7 +325,7 @@ fn elements(node: &Node) -> Option<Elements<'_>> {
 }
 
 impl Number {
-    /// Whether a number of the one type is the same in the other, whatever it is.
+    /// Returns `true` if `other` can represent every value of this type exactly.
     const fn fits(self, other: Self) -> bool {
         let (from, to) = (self.range(), other.range());
         match (from, to) {
@@ -335,7 +337,6 @@ impl Number {
         }
     }
 
-    /// The bits that a number of the type may need.
     const fn range(self) -> Range {
         match self {
             Self::I8 => Range::Signed(8),
@@ -354,7 +355,7 @@ impl Number {
     }
 }
 
-/// Bits of an integer, or those that a float has for one.
+/// The bit width of an integer type, or the significand width of a float type.
 #[derive(Clone, Copy)]
 enum Range {
     Unsigned(u8),

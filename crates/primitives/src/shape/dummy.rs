@@ -1,4 +1,5 @@
-//! [`Dummy`]: makes some value of a type, to get at what comes after it.
+//! [`Dummy`]: a deserializer that produces placeholder values, so that the probe can reach later
+//! fields.
 
 use {
     super::probe::Stop,
@@ -9,12 +10,12 @@ use {
     },
 };
 
-/// Values that are tried, one after the other, where a type does not take any.
+/// The number of different placeholders to try for a type that rejects them.
 pub(super) const ATTEMPTS: u8 = 8;
-/// Values within each other.
-const DEPTH: u8 = 32;
+/// Maximum nesting depth of a placeholder.
+const MAX_DEPTH: u8 = 32;
 
-/// What types that check their text commonly take: numbers, times, addresses, names.
+/// Strings that validating types commonly accept, such as numbers, timestamps and addresses.
 const TEXTS: [&str; ATTEMPTS as usize] = [
     "",
     "1",
@@ -31,7 +32,7 @@ const LENGTHS: [usize; ATTEMPTS as usize] = [0, 16, 32, 4, 8, 64, 20, 12];
 pub(super) struct Dummy<'c> {
     attempt: u8,
     depth: u8,
-    /// Values that may still be made: what is in a type twice, and in that again, grows fast.
+    /// The remaining budget of values, needed because recursive types can grow exponentially.
     left: &'c Cell<u32>,
 }
 
@@ -47,7 +48,7 @@ impl<'c> Dummy<'c> {
     fn inner(self) -> Result<Self, Stop> {
         let left = self.left.get().checked_sub(1).ok_or(Stop::Done)?;
         self.left.set(left);
-        if self.depth == DEPTH {
+        if self.depth == MAX_DEPTH {
             return Err(Stop::Done);
         }
         Ok(Self {
@@ -60,7 +61,7 @@ impl<'c> Dummy<'c> {
 macro_rules! numbers {
     ($($method:ident $visit:ident $type:ty)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-            // One before zero, which some types do not take.
+            // Try 1 first, because some types reject 0.
             let value = [1, 0, 2, 3, 4, 5, 6, 7][usize::from(self.attempt)];
             visitor.$visit(value as $type)
         }
@@ -143,7 +144,7 @@ impl<'de> Deserializer<'de> for Dummy<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        // Some types take no empty sequence.
+        // Alternate between zero and one element, because some types reject empty sequences.
         visitor.visit_seq(Several(self, usize::from(self.attempt % 2)))
     }
 

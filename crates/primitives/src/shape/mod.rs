@@ -27,16 +27,16 @@ use {
 
 /// Maximum size of an encoded shape in bytes. A type with a larger one has no shape.
 pub const MAX_WIRE_BYTES: usize = 32 << 10;
-/// Parts of a shape, at most.
+/// Maximum number of nodes in a shape.
 pub(crate) const MAX_NODES: usize = 4_096;
 
-/// A part of a shape, by its place in it. The whole is the first.
+/// The index of a node in a shape. The root is 0.
 pub(crate) type Id = u16;
 
-/// What a value is made of.
+/// One type within a shape.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Node {
-    /// Whatever the data say.
+    /// A self-describing or unknown type.
     Any,
     Unit,
     Bool,
@@ -46,7 +46,7 @@ pub(crate) enum Node {
     Bytes,
     Option(Id),
     Seq(Id),
-    /// As many of the same as is said.
+    /// A fixed-size array: its length and element type.
     Array(u32, Id),
     Tuple(Vec<Id>),
     Map(Id, Id),
@@ -75,17 +75,17 @@ pub(crate) enum Number {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) fields: Vec<Field>,
-    /// Whether other fields are refused.
+    /// Whether unknown fields are rejected.
     pub(crate) is_strict: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Field {
     pub(crate) name: Box<str>,
-    /// Other names under which it is read.
+    /// Alternative names accepted when decoding.
     pub(crate) aliases: Vec<Box<str>>,
     pub(crate) of: Id,
-    /// Whether values without it are refused.
+    /// Whether decoding fails if the field is missing.
     pub(crate) is_required: bool,
 }
 
@@ -132,13 +132,13 @@ impl Shape {
         }
     }
 
-    /// Whether values of the type, or parts of them, can only be decoded with their names.
+    /// Returns `true` if any part of the type needs the self-describing encoding.
     pub fn needs_names(&self) -> bool {
         self.nodes.contains(&Node::Any)
     }
 
-    /// What sort of values these are, in a few words. Structs and enums are named as such, whatever is
-    /// in them.
+    /// Returns a short description of the type, such as `optional [struct]`. Fields and variants
+    /// are omitted.
     pub fn outline(&self) -> String {
         self.outline_of(0, 0)
     }
@@ -163,7 +163,7 @@ impl Shape {
         }
     }
 
-    /// Whether [`Shape::outline`] says all there is to say.
+    /// Returns `true` if [`Shape::outline`] describes the type completely.
     pub fn is_outlined(&self) -> bool {
         let is_plain = |node: &Node| !matches!(node, Node::Struct(_) | Node::Enum(_) | Node::Any);
         self.nodes.iter().all(is_plain) && !self.outline().contains("...")
@@ -173,7 +173,7 @@ impl Shape {
         &self.nodes[usize::from(id)]
     }
 
-    /// What a node refers to.
+    /// Returns the children of `node`.
     fn parts(node: &Node) -> Box<dyn Iterator<Item = Id> + '_> {
         match node {
             Node::Any
@@ -213,14 +213,14 @@ impl fmt::Display for Number {
     }
 }
 
-/// Structs and enums within each other that are written out.
+/// Maximum nesting depth displayed.
 const SHOWN_DEPTH: usize = 3;
-/// Fields and variants that are written out.
+/// Maximum number of fields, elements or variants displayed per type.
 const SHOWN_PARTS: usize = 12;
-/// Characters of a name that are written out.
+/// Maximum number of characters displayed per name.
 const SHOWN_NAME: usize = 64;
 
-/// A name as it is shown to people; it may come from a peer.
+/// Displays a name truncated and escaped, because it may come from a peer.
 struct Shown<'s>(&'s str);
 
 impl fmt::Display for Shown<'_> {
@@ -230,7 +230,7 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
-/// A part of a shape, as it is shown to people.
+/// Displays one node of a shape and its children.
 struct Part<'s> {
     shape: &'s Shape,
     id: Id,
@@ -309,7 +309,7 @@ impl fmt::Display for Part<'_> {
     }
 }
 
-/// For people.
+/// Writes a human-readable description, abbreviated for large types.
 impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.part(0).fmt(f)

@@ -1,13 +1,13 @@
-//! Finds out what a type is made of, from its `Deserialize` alone.
+//! Derives a type's shape from its `Deserialize` implementation.
 //!
-//! [`Probe`] is a deserializer that holds no data. It notes what a type asks for, gives it one part
-//! to ask on with, and then fails; the type is asked again until every part is known. A struct is
-//! given one field at a time by its name, an enum one variant. Only what stands in a fixed order has
-//! to be made up to get at what follows it, see [`Dummy`]: where a type takes none of the values that
-//! are tried, what follows is taken for open, and such values carry names.
+//! [`Probe`] is a deserializer without data. Each run records which methods the type calls,
+//! descends into one child, and then fails. Runs repeat until every node is known. Structs are
+//! probed one named field at a time, and enums one variant at a time. To reach a tuple element, the
+//! elements before it are filled with [`Dummy`] values. If a type rejects all of those, the later
+//! elements become [`Node::Any`], and values use the named encoding.
 //!
-//! What was asked for is recognised by the type of the visitor that asks, which ends recursion and
-//! keeps parts that occur often from being looked at again.
+//! Nodes are identified by their visitor's type, so recursive and repeated types are probed only
+//! once.
 
 use {
     super::{
@@ -23,32 +23,32 @@ use {
     std::{collections::HashMap, panic::catch_unwind, sync::Arc},
 };
 
-/// Times that a type is asked, at most.
-const RUNS: usize = 50_000;
-/// Values that are made up in one run.
-const DUMMIES: u32 = 100_000;
-/// Newtypes within each other; all other recursion is seen.
-const DEPTH: usize = 128;
-/// A field that no type has.
+/// Maximum number of `deserialize` runs per type.
+const MAX_RUNS: usize = 50_000;
+/// Budget of placeholder values for one visit of a tuple, struct or map.
+const MAX_DUMMIES: u32 = 100_000;
+/// Maximum nesting depth of newtypes. Other recursion is detected by visitor type.
+const MAX_DEPTH: usize = 128;
+/// A field name that no real type uses, to detect `deny_unknown_fields`.
 const UNKNOWN: &str = "\u{1}";
 
-/// What is found out about a type.
+/// The result of probing a type.
 pub(crate) enum Probed {
     Shape(Arc<Shape>),
-    /// It has too many parts to be told.
+    /// The shape exceeds the limit on nodes, runs or encoded size.
     TooLarge,
-    /// It asks for nothing, or panics: it is not made to be read.
+    /// The type's `Deserialize` implementation panics or never calls the deserializer.
     Nothing,
 }
 
-/// Finds out what `T` is made of.
+/// Derives the shape of `T`.
 pub(crate) fn probe<T: DeserializeOwned>() -> Probed {
-    // The program's code; nothing that it leaves half done is used.
+    // User serde code may panic. Unwinding is safe because partial results are discarded.
     catch_unwind(|| {
         let mut prober = Prober::default();
-        for _ in 0..RUNS {
+        for _ in 0..MAX_RUNS {
             prober.last = None;
-            // What it returns is of no interest: it has no data.
+            // Ignore the result: only the calls recorded in `prober` matter.
             drop(T::deserialize(Probe {
                 prober: &mut prober,
                 depth: 0,
@@ -68,10 +68,10 @@ pub(crate) fn probe<T: DeserializeOwned>() -> Probed {
     .unwrap_or(Probed::Nothing)
 }
 
-/// Why a type was told that there is no value.
+/// The error that ends a probing run.
 #[derive(Debug)]
 pub(super) enum Stop {
-    /// What there was to learn is learnt, or the value is not to the type's liking.
+    /// The run has finished, or the type rejected a placeholder value.
     Done,
     MissingField(&'static str),
     DuplicateField(&'static str),
@@ -104,34 +104,34 @@ impl de::Error for Stop {
     }
 }
 
-/// Who asked: the type of the visitor, and what it asked for.
+/// Identifies a node by its visitor's type and the deserializer call that it made.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Asker {
+struct NodeKey {
     visitor: &'static str,
     what: &'static str,
     names: &'static [&'static str],
     len: usize,
 }
 
-/// A part that is being found out about.
+/// The probing state of a node.
 enum Draft {
     Known(Node),
-    /// Of an option or a sequence there is one thing to know.
+    /// An option or sequence whose element type is not known yet.
     Unknown,
-    /// The key, once it is known.
+    /// A map, with its key type once that is known.
     Map(Option<Id>),
     Tuple(TupleDraft),
     Struct(StructDraft),
     Enum(EnumDraft),
 }
 
-/// The type of an element, and its place where the type does not tell it from others.
+/// A tuple element's type name, and its position if the name is ambiguous (otherwise 0).
 type Kind = (&'static str, usize);
 
 struct TupleDraft {
-    /// How often something was made up for an element in vain.
+    /// The number of rejected placeholders for each element.
     attempts: Vec<u8>,
-    /// As far as elements can be made up.
+    /// The types of the elements that can be reached with placeholders.
     kinds: Option<Vec<Kind>>,
     of: Vec<Option<Id>>,
 }
@@ -143,20 +143,20 @@ struct StructDraft {
     is_strict: bool,
 }
 
-/// A name under which a struct takes a field.
+/// A field name or alias that a struct accepts.
 #[derive(Default)]
 struct Name {
     text: &'static str,
     of: Option<Id>,
-    /// How often a value was made up for it in vain.
+    /// The number of placeholders that the field has rejected.
     attempt: u8,
-    /// What the field is called, where this is known to be one of several names.
+    /// The field's primary name, if it is known to have aliases.
     field: Option<&'static str>,
     alias_of: Option<usize>,
     is_required: bool,
 }
 
-/// What is found out about a struct, in this order.
+/// The stages of probing a struct, in order.
 #[derive(Clone, Copy, Default)]
 enum Stage {
     #[default]
@@ -168,7 +168,7 @@ enum Stage {
 
 struct EnumDraft {
     names: &'static [&'static str],
-    /// How far it is known that each name is a variant of its own, and nothing else is one: 2 is all.
+    /// How many of the two checks that names map one-to-one to variant indices have passed.
     checked: u8,
     of: Vec<Option<Id>>,
 }
@@ -176,9 +176,9 @@ struct EnumDraft {
 #[derive(Default)]
 struct Prober {
     drafts: Vec<(Draft, bool)>,
-    askers: HashMap<Asker, Id>,
+    ids_by_key: HashMap<NodeKey, Id>,
     leaves: HashMap<Node, Id>,
-    /// What was asked for last.
+    /// The node of the most recent deserializer call.
     last: Option<Id>,
     is_too_large: bool,
 }
@@ -206,18 +206,19 @@ impl Prober {
         matches!(self.drafts[usize::from(id)].0, Draft::Known(_))
     }
 
-    /// Whether nothing more is to be learnt of a part from where it is met now.
+    /// Returns `true` if the node is known, or is already being probed further up the call stack.
     fn is_settled(&self, id: Id) -> bool {
         self.is_known(id) || self.drafts[usize::from(id)].1
     }
 
-    /// What a part asked for. One that did not ask is open.
+    /// Takes the node of the child just probed, or [`Node::Any`] if it never called the
+    /// deserializer.
     fn asked(&mut self) -> Id {
         let asked = self.last.take();
         asked.unwrap_or_else(|| self.leaf(Node::Any))
     }
 
-    /// A part of which everything is known once that is so of `parts`.
+    /// Returns the finished `node` if all `parts` are settled, and [`Draft::Unknown`] otherwise.
     fn when_settled(&self, parts: &[Id], node: impl FnOnce() -> Node) -> Draft {
         if parts.iter().all(|id| self.is_settled(*id)) {
             Draft::Known(node())
@@ -229,7 +230,7 @@ impl Prober {
     fn finish(self) -> Probed {
         let nodes = self.drafts.into_iter().map(|(draft, _)| match draft {
             Draft::Known(node) => node,
-            // Left behind where a part stopped asking for it.
+            // The draft is unfinished because its parent stopped visiting it.
             _ => Node::Any,
         });
         let shape = Shape {
@@ -242,7 +243,7 @@ impl Prober {
     }
 }
 
-/// A deserializer without data.
+/// A deserializer that records the calls made to it instead of producing data.
 pub(super) struct Probe<'p> {
     prober: &'p mut Prober,
     depth: usize,
@@ -255,8 +256,8 @@ impl Probe<'_> {
         Err(Stop::Done)
     }
 
-    /// Learns one thing more about a part that consists of others. `learn` is told how far that is,
-    /// and says how far it is then.
+    /// Runs one probing step for a compound node. `fresh` creates the draft on the first visit, and
+    /// `learn` advances it.
     fn learn<V, T>(
         self,
         what: &'static str,
@@ -265,17 +266,17 @@ impl Probe<'_> {
         fresh: impl FnOnce() -> Draft,
         learn: impl FnOnce(&mut Prober, Draft) -> Draft,
     ) -> Result<T, Stop> {
-        let asker = Asker {
+        let key = NodeKey {
             visitor: type_name::<V>(),
             what,
             names,
             len,
         };
         let prober = self.prober;
-        let known = prober.askers.get(&asker).copied();
+        let known = prober.ids_by_key.get(&key).copied();
         let id = known.unwrap_or_else(|| {
             let id = prober.add(fresh());
-            prober.askers.insert(asker, id);
+            prober.ids_by_key.insert(key, id);
             id
         });
         if !prober.is_settled(id) && !prober.is_too_large {
@@ -342,7 +343,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         _: &'static str,
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        if self.depth == DEPTH {
+        if self.depth == MAX_DEPTH {
             return self.is(Node::Any);
         }
         visitor.visit_newtype_struct(Probe {
@@ -475,16 +476,16 @@ impl TupleDraft {
                 attempts: &self.attempts,
                 wanted: None,
                 kinds: Vec::new(),
-                left: Cell::new(DUMMIES),
+                left: Cell::new(MAX_DUMMIES),
             };
             let is_made = visitor.visit_seq(&mut elements).is_ok();
             let kinds = elements.kinds;
             match self.attempts.get_mut(kinds.len().wrapping_sub(1)) {
-                // The last one that was asked for may have been refused.
+                // The last element visited may have rejected its placeholder, so try the next one.
                 Some(attempt) if !is_made && *attempt + 1 < ATTEMPTS => *attempt += 1,
                 _ => {
                     if is_made {
-                        // It takes fewer than it says.
+                        // The visitor may read fewer elements than it declared.
                         self.of.truncate(kinds.len());
                     }
                     self.kinds = Some(kinds);
@@ -496,7 +497,7 @@ impl TupleDraft {
             return Draft::Known(self.node());
         };
         let Some(kind) = kinds.get(at) else {
-            // Nobody gets there.
+            // An earlier element rejects all placeholders, so the rest cannot be probed.
             let any = prober.leaf(Node::Any);
             self.of[at..].fill(Some(any));
             return Draft::Known(self.node());
@@ -507,7 +508,7 @@ impl TupleDraft {
             attempts: &self.attempts,
             wanted: Some(at),
             kinds: Vec::new(),
-            left: Cell::new(DUMMIES),
+            left: Cell::new(MAX_DUMMIES),
         };
         drop(visitor.visit_seq(elements));
         let asked = prober.asked();
@@ -535,7 +536,7 @@ impl TupleDraft {
     }
 }
 
-/// Gives a visitor elements that are made up, until the wanted one asks.
+/// Gives a visitor placeholder elements up to the index `wanted`, and probes that element.
 struct Elements<'p> {
     prober: &'p mut Prober,
     depth: usize,
@@ -553,7 +554,7 @@ impl<'p> Elements<'p> {
             attempts: &[0],
             wanted: Some(0),
             kinds: Vec::new(),
-            left: Cell::new(DUMMIES),
+            left: Cell::new(MAX_DUMMIES),
         }
     }
 }
@@ -570,10 +571,11 @@ impl<'de> SeqAccess<'de> for Elements<'_> {
             return Ok(None);
         };
         let name = type_name::<T>();
-        // Fields that a function reads have types of one name in each type.
-        let is_told_by_name = !name.contains("__DeserializeWith");
+        // serde gives all `deserialize_with` wrappers in a type the same name, so tell them apart
+        // by position.
+        let has_unique_name = !name.contains("__DeserializeWith");
         self.kinds
-            .push((name, if is_told_by_name { 0 } else { at }));
+            .push((name, if has_unique_name { 0 } else { at }));
         if self.wanted != Some(at) {
             return seed.deserialize(Dummy::new(*attempt, &self.left)).map(Some);
         }
@@ -586,7 +588,7 @@ impl<'de> SeqAccess<'de> for Elements<'_> {
     }
 }
 
-/// Gives a visitor one entry, of which the key is asked first and the value once that is known.
+/// Probes a map entry: first the key type, and in later runs the value type.
 struct Entry<'p> {
     prober: &'p mut Prober,
     depth: usize,
@@ -612,7 +614,7 @@ impl<'de> MapAccess<'de> for Entry<'_> {
         seed: K,
     ) -> Result<Option<K::Value>, Stop> {
         if self.is_key_known {
-            let left = Cell::new(DUMMIES);
+            let left = Cell::new(MAX_DUMMIES);
             return seed.deserialize(Dummy::new(0, &left)).map(Some);
         }
         self.ask(seed)
@@ -680,7 +682,8 @@ impl StructDraft {
         Draft::Struct(self)
     }
 
-    /// The fields that can be made up, of those that `wanted` says.
+    /// Returns the indices and (name, attempt) pairs of the `wanted` fields, except for aliases and
+    /// fields that rejected all placeholders.
     fn given(
         &self,
         wanted: impl Fn(&Name) -> bool,
@@ -692,7 +695,7 @@ impl StructDraft {
             .unzip()
     }
 
-    /// With a value for each name, those stand out that mean the same field.
+    /// Finds aliases by supplying a value for every name: an alias causes a duplicate field error.
     fn learn_aliases<'de, V: Visitor<'de>>(
         &mut self,
         prober: &mut Prober,
@@ -706,7 +709,7 @@ impl StructDraft {
         match end {
             _ if refused => self.names[places[asked - 1]].attempt += 1,
             Err(Stop::DuplicateField(name)) if asked > 1 => {
-                // Names of one field stand next to each other.
+                // serde lists the names of one field consecutively.
                 let first = places[asked - 2];
                 self.names[first].field = Some(name);
                 self.names[places[asked - 1]].alias_of = Some(first);
@@ -715,7 +718,8 @@ impl StructDraft {
         }
     }
 
-    /// Whether two names could mean one field, because no value could be made up that would tell.
+    /// Returns `true` if two adjacent names may be aliases, but no placeholder was accepted to test
+    /// it.
     fn is_ambiguous(&self) -> bool {
         let mut pairs = self.names.windows(2);
         pairs.any(|pair| {
@@ -723,7 +727,8 @@ impl StructDraft {
         })
     }
 
-    /// A struct names the first field that it lacks.
+    /// Finds the next required field, by supplying only the known ones and reading the missing
+    /// field error.
     fn learn_required<'de, V: Visitor<'de>>(
         &mut self,
         prober: &mut Prober,
@@ -749,7 +754,7 @@ impl StructDraft {
                 if self.names[at].attempt < ATTEMPTS {
                     return;
                 }
-                // Nobody gets past it.
+                // This field rejects all placeholders, so later fields cannot be tested.
                 self.require_from(at + 1, prober);
             }
             _ => self.require_from(0, prober),
@@ -757,7 +762,7 @@ impl StructDraft {
         self.stage = Stage::Strict;
     }
 
-    /// Of what cannot be found out, all that is not optional by its type is taken for required.
+    /// Assumes that all fields from index `at` on are required, unless they are an `Option`.
     fn require_from(&mut self, at: usize, prober: &Prober) {
         for name in &mut self.names[at..] {
             let node = name.of.map(|id| &prober.drafts[usize::from(id)].0);
@@ -787,14 +792,15 @@ impl StructDraft {
     }
 }
 
-/// Gives a visitor some fields: made up where there is an attempt, or to be asked.
+/// Gives a visitor struct fields. Fields with an attempt number get a placeholder; others are
+/// probed.
 struct Given<'p> {
     prober: &'p mut Prober,
     depth: usize,
     fields: Vec<(&'static str, Option<u8>)>,
-    /// Names that were given out.
+    /// The number of field names passed to the visitor so far.
     asked: usize,
-    /// Whether the value of the last one was not taken.
+    /// Whether the last field rejected its placeholder.
     refused: bool,
     left: Cell<u32>,
 }
@@ -812,7 +818,7 @@ impl<'p> Given<'p> {
             fields,
             asked: 0,
             refused: false,
-            left: Cell::new(DUMMIES),
+            left: Cell::new(MAX_DUMMIES),
         }
     }
 }
@@ -877,8 +883,8 @@ impl EnumDraft {
             seen: &mut seen,
         }));
         if self.checked < 2 {
-            // A name for each number, and none for others: otherwise several names are one variant,
-            // or one variant is whatever is not known.
+            // The last index must be valid and the next one invalid. Otherwise the enum has aliases
+            // or a `#[serde(other)]` variant, and names cannot be mapped to indices.
             if seen.is_known != (self.checked == 1) {
                 return Draft::Known(Node::Any);
             }
@@ -905,19 +911,19 @@ impl EnumDraft {
     }
 }
 
-/// What a visitor did with a variant.
+/// Records whether a visitor accepted a variant index, and whether it was a unit variant.
 #[derive(Default)]
 struct Seen {
     is_known: bool,
     is_unit: bool,
 }
 
-/// Gives a visitor a variant by its number.
+/// Gives a visitor the enum variant at `index`.
 struct Pick<'p> {
     prober: &'p mut Prober,
     depth: usize,
     index: u32,
-    /// Whether it is enough to know whether there is one.
+    /// Whether to stop after checking that the variant exists, without probing its payload.
     stops: bool,
     seen: &'p mut Seen,
 }

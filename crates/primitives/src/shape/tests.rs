@@ -8,7 +8,7 @@ fn shape<T: Datum>() -> Arc<Shape> {
     Shape::of::<T>().expect("it has a shape")
 }
 
-/// What a type reads of a value of another one, told by their shapes alone.
+/// Encodes a `W` and decodes it as an `R`, using the shapes of both types.
 fn read<W: Datum, R: Datum>(value: &W) -> Result<R, String> {
     let writer = Shape::from_wire(&shape::<W>().to_wire()).unwrap();
     let reading = shape::<R>().reads(&Arc::new(writer));
@@ -220,7 +220,7 @@ fn types_that_contain_themselves_have_a_shape() {
     );
 }
 
-/// Types that check what they are given: something has to be made up to get past them.
+/// These types validate their input, so the probe needs valid placeholders to get past them.
 #[test]
 fn what_follows_a_type_that_is_particular_is_known() {
     use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
@@ -243,7 +243,7 @@ fn a_shape_that_refers_to_nothing_is_refused() {
     assert!(Shape::from_wire(&long.to_wire()).is_err());
 }
 
-/// A chain of parts that are all different is gone into only so far.
+/// The comparison of long chains of distinct nodes stops at the depth limit.
 #[test]
 fn hostile_shapes_are_compared_within_bounds() {
     let chain = |first: u16| Shape {
@@ -260,7 +260,7 @@ proptest! {
     fn what_is_sent_is_read_with_its_shape(
         value in any::<(Vec<(u32, String)>, Option<i64>, BTreeMap<String, [bool; 2]>, char, u128)>(),
     ) {
-        /// As the tuple, with room for more.
+        /// The input tuple with each element type widened.
         type Wider = (Vec<(u64, String)>, Option<i128>, HashMap<String, Vec<bool>>, String, u128);
         let (list, number, map, letter, wide) = value.clone();
         let list = list.into_iter().map(|(n, s)| (n.into(), s)).collect();
