@@ -1,9 +1,9 @@
-//! What the disk store makes of the disk: `cargo bench -p mosaik-storage`.
+//! Measures the disk store's throughput and recovery time: `cargo bench -p mosaik-storage`.
 //!
-//! Prints the fsyncs a second of the disk, the acknowledged writes a second with 64 writers that each
-//! wait for their own (as threads; as futures would, on one thread; as one driver with 64 in
-//! flight), and the time to reopen a log of 1,000,000 entries. The directory is
-//! `MOSAIK_BENCH_DIR`, or the one for temporary files: make sure that it is on the disk in question.
+//! Prints the disk's fsync rate, the rate of acknowledged writes with 64 in flight (from 64
+//! threads, from 64 handles on one thread, and from one handle), and the time to reopen a log of
+//! 1,000,000 entries. Set `MOSAIK_BENCH_DIR` to a directory on the disk under test; the default is
+//! the temporary directory.
 
 use {
     core::time::Duration,
@@ -34,7 +34,7 @@ const RECOVERED: u64 = 1_000_000;
 const RECOVERED_PAYLOAD_LEN: usize = 64;
 
 fn main() {
-    // `cargo test --benches` calls with this argument and wants no measurement.
+    // Skip the measurements in test mode.
     if env::args().any(|argument| argument == "--test") {
         return;
     }
@@ -46,7 +46,7 @@ fn main() {
     fs::remove_dir_all(&root).expect("the directory for measurements is ours");
 }
 
-/// A file that measures what its disk costs.
+/// A file that records the time spent in writes and syncs.
 #[derive(Debug)]
 struct Timed {
     file: FileMedium,
@@ -60,7 +60,7 @@ struct Spent {
 }
 
 impl Spent {
-    /// Fsyncs a second that the disk gave, with the writes before them, since the last call.
+    /// Returns the fsyncs per second of time spent in writes and syncs, and resets the counters.
     fn take_rate(&self) -> f64 {
         let syncs = self.syncs.swap(0, Ordering::Relaxed) as f64;
         syncs * 1e9 / self.nanos.swap(0, Ordering::Relaxed) as f64
@@ -118,8 +118,8 @@ fn timed_store(directory: &Path, spent: &Arc<Spent>) -> DiskStore {
     DiskStore::open_media(media, DiskOptions::DEFAULT).expect("opens")
 }
 
-/// Disks that are shared or throttled change their pace within a second, so what the store reaches
-/// is compared with what the disk gave to the store itself in the same seconds.
+/// Compares write throughput with the fsync rate measured during the same round, because the speed
+/// of a shared or throttled disk can change within a second.
 fn throughput(root: &Path) {
     println!(
         "round | fsyncs/s alone | 64 threads: fsyncs/s, writes/s, ratio | 64 handles, one thread: \
@@ -163,7 +163,7 @@ fn throughput(root: &Path) {
     println!("goal: 0.70");
 }
 
-/// A file that is alone with the disk: the bytes of 64 writes, in place, then `fdatasync`.
+/// Measures the baseline without a store: overwrites 64 payloads in place, then calls `fdatasync`.
 fn fsyncs_per_second(root: &Path) -> io::Result<f64> {
     let path = root.join("baseline");
     let mut file = File::create(&path)?;
@@ -199,7 +199,7 @@ fn append(number: usize, index: u64) -> WriteBatch {
     }])
 }
 
-/// Threads that each write to their group and wait for it.
+/// Returns the writes per second with one blocking writer thread per group.
 fn threads_round(store: &DiskStore, next: &mut [u64]) -> f64 {
     let stop = AtomicBool::new(false);
     let total = AtomicU64::new(0);
@@ -222,7 +222,7 @@ fn threads_round(store: &DiskStore, next: &mut [u64]) -> f64 {
     total.into_inner() as f64 / began.elapsed().as_secs_f64()
 }
 
-/// What tells a thread which of its handles has something.
+/// The handles that have completions ready, and the thread that polls them.
 struct Ready {
     thread: Thread,
     handles: Mutex<Vec<usize>>,
@@ -238,8 +238,8 @@ impl Wake for WakeHandle {
     }
 }
 
-/// Handles that each have one write under way and are told when it ends, as futures are: all on one
-/// thread.
+/// Returns the writes per second when one thread polls many handles, as an async executor would.
+/// Each handle has one write in flight.
 fn handles_round(store: &DiskStore, next: &mut [u64]) -> f64 {
     let ready = Arc::new(Ready {
         thread: thread::current(),
@@ -287,7 +287,7 @@ impl Wake for Unpark {
     }
 }
 
-/// One driver of one group that keeps 64 writes in flight.
+/// Returns the writes per second when one handle keeps 64 writes to one group in flight.
 fn pipelined_round(store: &mut DiskStore, last: &mut u64) -> f64 {
     store.wake_on_completion(&Waker::from(Arc::new(Unpark(thread::current()))));
     let mut completions: Vec<Completion> = Vec::new();
@@ -335,7 +335,7 @@ fn recovery(root: &Path) {
                 .expect("writes");
             index += 10_000;
         }
-        // The file of a process that ended without closing it.
+        // Copy the files while the store is open, to simulate a crash.
         for name in ["groups.redb", "journal-0", "journal-1"] {
             fs::copy(directory.join(name), killed.join(name)).expect("copies");
         }

@@ -71,7 +71,7 @@ impl Group {
         assert_eq!(
             self.entries.len() as u64,
             expected,
-            "the log is what its state says"
+            "the log length must match the group state"
         );
     }
 }

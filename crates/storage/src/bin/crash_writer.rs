@@ -1,9 +1,8 @@
 //! Writes a workload until it is killed. Used by the crash test:
 //! `crash_writer DIRECTORY SEED GROUPS [BACKUPS]`.
 //!
-//! Each line `GROUP NUMBER` on standard output means that this batch was acknowledged. With a
-//! directory for backups, it makes one after another there, named by their numbers from 0, and says
-//! `backup NUMBER` before each.
+//! Prints `GROUP NUMBER` for each acknowledged batch. If `BACKUPS` is given, also makes continuous
+//! backups in its subdirectories `0`, `1` and so on, and prints `backup NUMBER` before each.
 
 use {
     mosaik_storage::{
@@ -102,8 +101,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         let mut out = io::stdout().lock();
         for completion in completions.drain(..) {
             completion.result?;
-            let series = series.get_mut(&completion.group).ok_or("a group of ours")?;
-            let number = series.in_flight.pop_front().ok_or("something in flight")?;
+            let series = series.get_mut(&completion.group).ok_or("unknown group")?;
+            let number = series.in_flight.pop_front().ok_or("no batch in flight")?;
             writeln!(out, "{} {number}", series.name)?;
         }
         out.flush()?;

@@ -36,11 +36,11 @@ pub fn cases<F: Fixture>() -> Vec<Case<F>> {
         ),
         ("a foreign snapshot empties the log", foreign_snapshot),
         (
-            "a removed group leaves nothing to the next of its name",
+            "a recreated group inherits no data",
             removal,
         ),
         (
-            "completions come in order, once, and wake who waits",
+            "completions come in order, once, and wake the waker",
             completions,
         ),
         ("a batch over the limit is handed back", too_large),
@@ -160,7 +160,7 @@ fn ranges<F: Fixture>(fixture: &mut F) {
     assert_eq!(read(13..=99, usize::MAX), [0; 0]);
     #[expect(
         clippy::reversed_empty_ranges,
-        reason = "an empty range is a legal question"
+        reason = "an empty range is valid input"
     )]
     let nothing = read(7..=6, usize::MAX);
     assert_eq!(nothing, [0; 0]);
@@ -422,7 +422,7 @@ fn completions<F: Fixture>(fixture: &mut F) {
     write(&mut store, batch(1).create(Incarnation(1)));
     let mut tokens = Vec::new();
     for index in 1..=20 {
-        // Every fifth leaves a gap and is refused; those behind it are not affected.
+        // Insert an invalid batch before every fifth one. Later batches must not be affected.
         if index % 5 == 0 {
             tokens.push(store.submit(batch(1).append(entries(99..=99, 1))));
         }
@@ -449,7 +449,7 @@ fn completions<F: Fixture>(fixture: &mut F) {
 fn too_large<F: Fixture>(fixture: &mut F) {
     let mut store = fixture.fresh();
     write(&mut store, batch(1).create(Incarnation(1)));
-    // Chunks that share their bytes: the batch is large, the test is not.
+    // The chunks share one buffer, so the oversized batch uses little memory.
     let chunk = bytes::Bytes::from(vec![0; 1 << 20]);
     let mut large = batch(1);
     for number in 0..=256 {

@@ -61,7 +61,7 @@ pub trait Fixture {
 /// If the store breaks a promise.
 pub fn run<F: Fixture>(fixture: &mut F) {
     for (promise, case) in cases() {
-        // Seen only when the case fails: tests show the output of failures.
+        // Names the failing case; the test harness shows this output only on failure.
         println!("checking: {promise}");
         case(fixture);
     }

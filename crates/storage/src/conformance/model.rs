@@ -101,7 +101,7 @@ impl ModelGroup {
     }
 }
 
-/// What a store must contain.
+/// The expected contents of a store.
 #[derive(Debug, Default)]
 pub(super) struct Model {
     pub(super) groups: BTreeMap<GroupId, ModelGroup>,

@@ -22,7 +22,7 @@ impl Wake for Unpark {
 
 /// How long a store may take to complete a batch: 30 s, multiplied by the environment variable
 /// `TIME_FACTOR`.
-fn patience() -> Duration {
+fn timeout() -> Duration {
     let factor = env::var("TIME_FACTOR")
         .ok()
         .and_then(|factor| factor.parse().ok());
@@ -31,7 +31,7 @@ fn patience() -> Duration {
 
 /// Waits until the batch `last` is complete. Returns all completions up to then, in their order.
 pub(super) fn wait_for(store: &mut impl LogStore, last: Token) -> Vec<Completion> {
-    let deadline = Instant::now() + patience();
+    let deadline = Instant::now() + timeout();
     let mut completions = Vec::new();
     store.wake_on_completion(&Waker::from(Arc::new(Unpark(thread::current()))));
     loop {
@@ -45,7 +45,7 @@ pub(super) fn wait_for(store: &mut impl LogStore, last: Token) -> Vec<Completion
         let left = deadline.saturating_duration_since(Instant::now());
         assert!(
             !left.is_zero(),
-            "a submitted batch completes and wakes who waits"
+            "timed out waiting for a batch to complete"
         );
         thread::park_timeout(left);
     }

@@ -11,10 +11,10 @@ use {
 /// An endless series of batches for one group. Each batch follows from its number and the preceding
 /// state, and stores its number in the hard state.
 ///
-/// A process writes the batches, reports which ones were acknowledged, and is killed. Whoever opens
-/// the store afterwards reads a number from the hard state. It must not be below the last
-/// acknowledged one, and it determines everything that the store must contain: no batch is missing,
-/// incomplete or applied twice.
+/// In a crash test, a process writes the batches, reports the acknowledged ones, and is killed. The
+/// test then reopens the store and reads the batch number from the hard state. That number must be
+/// at least the last acknowledged one. It determines the expected contents, which reveals any
+/// missing, partial or repeated batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Workload {
     /// Selects the series.
@@ -23,8 +23,8 @@ pub struct Workload {
     pub group: GroupId,
 }
 
-/// After this many batches, the group starts over.
-const LIFE: u64 = 997;
+/// The group is removed and recreated after this many batches.
+const BATCHES_PER_INCARNATION: u64 = 997;
 
 impl Workload {
     /// The batch with this number, counted from 1. `before` is the state of the group after the
@@ -32,14 +32,14 @@ impl Workload {
     pub fn batch(&self, number: u64, before: Option<&GroupState>) -> WriteBatch {
         let batch = WriteBatch::new(self.group).hard_state(number.to_le_bytes().to_vec());
         let mut rng = SplitMix::new(self.seed ^ number.wrapping_mul(0x9e37_79b9));
-        let Some(state) = before.filter(|_| !number.is_multiple_of(LIFE)) else {
+        let Some(state) = before.filter(|_| !number.is_multiple_of(BATCHES_PER_INCARNATION)) else {
             return batch.remove().create(Incarnation(number));
         };
         let last = state.last;
         match rng.below(100) {
             0..75 => batch.append(entries(last.index + 1, number, &mut rng)),
             75..85 => {
-                // What a snapshot contains is committed and never truncated.
+                // Entries covered by a snapshot are committed and must not be truncated.
                 let snapshot = state
                     .snapshot
                     .as_ref()
@@ -92,11 +92,11 @@ impl Workload {
         let reached = Self::number(state.as_ref());
         assert!(
             reached >= acknowledged,
-            "batch {acknowledged} was acknowledged, then {reached}"
+            "batch {acknowledged} was acknowledged, but the store ends at {reached}"
         );
         assert!(
             reached <= submitted,
-            "batch {reached} is there before {submitted} was submitted"
+            "batch {reached} is stored, but only {submitted} were submitted"
         );
         let mut expected = model.load(self.group)?;
         while Self::number(expected.as_ref()) < reached {

@@ -13,7 +13,7 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    /// A group whose tables are up to date.
+    /// Starts tracking a group whose tables are up to date.
     pub(super) fn new(state: Option<GroupState>) -> Self {
         let recent_start = state.as_ref().map_or(1, |state| state.last.index + 1);
         Self {
@@ -52,7 +52,7 @@ impl Ahead {
                 self.recent.push((*index, *term));
             }
         }
-        // Runs that end at or before the base are never asked for again.
+        // Drop the runs of terms that end at or before the base: their entries are compacted.
         let gone = self
             .recent
             .partition_point(|&(first, _)| first <= base + 1)

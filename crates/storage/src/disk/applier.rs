@@ -1,7 +1,7 @@
 //! The applier thread: applies journaled commits to the tables.
 //!
-//! Its own commits need no fsync, because the journal can repeat them. The tables are made durable
-//! only when the journal needs to reuse a file.
+//! The applier's commits need no fsync, because they can be replayed from the journal. The tables
+//! are made durable before the journal reuses a file, and when the store closes.
 
 use {
     super::{
@@ -20,15 +20,15 @@ use {
     },
 };
 
-/// Unused records that are deleted along with other changes.
+/// Maximum number of unused records deleted in a commit that also applies batches.
 const GARBAGE_WHEN_BUSY: usize = 512;
-/// Unused records that are deleted in a commit of their own.
+/// Maximum number of unused records deleted per commit while the store is idle.
 const GARBAGE_WHEN_IDLE: usize = 16_384;
 /// How long the store must be idle before unused records are deleted in a commit of their own.
-const IDLE: Duration = Duration::from_millis(50);
+const IDLE_DELAY: Duration = Duration::from_millis(50);
 /// How long to wait before another attempt on a full disk.
-const RETRY: Duration = Duration::from_millis(100);
-/// The size of a transaction that has to make do with little room, in bytes of its batches.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Target size of a transaction during replay or on a full disk, in bytes of batches.
 const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) struct Applier {
@@ -45,7 +45,7 @@ pub(super) struct Applier {
     /// again.
     applied: VecDeque<Frame>,
     must_reopen: bool,
-    /// Whether the reserve was given to the tables when the file was opened again.
+    /// Whether the reserved disk space had to be released to reopen the file.
     has_reserve: bool,
 }
 
@@ -55,7 +55,7 @@ impl Applier {
             shared,
             node,
             groups: BTreeMap::new(),
-            // A crash may have left garbage: the first commits look.
+            // A crash may have left garbage behind, so the first commits check for it.
             has_garbage: true,
             waiting: VecDeque::new(),
             uncounted_bytes: 0,
@@ -82,8 +82,8 @@ impl Applier {
         applied.or_else(|error| self.use_reserve(error))
     }
 
-    /// Applies what is waiting, and makes it durable, in transactions of limited size: each can use
-    /// the space that the ones before it have freed.
+    /// Applies the waiting frames in small durable transactions, so that each transaction can reuse
+    /// the space freed by earlier ones.
     fn apply_in_pieces(&mut self) -> Result<(), StoreError> {
         loop {
             let mut bytes = 0;
@@ -106,7 +106,8 @@ impl Applier {
         }
     }
 
-    /// If the disk is full, catches up with the journal in the room that is kept for it.
+    /// If `error` reports a full disk, releases the reserved space and applies the waiting frames.
+    /// Otherwise returns `error`.
     fn use_reserve(&mut self, error: StoreError) -> Result<(), StoreError> {
         let is_full = matches!(error, StoreError::NoSpace { .. });
         let Some(reserve) = self.shared.home.reserve.as_ref().filter(|_| is_full) else {
@@ -118,13 +119,13 @@ impl Applier {
         }
         self.apply_in_pieces()?;
         if self.has_garbage {
-            // Deleting takes room as well, and then gives some.
+            // Deleting records needs free space too, so do it before the reserve is refilled.
             self.step(GARBAGE_WHEN_IDLE, true)?;
         }
         Ok(())
     }
 
-    /// Takes back the room that was used, as far as the disk has it. Returns whether some is missing.
+    /// Refills the reserve as far as free space allows. Returns `true` if it is still incomplete.
     fn refill_reserve(&self) -> Result<bool, StoreError> {
         let reserve = self.shared.home.reserve.as_ref();
         let Some(reserve) = reserve.filter(|reserve| !reserve.is_whole()) else {
@@ -140,15 +141,15 @@ impl Applier {
     pub(super) fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         loop {
-            self.has_garbage &= !shared.home.is_view;
+            self.has_garbage &= !shared.home.is_read_only;
             let lacks_reserve = match self.refill_reserve() {
                 Ok(lacks_reserve) => lacks_reserve,
                 Err(error) => return self.give_up(&error),
             };
-            let patience = match (self.must_reopen, self.has_garbage) {
-                (true, _) => Some(RETRY),
-                (false, true) => Some(IDLE),
-                (false, false) if lacks_reserve => Some(RETRY),
+            let max_wait = match (self.must_reopen, self.has_garbage) {
+                (true, _) => Some(RETRY_DELAY),
+                (false, true) => Some(IDLE_DELAY),
+                (false, false) if lacks_reserve => Some(RETRY_DELAY),
                 (false, false) => None,
             };
             let Work {
@@ -156,7 +157,7 @@ impl Applier {
                 checkpoint,
                 idle,
                 closed,
-            } = shared.pipeline.take(patience);
+            } = shared.pipeline.take(max_wait);
             self.uncounted_bytes += frames.iter().map(|frame| frame.bytes).sum::<usize>();
             self.waiting.extend(frames);
             let garbage = if idle {
@@ -175,11 +176,11 @@ impl Applier {
                     return self.give_up(&error);
                 }
                 shared.pipeline.set_blocked(error);
-                // The end does not wait for a full disk: the journal has it all.
+                // Do not wait for free space at shutdown: every commit is safe in the journal.
                 if closed {
                     return;
                 }
-                std::thread::sleep(RETRY);
+                std::thread::sleep(RETRY_DELAY);
             } else if closed {
                 return;
             }
@@ -200,7 +201,7 @@ impl Applier {
         self.transact(&database, garbage, durable)
             .inspect_err(|error| {
                 if matches!(error, StoreError::NoSpace { .. }) {
-                    // Commits that were not durable are taken back with the file's reopening.
+                    // Reopening the file reverts non-durable commits, so queue them again.
                     self.must_reopen = true;
                     self.shared.pipeline.set_reverted();
                     self.groups.clear();
@@ -256,7 +257,7 @@ impl Applier {
         let mut attempt = Attempt::new(self.node, self.has_garbage);
         {
             let mut tables = Tables::open(database, &txn)?;
-            // After a reopening some may be in the tables already.
+            // After the file was reopened, some frames may already be in the tables.
             let applied = self.node.applied;
             for frame in self.waiting.iter().filter(|frame| frame.sequence > applied) {
                 for batch in &frame.batches {

@@ -1,13 +1,13 @@
-//! One copy of a store at a time: a directory that was copied holds the same node twice.
+//! Prevents a store and a copy of it from running on one machine at the same time.
 //!
-//! The lock on a directory says nothing of its copies, and two processes that run as one node take
-//! each other's messages. A store's id is drawn when it is made and copied with it, so it is what both
-//! have in common. Linux has names that belong to a process and vanish with it, per network
-//! namespace; elsewhere, and on other machines, nobody is refused.
+//! Both would have the same node identity and receive each other's messages. The directory lock
+//! does not cover copies, but copies share the original's store id. On Linux, a process therefore
+//! binds an abstract Unix socket named after that id, which the kernel releases when the process
+//! exits. Duplicates go undetected on other systems, and across machines or network namespaces.
 
 use {super::frame::StoreId, std::io};
 
-/// Held as long as this process may use the store.
+/// An exclusive claim on a store id, released on drop.
 #[derive(Debug)]
 pub(super) struct Claim {
     #[cfg(target_os = "linux")]
@@ -15,7 +15,7 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    /// `None` while somebody else has claimed the store of this id.
+    /// Claims the store id. Returns `None` if it is already claimed.
     #[cfg(target_os = "linux")]
     pub(super) fn stake(id: &StoreId) -> io::Result<Option<Self>> {
         use std::os::{
@@ -31,7 +31,7 @@ impl Claim {
         match UnixDatagram::bind_addr(&name) {
             Ok(name) => Ok(Some(Self { _name: Some(name) })),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => Ok(None),
-            // A sandbox may forbid such names. Nobody is refused there, and nobody kept from starting.
+            // A sandbox may forbid abstract sockets. Skip the check rather than fail to start.
             Err(error)
                 if matches!(
                     error.kind(),

@@ -1,12 +1,12 @@
-//! Copying a store record by record: backups of one that is in use, and new stores made from them.
+//! Online backup and restore, both of which copy a store record by record.
 //!
-//! Each group is read from one snapshot of the tables, so that nothing of it is from another moment
-//! than the rest, and a long copy keeps the tables from reusing space for no longer than it takes to
-//! read one group. Every record is checked on the way, and what no group uses stays behind.
+//! Each group is read from its own snapshot of the tables. This keeps the group consistent, and
+//! blocks the reuse of freed pages only while that one group is read. Every record is verified, and
+//! unused records are skipped.
 //!
-//! A copy is a store like any other. It begins a journal of its own, and an [`Origin`] in its tables
-//! says that it is a copy, whatever is done with its files (see `place`). Until everything is on
-//! disk the tables have a name under which no store is opened.
+//! The copy is an ordinary store with a new journal. An [`Origin`] record marks it as a copy,
+//! wherever its files are moved (see `place`). The tables have a temporary name until everything is
+//! durable, so a partial copy cannot be opened.
 
 use {
     super::{
@@ -30,32 +30,32 @@ use {
 
 /// Records are written to the copy in transactions of about this size.
 const TRANSACTION_BYTES: usize = 4 << 20;
-/// The copy is made durable each time that this much was written: what is not durable takes memory.
+/// Bytes written between durable commits. Bounds the memory held by non-durable commits.
 const DURABLE_BYTES: usize = 64 << 20;
 const CACHE_BYTES: usize = 16 << 20;
 
-/// What a backup holds.
+/// Statistics of a completed backup or restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackUp {
     /// The number of groups.
     pub groups: u64,
-    /// The number of log entries and pieces of snapshots.
+    /// The number of log entries and snapshot chunks.
     pub records: u64,
     /// The size of these records, in bytes.
     pub bytes: u64,
 }
 
-/// A store was not copied. What was written of the copy is removed again.
+/// A backup or restore failed. The partial copy is removed.
 #[derive(Debug, Error)]
 #[error("{} was not copied to {}: {reason}", from.display(), to.display())]
 #[non_exhaustive]
 pub struct BackUpError {
     /// The directory of the store.
     pub from: Box<Path>,
-    /// The directory that was to hold the copy.
+    /// The target directory.
     pub to: Box<Path>,
-    /// Why not.
+    /// The cause of the failure.
     pub reason: BackUpFailure,
 }
 
@@ -63,24 +63,23 @@ pub struct BackUpError {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum BackUpFailure {
-    /// The directory for the copy holds something already, which is left as it is.
-    #[error("the target holds {found} already, and nothing is written over. Name a new directory")]
+    /// The target directory is not empty. Its contents are unchanged.
+    #[error("the target directory already contains {found}; choose a new or empty directory")]
     Occupied {
-        /// The name of something that is there.
+        /// The name of one entry in the directory.
         found: String,
     },
-    /// A disk is full: the one for the copy, or the one of a store in use, whose tables cannot
-    /// take what its journal holds.
+    /// The target disk is full, or the source store cannot apply its journal because its own disk
+    /// is full.
     #[error("the disk of {file} is full")]
     NoSpace {
         /// The file that could not be written.
         file: String,
     },
-    /// Whoever wanted the copy wants it no more.
-    #[error("it was given up")]
+    /// The caller cancelled the copy.
+    #[error("the copy was cancelled")]
     GivenUp,
-    /// The store that was to be copied is damaged, in use by another process or not there, or the
-    /// target is in use.
+    /// The source store is damaged, missing or in use by another process, or the target is in use.
     #[error(transparent)]
     Open(OpenError),
 }
@@ -111,7 +110,7 @@ impl Target {
     fn take(directory: &Path) -> Result<Self, BackUpFailure> {
         let is_new = is_free(directory)?;
         let lock = DirectoryLock::take(directory)?;
-        // Somebody else may have been quicker.
+        // Check again: another process may have written here before we took the lock.
         is_free(directory)?;
         Ok(Self {
             directory: directory.to_owned(),
@@ -120,8 +119,8 @@ impl Target {
         })
     }
 
-    /// Removes everything. What cannot be removed is still no store: the tables go first, and
-    /// what says that they were never complete goes last.
+    /// Removes a failed copy. The tables are deleted first and the `COPYING` file after all other
+    /// data, so that leftovers cannot be opened as a store.
     fn clear(self, beside: &[&str]) -> io::Result<()> {
         let files = [TABLES].iter().chain(beside).chain(&JOURNALS);
         for name in files.chain(&[COPYING, LOCK]) {
@@ -137,11 +136,11 @@ impl Target {
     }
 }
 
-/// What a directory may hold that a store is copied into: the lock, and what some file systems put into
-/// their root, because volumes are often made for one store.
+/// Entries allowed in a target directory. It contains `lost+found` if it is the root of a volume
+/// dedicated to the store.
 const ALLOWED: [&str; 2] = [LOCK, "lost+found"];
 
-/// Fails if the directory holds anything else. Returns whether it does not exist yet.
+/// Fails if the directory has entries other than [`ALLOWED`]. Returns `true` if it does not exist.
 pub(super) fn is_free(directory: &Path) -> Result<bool, BackUpFailure> {
     let listed = match fs::read_dir(directory) {
         Ok(listed) => listed,
@@ -158,8 +157,8 @@ pub(super) fn is_free(directory: &Path) -> Result<bool, BackUpFailure> {
     Ok(false)
 }
 
-/// Copies the store into a new directory, together with the files `beside` it that exist, for as long
-/// as it is `wanted`.
+/// Copies the store, and any existing files named in `beside`, into a new directory. Aborts when
+/// `wanted` returns `false`.
 pub(super) fn copy(
     from: &Shared,
     origin: Origin,
@@ -173,7 +172,8 @@ pub(super) fn copy(
         copied => copied,
     };
     if copied.is_err() {
-        // What is left is no store, and the error that led here says more.
+        // Cleanup is best effort: leftovers cannot be opened, and the original error is more
+        // useful.
         let _ = target.clear(beside);
     }
     copied
@@ -230,7 +230,7 @@ fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError
 struct Copy {
     database: Database,
     copied: BackUp,
-    /// The first space that no group uses.
+    /// The lowest [`Space`] id above those of all copied groups.
     next_space: u64,
     waiting: Vec<(RecordKey, Vec<u8>)>,
     waiting_groups: Vec<([u8; 33], Vec<u8>)>,
@@ -259,19 +259,19 @@ impl Copy {
         wanted: &dyn Fn() -> bool,
     ) -> Result<(), StoreError> {
         let database = from.database()?;
-        // With the file at hand: one that is opened later may have to catch up again.
+        // Wait only after getting `database`: reopening the file can revert applied commits.
         from.pipeline.wait_applied()?;
         let record = guard(&from.file, || {
             read::visit(&database, group, |key, value| {
                 if !wanted() {
-                    let reason = "the copy was given up".to_owned();
+                    let reason = "the copy was cancelled".to_owned();
                     return Err(StoreError::Stopped { reason });
                 }
                 self.put(key, value)
             })
         })?;
         if !from.is_current(&database) {
-            // The disk was full, and the tables went back behind what was read.
+            // A full disk forced the file to be reopened, so the records just read may be invalid.
             let file = from.file.clone();
             return Err(StoreError::NoSpace { file });
         }
@@ -316,7 +316,7 @@ impl Copy {
         self.database.insert(&records, &groups, durable)
     }
 
-    /// Makes the tables those of a store, and closes them.
+    /// Writes the remaining records and the store's metadata, and closes the tables.
     fn finish(mut self, origin: Origin, journal_bytes: u64) -> Result<BackUp, StoreError> {
         self.flush()?;
         let node = NodeRecord {

@@ -28,7 +28,7 @@ pub(super) const RECORDS: TableDefinition<'_, RecordKey, &[u8]> = TableDefinitio
 pub(super) type MetaTable<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 pub(super) type RecordTable<'t> = redb::Table<'t, RecordKey, &'static [u8]>;
 
-/// An open file.
+/// An open redb file.
 #[derive(Debug)]
 pub(super) struct Database {
     /// `None` only while the database is being dropped.
@@ -43,7 +43,7 @@ pub(super) fn guard<T, E: From<StoreError>>(
     run: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-        let what = format!("the tree's own checks failed: {}", panic_text(&*panic));
+        let what = format!("redb panicked: {}", panic_text(&*panic));
         Err(corrupt(file, "b-tree", what).into())
     })
 }
@@ -107,8 +107,8 @@ impl Database {
         })
     }
 
-    /// Opens the empty file `medium` for the records of a store, which is none until
-    /// [`complete`](Self::complete) has made it one.
+    /// Creates a database in the empty file `medium`. It is not a valid store until
+    /// [`complete`](Self::complete) is called.
     pub(super) fn create(
         medium: &Arc<dyn Medium>,
         file: &str,
@@ -120,7 +120,7 @@ impl Database {
         })
     }
 
-    /// Writes records and group records as they are.
+    /// Inserts already encoded records and group records in one transaction.
     pub(super) fn insert(
         &self,
         records: &[(RecordKey, Vec<u8>)],
@@ -148,7 +148,7 @@ impl Database {
         })
     }
 
-    /// Writes what makes the tables a store, and makes all of them durable.
+    /// Writes the node record and optional origin record, and makes all earlier commits durable.
     pub(super) fn complete(
         &self,
         node: NodeRecord,
@@ -173,9 +173,9 @@ impl Database {
         txn.commit().map_err(|error| ours(error.into()))
     }
 
-    /// Closes the file. Dropping it does the same, but tells nobody what went wrong.
+    /// Closes the file. Unlike dropping the database, this reports errors.
     pub(super) fn close(mut self) -> Result<(), StoreError> {
-        let db = self.db.take().expect("it is there until it is dropped");
+        let db = self.db.take().expect("the database is open until dropped");
         guard(&self.file, || {
             db.close().map_err(|error| self.error(error.into()))
         })
@@ -206,26 +206,28 @@ impl Database {
         ))
     }
 
-    /// Checks a file that was closed cleanly, which redb opens without a check. It first reads our
-    /// records, because they can name the place of damage, and then checks every page, because a
-    /// damaged free list would let later commits overwrite pages in use. If redb falls back to the
-    /// previous commit, the journal supplies what is missing, or shows the gap.
+    /// Verifies a cleanly closed file, which redb itself opens without checking.
+    ///
+    /// Records are checked first, because their errors locate the damage. Then every page is
+    /// checked, because a damaged free list would let later commits overwrite pages in use. If redb
+    /// falls back to the previous commit, journal replay restores the missing data or reports the
+    /// gap.
     fn verify(&mut self) -> Result<Vec<GroupId>, StoreError> {
         let groups = read::groups(self)?;
         for &group in &groups {
             read::load(self, group, true)?;
         }
-        let db = self.db.as_mut().expect("it is there until it is dropped");
+        let db = self.db.as_mut().expect("the database is open until dropped");
         let checked = db.check_integrity();
         checked.map_err(|error| self.watched.error(&self.file, error.into()))?;
         Ok(groups)
     }
 
     fn db(&self) -> &redb::Database {
-        self.db.as_ref().expect("it is there until it is dropped")
+        self.db.as_ref().expect("the database is open until dropped")
     }
 
-    /// Where the store's content comes from, unless it was created empty.
+    /// Reads the origin record, which exists only in backups and restored stores.
     pub(super) fn origin(&self) -> Result<Option<Origin>, StoreError> {
         let reader = self.read()?;
         let value = reader

@@ -1,9 +1,9 @@
-//! The format of the journal: one frame per commit, which can be found again after a crash.
+//! The journal format: one checksummed frame per commit.
 //!
-//! A frame is written only after the previous one is durable. The last frame may therefore be
-//! incomplete, and was then never acknowledged, while a frame that is missing before an intact one
-//! is damage. The checksum includes the store's id, so that neither a payload nor another store's
-//! journal can be mistaken for a frame of this one.
+//! A frame is written only after the previous one is durable. A crash can therefore tear only the
+//! last frame, which was never acknowledged. A missing frame before an intact one means corruption.
+//! The checksum includes the store's id, so that neither a payload nor another store's journal can
+//! be mistaken for a frame of this store.
 
 use {
     super::record::{Reader, put_bytes},
@@ -13,7 +13,7 @@ use {
     },
 };
 
-/// Frames start at multiples of this, so that a search has to look at few offsets.
+/// Frame alignment in bytes. Recovery only has to scan offsets that are multiples of it.
 pub(super) const ALIGNMENT: usize = 64;
 const CHECKSUM_LEN: usize = 8;
 const MAGIC: [u8; 8] = *b"mosaikJ1";
@@ -22,7 +22,6 @@ pub(super) const HEADER_LEN: usize = CHECKSUM_LEN + MAGIC.len() + 8 + 8;
 /// A random id, chosen when a store is created.
 pub(super) type StoreId = [u8; 16];
 
-/// Builds a frame.
 #[derive(Debug)]
 pub(super) struct FrameBuilder(Vec<u8>);
 

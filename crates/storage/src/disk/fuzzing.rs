@@ -20,7 +20,7 @@ const STORE: StoreId = [7; 16];
 pub fn journal(bytes: &[u8]) -> bool {
     let found = find_all(&STORE, bytes);
     let whole = found.iter().all(|frame| frame.end > frame.offset);
-    assert!(whole, "a search goes on behind what it found");
+    assert!(whole, "the scan must advance past each frame");
     let Ok(batches) = decode_batches(bytes) else {
         return !found.is_empty();
     };
@@ -36,9 +36,8 @@ pub fn journal(bytes: &[u8]) -> bool {
     true
 }
 
-/// Decodes the bytes as a record with a valid checksum; the first byte selects its type. The
-/// checksum detects accidental damage, but the decoder behind it must accept any content all the
-/// same.
+/// Decodes the bytes as a record, whose type is selected by the first byte. For most types a valid
+/// checksum is added, so that arbitrary input reaches the decoder.
 pub fn record(bytes: &[u8]) -> bool {
     let Some((kind, body)) = bytes.split_first() else {
         return false;
@@ -72,7 +71,7 @@ pub fn record(bytes: &[u8]) -> bool {
                 return false;
             };
             let Garbage { space: of, .. } = garbage;
-            assert_eq!(of, space, "the key says whose garbage it is");
+            assert_eq!(of, space, "the space must match the key");
             let again = decode_garbage(&key, encode_garbage(garbage, &mut out));
             assert_eq!(again, Ok(garbage));
         }
@@ -82,7 +81,7 @@ pub fn record(bytes: &[u8]) -> bool {
             };
             assert_eq!(decode_origin(encode_origin(origin, &mut out)), Ok(origin));
         }
-        // Without a checksum that fits, nothing is taken.
+        // These cases add no checksum, so they exercise checksum verification.
         3 => return decode_entry((3, 1), body).is_ok() | decode_chunk((3, 1), body).is_ok(),
         _ => return decode_node(body).is_ok() | decode_group(&group, body).is_ok(),
     }

@@ -105,7 +105,8 @@ impl<'t> Tables<'t> {
             if deleted < budget {
                 let key = record::garbage_key(space);
                 self.meta.remove(key.as_slice()).map_err(&error)?;
-                // Empty spaces count too, so that the work stays bounded.
+                // Charge the garbage record to the budget too, so that many empty spaces cannot
+                // cause unbounded work.
                 deleted += 1;
             }
         }
@@ -181,7 +182,7 @@ impl Attempt {
                 shared.stop_group(batch.group, &error);
                 Ok(())
             }
-            // What the journal took was valid: the tables are not what they were.
+            // The batch was validated before it was journaled, so the tables must be corrupt.
             Err(error) => Err(tables.database.corrupt("table meta", error.to_string())),
         }
     }
@@ -264,7 +265,7 @@ impl Attempt {
         batch: &WriteBatch,
     ) -> Result<GroupRecord, StoreError> {
         let Some(incarnation) = batch.create else {
-            return Ok(before.expect("a group that is not created exists"));
+            return Ok(before.expect("a valid batch without `create` has an existing group"));
         };
         self.forget(tables, before.as_ref())?;
         self.created.push(batch.group);

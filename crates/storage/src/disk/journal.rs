@@ -27,7 +27,8 @@ struct JournalFile {
 impl JournalFile {
     fn error(&self, operation: &'static str, error: &io::Error) -> StoreError {
         let (file, kind) = (self.name.clone(), error.kind());
-        // A full disk that shows at the fsync leaves unknown what was written.
+        // A failed fsync is fatal even on a full disk, because it is unknown which data was
+        // written.
         if is_full(kind) && operation != "fsync" {
             return StoreError::NoSpace { file };
         }
@@ -45,7 +46,7 @@ impl JournalFile {
             .len()
             .map_err(|error| self.error("read", &error))?;
         if self.len < capacity {
-            let what = format!("{} bytes are left of at least {capacity}", self.len);
+            let what = format!("truncated to {} bytes, expected {capacity}", self.len);
             return Err(corrupt(&self.name, format!("byte {}", self.len), what));
         }
         let mut content = vec![0; self.len as usize];
@@ -101,7 +102,8 @@ impl Journal {
                 len: 0,
                 last: 0,
             };
-            // Zeros, not a hole: what is written later needs no more space.
+            // Write real zeros instead of creating a sparse file, so that later writes need no new
+            // space.
             let zeros = vec![0; capacity as usize];
             file.write(0, &zeros)?;
         }
@@ -137,13 +139,13 @@ impl Journal {
         }
         frames.sort_by_key(|&(sequence, ..)| sequence);
         let last = frames.last().map_or(0, |&(sequence, ..)| sequence);
-        // Where a frame would stand that follows what is known.
+        // The file and offset just past the last frame seen so far.
         let (mut active, mut position) = (0, 0);
         let mut next = applied + 1;
         let mut replay = Vec::new();
         for (sequence, number, frame) in frames {
             if sequence > next {
-                let what = format!("commit {next} is damaged, yet commit {last} is there");
+                let what = format!("commit {next} is damaged, but later commit {last} is intact");
                 let file = &files[active].name;
                 return Err(corrupt(file, format!("byte {position}"), what).into());
             }
@@ -196,8 +198,8 @@ impl Journal {
         }
     }
 
-    /// The last sequence number in the file that will be reused next. Applying it early avoids a
-    /// wait later.
+    /// Returns the last sequence number in the file that will be reused next. Checkpointing it
+    /// early avoids a wait when the journal switches files.
     pub(super) fn idle_file_last(&self) -> u64 {
         self.files[1 - self.active].last
     }

@@ -23,11 +23,10 @@ use {
 /// file means damage.
 const UNFINISHED: &str = "groups.redb.new";
 pub(super) const LOCK: &str = "LOCK";
-/// How long opening a store waits for those who only look into it. A monitor must not keep a service
-/// from starting.
-const LOOK: Duration = Duration::from_secs(10);
-/// Name of the tables while another store is copied into the directory. Its presence means that not
-/// everything is there.
+/// How long opening a store waits for read-only users to release the lock, so that a monitoring
+/// tool does not make a service fail to start.
+const READER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Name of the tables during a backup or restore. If this file exists, the copy is incomplete.
 pub(super) const COPYING: &str = "groups.redb.copying";
 
 /// Why a disk store could not be opened.
@@ -40,7 +39,7 @@ pub enum OpenError {
         /// The directory.
         directory: PathBuf,
     },
-    /// The store is a copy of one that is in use on this machine, or the other way round.
+    /// Another copy of this store, or its original, is in use on this machine.
     #[error(
         "{} holds the same store as another directory, which is in use on this machine: one is a \
          copy of the other, and both would be the same node. Stop the other one, or start this one \
@@ -51,9 +50,9 @@ pub enum OpenError {
         /// The directory.
         directory: PathBuf,
     },
-    /// A backup, or a store made from one, was not completed, because of a crash for example.
+    /// The directory holds an incomplete backup or restore, for example after a crash.
     #[error(
-        "{} holds a part of a store: copying it there was interrupted. Remove the directory and copy \
+        "{} contains an incomplete store: the copy was interrupted. Remove the directory and copy \
          the store again",
         directory.display()
     )]
@@ -61,13 +60,13 @@ pub enum OpenError {
         /// The directory.
         directory: PathBuf,
     },
-    /// The directory that was to be looked into holds no store, or does not exist.
+    /// The directory opened read-only contains no store, or does not exist.
     #[error("there is no store in {}", directory.display())]
     Missing {
         /// The directory.
         directory: PathBuf,
     },
-    /// The disk is full. Nothing is lost: the store opens once there is room.
+    /// The disk is full. No data is lost, and the store can be opened once space is freed.
     #[error(
         "the disk of {} is full, and opening the store takes up to {needed_bytes} bytes: make room \
          there, and try again",
@@ -76,7 +75,7 @@ pub enum OpenError {
     NoSpace {
         /// The store's directory.
         directory: PathBuf,
-        /// With this much free space, the store opens.
+        /// An upper bound on the free space needed to open the store.
         needed_bytes: u64,
     },
     /// A newer version of this crate wrote the file.
@@ -94,8 +93,9 @@ pub enum OpenError {
     Store(#[from] StoreError),
 }
 
-/// Makes a directory that only its owner can look into, unless it is there. What programs store is nobody else's
-/// business. Those above it are made as usual.
+/// Creates a directory that only its owner can access (mode 0700 on Unix).
+///
+/// An existing directory is left unchanged. Missing parents are created with default permissions.
 pub fn create_private(directory: &Path) -> io::Result<()> {
     if let Some(parent) = directory.parent() {
         fs::create_dir_all(parent)?;
@@ -114,7 +114,7 @@ pub fn create_private(directory: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct DirectoryLock {
     directory: PathBuf,
-    /// `None` where nobody has ever opened a store: looking into a directory leaves it as it is.
+    /// `None` if a read-only open found no lock file, which it must not create.
     file: Option<File>,
 }
 
@@ -125,11 +125,11 @@ impl DirectoryLock {
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(false).open(&path);
         let file = file.map_err(|error| failed(&path, "open", &error))?;
-        let deadline = Instant::now() + LOOK;
+        let deadline = Instant::now() + READER_TIMEOUT;
         let locked = loop {
             let locked = file.try_lock();
             let is_held = matches!(locked, Err(TryLockError::WouldBlock));
-            // Who can share the lock meets nobody who uses the store.
+            // Keep waiting only if all holders are read-only, in which case a shared lock succeeds.
             if !is_held || file.try_lock_shared().is_err() || Instant::now() >= deadline {
                 break locked;
             }
@@ -140,7 +140,7 @@ impl DirectoryLock {
         Self::held(file, locked, directory)
     }
 
-    /// Keeps the directory from being opened while it is looked into, and changes nothing there.
+    /// Takes a shared lock, which excludes writers, without modifying the directory.
     pub(super) fn share(directory: &Path) -> Result<Self, OpenError> {
         let path = directory.join(LOCK);
         match File::open(&path) {
@@ -156,7 +156,7 @@ impl DirectoryLock {
         }
     }
 
-    /// Fails if a store was opened where there was nothing to lock.
+    /// Fails if the lock file was absent at first and another store has created it since.
     pub(super) fn check(&self) -> Result<(), OpenError> {
         let path = self.directory.join(LOCK);
         let found = self.file.is_none() && path.try_exists().unwrap_or(true);
@@ -189,7 +189,7 @@ impl DirectoryLock {
 }
 
 /// Opens the files in a directory for reading only.
-pub(super) fn look_into(directory: &Path) -> Result<Media, OpenError> {
+pub(super) fn open_files_read_only(directory: &Path) -> Result<Media, OpenError> {
     let tables = directory.join(TABLES);
     let exists = tables
         .try_exists()
@@ -222,17 +222,18 @@ pub(super) fn open_files(
     let media = media(directory, TABLES, Access::Use)?;
     let unsynced = directory.join(UNSYNCED);
     if unsynced.try_exists().unwrap_or(true) {
-        let again = media.write_anew();
-        again.map_err(|error| failed(directory, "write anew after a failed fsync", &error))?;
+        let again = media.rewrite();
+        again.map_err(|error| failed(directory, "rewrite after a failed fsync", &error))?;
         let removed = fs::remove_file(&unsynced);
         removed.map_err(|error| failed(&unsynced, "remove", &error))?;
     }
     Ok(media)
 }
 
-/// Fails if something is left of a store without tables: a part of a copy, or a journal with content.
-/// Then the tables are lost, because a store under construction creates its tables before its
-/// journal.
+/// Fails if a directory without tables contains a partial copy or a non-empty journal.
+///
+/// Such a journal means that the tables were lost, because a new store creates its tables file
+/// before it writes the journal.
 fn refuse_remains(directory: &Path, tables: &Path) -> Result<(), OpenError> {
     let len = |name: &str| match fs::metadata(directory.join(name)) {
         Ok(metadata) => Ok(Some(metadata.len())),
@@ -250,7 +251,7 @@ fn refuse_remains(directory: &Path, tables: &Path) -> Result<(), OpenError> {
     for name in JOURNALS {
         if len(name)?.is_some_and(|len| len > 0) {
             let file = tables.display().to_string();
-            let what = format!("the file is missing, yet {name} is there");
+            let what = format!("the file is missing, but {name} exists");
             return Err(corrupt(&file, "directory", what).into());
         }
     }
@@ -269,8 +270,8 @@ pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
             Err(error) => return Err(failed(&kept, "create", &error).into()),
         }
     };
-    // The tables last: what a crash leaves behind without its journal is refused, and what it
-    // leaves without its tables would be.
+    // Move the tables last. If a crash interrupts the move, the next open finds tables without a
+    // journal and reports damage.
     for name in [JOURNALS[0], JOURNALS[1], UNFINISHED, COPYING, TABLES] {
         let file = directory.join(name);
         match fs::rename(&file, kept.join(name)) {
@@ -286,10 +287,10 @@ pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
 /// How the files of a store are opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
-    /// New, and empty whatever was there.
+    /// Creates the files, truncating existing ones.
     Create,
     Use,
-    /// For reading; what is written goes nowhere.
+    /// Opens the files read-only and keeps writes in memory.
     View,
 }
 
@@ -322,12 +323,12 @@ pub(super) fn media(directory: &Path, tables: &str, access: Access) -> Result<Me
 
 #[cfg(unix)]
 pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
-    // The directory itself may be new as well, and those above it.
+    // Sync the ancestors too, because the directory and its parents may have just been created.
     for (above, directory) in directory.canonicalize()?.ancestors().enumerate() {
         match File::open(directory).and_then(|directory| directory.sync_all()) {
-            // Whoever may not open a directory has made nothing in it.
+            // We did not create anything in an ancestor that we cannot open.
             Err(error) if above > 0 && error.kind() == io::ErrorKind::PermissionDenied => break,
-            // Some file systems above do not sync directories, and say so.
+            // An ancestor may be on a file system that does not support syncing directories.
             Err(error) if above > 0 && error.kind() == io::ErrorKind::InvalidInput => break,
             synced => synced?,
         }
@@ -335,7 +336,7 @@ pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Outside Unix, directories cannot be opened as files. Their entries are durable after the rename.
+/// Does nothing, because `File::open` cannot open directories outside Unix.
 #[cfg(not(unix))]
 pub(super) fn sync_directory(_directory: &Path) -> io::Result<()> {
     Ok(())

@@ -17,7 +17,7 @@ use {
 pub trait Medium: fmt::Debug + Send + Sync + 'static {
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Whether the length is zero.
+    /// Returns `true` if the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         self.len().map(|len| len == 0)
     }
@@ -84,7 +84,7 @@ impl Medium for Observed {
 }
 
 impl Media {
-    /// The same files, with their syncs reported to `observer`.
+    /// Wraps the files so that their syncs are reported to `observer`.
     #[must_use]
     pub fn observed(self, observer: &SyncObserver) -> Self {
         let observed = |medium| {
@@ -98,9 +98,8 @@ impl Media {
         }
     }
 
-    /// Writes everything that is there again and syncs it, so that what is read from here on is what
-    /// is stored.
-    pub(super) fn write_anew(&self) -> io::Result<()> {
+    /// Rewrites and syncs all files, so that the disk matches the page cache after a failed fsync.
+    pub(super) fn rewrite(&self) -> io::Result<()> {
         let mut piece = vec![0; 1 << 20];
         for medium in self.journals.iter().chain([&self.tables]) {
             let (mut at, len) = (0, medium.len()?);
@@ -136,9 +135,10 @@ pub(super) const TABLES: &str = "groups.redb";
 /// File names of the journal.
 pub(super) const JOURNALS: [&str; 2] = ["journal-0", "journal-1"];
 
-/// Lies beside files of which a sync has failed, until they were written anew. The operating system
-/// then shows what was written, takes it for stored and does not try again; it need not last
-/// longer than that does, so nobody syncs it.
+/// Name of the marker file that records a failed fsync until the store's files are rewritten.
+///
+/// After such a failure, the OS may keep the unwritten pages cached and treat them as clean. The
+/// marker only has to last as long as the page cache, so it is not synced.
 pub(super) const UNSYNCED: &str = "unsynced";
 
 /// A file in the file system.
@@ -161,7 +161,7 @@ impl FileMedium {
         Self::of(file, path)
     }
 
-    /// Opens a file that is only read. Writing to it fails.
+    /// Opens a file read-only.
     pub(super) fn open_to_read(path: &Path) -> io::Result<Self> {
         Self::of(File::open(path)?, path)
     }
@@ -192,7 +192,7 @@ impl Medium for FileMedium {
 
     fn sync(&self) -> io::Result<()> {
         self.file.sync_data().inspect_err(|_| {
-            // The disk may not even take this; then its file system takes nothing else either.
+            // Best effort: a file system that cannot create the marker rejects other writes too.
             let _ = File::create(&self.unsynced);
         })
     }
@@ -268,7 +268,7 @@ impl Watched {
                 what,
             },
             (redb::Error::Io(error), None) if error.kind() == io::ErrorKind::InvalidData => {
-                // What redb says of a file that does not begin as its files do.
+                // redb reports a wrong magic number as `InvalidData`.
                 StoreError::Corrupt {
                     file,
                     position: "byte 0".to_owned(),
@@ -283,7 +283,8 @@ impl Watched {
                     what,
                 }
             }
-            // A full disk that shows at the fsync leaves unknown what was written.
+            // A failed fsync is fatal even on a full disk, because it is unknown which data was
+            // written.
             (_, Some(fault)) if fault.operation != "fsync" && is_full(fault.kind) => {
                 StoreError::NoSpace { file }
             }

@@ -1,4 +1,4 @@
-//! The queue from the journal to the tables, and how far each of them has come.
+//! The queue of commits from the journal to the tables, and the progress of both.
 
 use {
     super::queue::lock,
@@ -17,9 +17,9 @@ const BACKLOG_BYTES: usize = 32 << 20;
 
 /// How long the applier collects journaled batches before it commits them to the tables, unless a
 /// read is waiting. A commit of one batch costs about as much as a commit of a hundred.
-const GATHER: Duration = Duration::from_millis(10);
-/// With this many bytes, the applier starts at once.
-const ENOUGH_BYTES: usize = BACKLOG_BYTES / 8;
+const BATCH_LINGER: Duration = Duration::from_millis(10);
+/// Backlog size above which the applier commits without waiting for more batches.
+const FLUSH_BYTES: usize = BACKLOG_BYTES / 8;
 
 /// A commit in the journal that is not in the tables yet.
 #[derive(Debug)]
@@ -43,9 +43,9 @@ struct State {
     applied: u64,
     checkpointed: u64,
     wanted_checkpoint: u64,
-    /// Threads that wait until the tables have caught up.
+    /// The number of threads waiting for the tables to catch up.
     waiters: usize,
-    /// Why the tables cannot catch up: the disk is full, which may pass, or a fatal error.
+    /// Why the tables cannot catch up: a full disk (recoverable) or a fatal error.
     blocked: Option<StoreError>,
     closed: bool,
 }
@@ -56,7 +56,7 @@ pub(super) struct Work {
     pub(super) frames: Vec<Frame>,
     /// Whether the tables must be made durable.
     pub(super) checkpoint: bool,
-    /// Whether nothing arrived within the given time.
+    /// Whether the wait for work timed out.
     pub(super) idle: bool,
     /// Whether the store is closing and no more work will come.
     pub(super) closed: bool,
@@ -67,7 +67,7 @@ impl State {
         self.waiters > 0
             || self.closed
             || self.wanted_checkpoint > self.checkpointed
-            || self.backlog_bytes > ENOUGH_BYTES
+            || self.backlog_bytes > FLUSH_BYTES
     }
 }
 
@@ -146,8 +146,8 @@ impl Pipeline {
         result
     }
 
-    /// Waits for work for the applier, at most for `patience` if it is given.
-    pub(super) fn take(&self, patience: Option<Duration>) -> Work {
+    /// Blocks until there is work for the applier, or until `max_wait` has elapsed.
+    pub(super) fn take(&self, max_wait: Option<Duration>) -> Work {
         let mut state = lock(&self.state);
         let mut idle = false;
         while state.frames.is_empty()
@@ -155,20 +155,20 @@ impl Pipeline {
             && !state.closed
             && !idle
         {
-            state = match patience {
+            state = match max_wait {
                 None => self
                     .changed
                     .wait(state)
                     .unwrap_or_else(PoisonError::into_inner),
-                Some(patience) => {
-                    let waited = self.changed.wait_timeout(state, patience);
+                Some(max_wait) => {
+                    let waited = self.changed.wait_timeout(state, max_wait);
                     let (state, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
                     idle = timeout.timed_out();
                     state
                 }
             };
         }
-        let deadline = Instant::now() + GATHER;
+        let deadline = Instant::now() + BATCH_LINGER;
         while !state.frames.is_empty() && !state.is_urgent() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -198,7 +198,7 @@ impl Pipeline {
         self.changed.notify_all();
     }
 
-    /// Records that the tables have lost what was not durable. It will be applied again.
+    /// Records that the tables were reverted to the last checkpoint.
     pub(super) fn set_reverted(&self) {
         let mut state = lock(&self.state);
         state.applied = state.checkpointed;

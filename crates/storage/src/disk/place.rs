@@ -1,19 +1,17 @@
-//! Telling a store from a copy of it.
+//! Detects that a store's files were copied or restored from a copy.
 //!
-//! A store that is put back from a copy holds less than its groups' members have acknowledged, and
-//! nothing inside it can show that: whatever it says was true once. What copying does not carry
-//! along is when a file came into being, which the file system notes itself. So a small file beside the
-//! store's names the births of all of them, its own included, and the number of the place that they
-//! are in. Where they are not what it says, this is another place, and gets another number.
+//! A restored store may lack acknowledged writes, and its contents alone cannot reveal that.
+//! However, copied files get new creation times. A marker file therefore records the creation times
+//! of the store's files and of itself, together with a random *place id*. If the times no longer
+//! match, the directory gets a new place id.
 //!
-//! The file is made anew when somebody asks for the first time since the store was opened, which is
-//! before a group is. So a copy shows as well where its files' contents were
-//! written over those that were there, unless it was made since then.
+//! The marker is recreated on the first query after the store is opened, before any group is
+//! opened. A copy from an earlier run is thus detected even if it overwrites the existing files in
+//! place.
 //!
-//! Not noticed: whatever puts the file system itself back, births and all, such as snapshots of a
-//! volume or of a virtual machine. The other members notice that (see `mosaik_protocol::consensus`).
-//! Where a file system tells no births the number of the file's inode has to do, and where there is
-//! none either, nothing is noticed.
+//! Volume and virtual machine snapshots preserve creation times, so rolling back to one is left for
+//! the other group members to detect (see `mosaik_protocol::consensus`). On file systems without
+//! creation times, inode numbers are compared instead. Without either, copies go undetected.
 
 use {
     super::{
@@ -35,7 +33,7 @@ const PLACE: &str = "place";
 const NEW: &str = "place.new";
 const HEADER: &str = "mosaik store: tells this directory from copies of it, version 1";
 
-/// What a file system says of a file that it says of no copy.
+/// The creation time and inode number of a file, which distinguish it from its copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Birth {
     nanos: Option<u128>,
@@ -56,8 +54,8 @@ impl Birth {
         }
     }
 
-    /// Whether both may be of the same file. Inodes are given again, and by some file systems at
-    /// each mount, so they only count where there is nothing better.
+    /// Returns `true` if both may describe the same file. Inode numbers are only a fallback,
+    /// because they are reused, and some file systems reassign them on every mount.
     fn matches(&self, other: &Self) -> bool {
         match (self.nanos, other.nanos) {
             (Some(one), Some(other)) => one == other,
@@ -68,7 +66,7 @@ impl Birth {
     fn write(&self, name: &str, text: &mut String) {
         let nanos = self.nanos.map_or("-".to_owned(), |nanos| nanos.to_string());
         let inode = self.inode.map_or("-".to_owned(), |inode| inode.to_string());
-        writeln!(text, "{nanos} {inode} {name}").expect("a string takes what is written");
+        writeln!(text, "{nanos} {inode} {name}").expect("writing to a string cannot fail");
     }
 
     fn read(line: &str) -> Option<(&str, Self)> {
@@ -90,21 +88,21 @@ impl Birth {
     }
 }
 
-/// The number of the place that the directory's store is in, never 0. The caller holds the
-/// directory's lock, and the store's files are there.
+/// Returns the directory's non-zero place id and rewrites the marker. The caller must hold the
+/// directory lock, and the store's files must exist.
 pub(super) fn settle(directory: &Path) -> Result<u64, StoreError> {
     let path = directory.join(PLACE);
     let known = match fs::read_to_string(&path) {
         Ok(text) => recognize(directory, &text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        // Not text: nobody's mark.
+        // Treat a marker that is not valid UTF-8 as missing.
         Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
         Err(error) => return Err(failed(&path, "read", &error)),
     };
-    // No secret, only unlikely to have been drawn before.
+    // The id must be unlikely to repeat, but need not be unpredictable.
     let number = known.unwrap_or_else(|| RandomState::new().build_hasher().finish().max(1));
     match mark(directory, number) {
-        // The mark that is there is as good until there is room.
+        // On a full disk, keep the existing marker, which is still valid.
         Err(StoreError::NoSpace { .. }) if known.is_some() => Ok(number),
         marked => marked.map(|()| number),
     }
@@ -119,7 +117,7 @@ fn births(directory: &Path, mark: &str) -> io::Result<Vec<(String, Birth)>> {
     names.into_iter().map(birth).collect()
 }
 
-/// The number that a mark gives, where it speaks of the files that are there.
+/// Parses a marker and returns its place id, if it matches the files in `directory`.
 fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let mut lines = text.lines();
     if lines.next()? != HEADER {
@@ -139,10 +137,10 @@ fn recognize(directory: &Path, text: &str) -> Option<u64> {
     (matches == 4 && number != 0).then_some(number)
 }
 
-/// Makes the mark anew. It appears whole or not at all.
+/// Atomically replaces the marker file.
 fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
     let (new, path) = (directory.join(NEW), directory.join(PLACE));
-    // What an interrupted opening has left has a birth of its own.
+    // Remove any leftover from an interrupted attempt, so that the marker gets a new creation time.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(failed(&new, "remove", &error));
@@ -160,7 +158,7 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
         file.sync_all()
     };
     if let Err(error) = write() {
-        // Half a mark is of no use, and its room is wanted. It is removed at the next opening if not now.
+        // Free the partial marker's space. If this fails, the next attempt removes the file.
         let _ = fs::remove_file(&new);
         return Err(failed(&new, "write", &error));
     }
@@ -182,7 +180,7 @@ mod tests {
         directory
     }
 
-    /// File systems note births by a clock that ticks slowly: waits for it.
+    /// Waits until the file system's coarse clock for creation times has advanced.
     fn tick(directory: &Path) {
         let probe = directory.join("probe");
         let birth = || {
@@ -217,7 +215,7 @@ mod tests {
         let second = settle(&original).expect("marked");
         assert_ne!(
             second, number,
-            "its files are there and hold something else"
+            "overwriting the files in place must change the id"
         );
         assert_ne!(settle(&backup).expect("marked"), number);
         assert_eq!(settle(&original).expect("marked"), second);

@@ -1,4 +1,4 @@
-//! The queue from the handles of a store to its writer thread, and the way back for results.
+//! Carries batches from a store's handles to its writer thread, and results back.
 
 use {
     core::task::Waker,
@@ -12,7 +12,7 @@ use {
 };
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics while it holds one of these locks halfway through a change.
+    // Poisoning can be ignored: no code panics halfway through an update under these locks.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -67,11 +67,10 @@ impl Pending {
     }
 }
 
-/// Delivers an error if the batch had no result, so that nobody waits forever, even if the writer
-/// panics.
+/// Fails a batch that has no result yet, so that callers do not hang if the writer panics.
 impl Drop for Pending {
     fn drop(&mut self) {
-        let reason = "the writer ended".to_owned();
+        let reason = "the writer thread exited".to_owned();
         if let Some(mailbox) = self.answer(Err(StoreError::Stopped { reason })) {
             mailbox.wake();
         }
@@ -153,7 +152,7 @@ impl Slot {
     }
 }
 
-/// The queue itself, bounded by [`StoreLimits`]. A batch counts until its result is delivered.
+/// The write queue. A batch counts towards the [`StoreLimits`] until its result is delivered.
 #[derive(Debug)]
 pub(super) struct Queue {
     state: Mutex<QueueState>,
@@ -170,7 +169,7 @@ struct QueueState {
     closed: bool,
 }
 
-/// What the writer takes from the queue.
+/// The result of [`Queue::take`].
 pub(super) enum Taken {
     Batches(Vec<Pending>),
     /// The queue is empty and closed.
@@ -192,13 +191,13 @@ impl Queue {
         &self.limits
     }
 
-    fn has_room(&self, state: &QueueState, bytes: usize) -> bool {
+    fn has_capacity(&self, state: &QueueState, bytes: usize) -> bool {
         let limits = &self.limits;
         let fits = state.bytes.saturating_add(bytes) <= limits.queued_bytes;
         state.batches < limits.queued_batches && (fits || state.batches == 0)
     }
 
-    /// Queues a batch, or returns it if there is no room.
+    /// Queues a batch, or returns it if the queue is full.
     pub(super) fn try_push(
         &self,
         batch: WriteBatch,
@@ -206,17 +205,17 @@ impl Queue {
         reply: Reply,
     ) -> Result<(), Box<WriteBatch>> {
         let state = lock(&self.state);
-        if !self.has_room(&state, bytes) {
+        if !self.has_capacity(&state, bytes) {
             return Err(Box::new(batch));
         }
         self.push_into(state, Pending::new(batch, bytes, reply));
         Ok(())
     }
 
-    /// Queues a batch, and waits for room if necessary.
+    /// Queues a batch, blocking while the queue is full.
     pub(super) fn push(&self, pending: Pending) {
         let mut state = lock(&self.state);
-        while !state.closed && !self.has_room(&state, pending.bytes) {
+        while !state.closed && !self.has_capacity(&state, pending.bytes) {
             state = self
                 .freed
                 .wait(state)
@@ -227,7 +226,7 @@ impl Queue {
 
     fn push_into(&self, mut state: MutexGuard<'_, QueueState>, pending: Pending) {
         if state.closed {
-            // Dropping it answers; not under the lock, because that wakes others.
+            // Unlock first: dropping `pending` fails the batch and wakes its submitter.
             drop(state);
             return;
         }
@@ -238,9 +237,9 @@ impl Queue {
         self.arrived.notify_one();
     }
 
-    /// Takes all queued batches, in order. Waits for the first one, and then for up to `patience`
-    /// until there are `wanted`.
-    pub(super) fn take(&self, wanted: usize, patience: Duration) -> Taken {
+    /// Takes all queued batches, in order. Blocks for the first batch, then waits up to `linger`
+    /// for the queue to reach `wanted` batches.
+    pub(super) fn take(&self, wanted: usize, linger: Duration) -> Taken {
         let mut state = lock(&self.state);
         while state.waiting.is_empty() {
             if state.closed {
@@ -251,7 +250,7 @@ impl Queue {
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + linger;
         while state.waiting.len() < wanted && !state.closed {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -268,7 +267,7 @@ impl Queue {
         lock(&self.state).waiting.len()
     }
 
-    /// Frees the room of these batches and delivers their results, in the order of submission.
+    /// Releases the queue capacity of these batches and delivers their results in submission order.
     pub(super) fn answer(&self, ended: Vec<(Pending, Result<(), StoreError>)>) {
         {
             let mut state = lock(&self.state);
@@ -279,7 +278,7 @@ impl Queue {
                 .sum::<usize>();
         }
         self.freed.notify_all();
-        // A handle is woken once, when all its completions are there.
+        // Wake a handle only once for consecutive completions.
         let mut to_wake: Option<Arc<Mailbox>> = None;
         for (mut pending, result) in ended {
             let Some(mailbox) = pending.answer(result) else {

@@ -21,7 +21,7 @@ pub(super) fn groups(database: &Database) -> Result<Vec<GroupId>, StoreError> {
         let (key, _) = row.map_err(|error| database.error(error.into()))?;
         let group = record::group_of_key(key.value());
         groups.push(group.ok_or_else(|| {
-            database.corrupt("table meta", "a group's key does not have its length")
+            database.corrupt("table meta", "a group key has the wrong length")
         })?);
     }
     Ok(groups)
@@ -40,8 +40,8 @@ pub(super) fn load(
     }
 }
 
-/// Reads everything that a group consists of, as it was at one moment. Calls `each` with the key
-/// and the stored form of every record, once the record is known to be intact and in its place.
+/// Verifies all records of a group in one snapshot of the tables, and calls `each` with the key and
+/// encoded value of every intact record.
 pub(super) fn visit(
     database: &Database,
     group: GroupId,
@@ -125,13 +125,13 @@ impl Scan<'_> {
         })?;
         taken?;
         if terms_decrease {
-            return Err(self.damaged(record.log, last.index, "the term is below the one before"));
+            return Err(self.damaged(record.log, last.index, "the term decreases"));
         }
         if last.index < state.last.index {
             return Err(self.damaged(record.log, last.index + 1, "the entry is missing"));
         }
         if last != state.last {
-            return Err(self.damaged(record.log, last.index, "not where the log ends"));
+            return Err(self.damaged(record.log, last.index, "unexpected last log entry"));
         }
         Ok(())
     }

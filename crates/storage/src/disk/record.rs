@@ -20,7 +20,7 @@ pub(super) struct Space(pub(super) u64);
 /// Key of a record: its space, then the log index or chunk number.
 pub(super) type RecordKey = (u64, u64);
 
-/// What the file says about a group.
+/// The stored metadata of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GroupRecord {
     pub(super) state: GroupState,
@@ -29,10 +29,10 @@ pub(super) struct GroupRecord {
     pub(super) staging: Space,
 }
 
-/// What the file says about the store as a whole.
+/// The stored metadata of the whole store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(super) struct NodeRecord {
-    /// The next unused space.
+    /// The next unused [`Space`] id.
     pub(super) next_space: u64,
     /// The last journal commit that the tables contain.
     pub(super) applied: u64,
@@ -42,13 +42,13 @@ pub(super) struct NodeRecord {
     pub(super) journal_bytes: u64,
 }
 
-/// What the file says about where its content comes from. A store that was not made from another
-/// has no such record, and versions that do not know it ignore it.
+/// Marks a store as a backup or a restored copy. Original stores have no such record, and older
+/// versions ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
-    /// The id of the first store in the line: all of them hold the same node.
+    /// The id of the original store, shared by all its direct and indirect copies.
     pub(super) store: StoreId,
-    /// A number drawn for this copy, never 0.
+    /// A random id for this copy. Never 0 in a stored record.
     pub(super) copy: u64,
 }
 
@@ -128,7 +128,7 @@ fn unseal<'v>(key: &[u8], value: &'v [u8]) -> Result<&'v [u8], &'static str> {
     }
 }
 
-/// A record with any content and a valid checksum.
+/// Prefixes an arbitrary `body` with a valid checksum.
 #[cfg(fuzzing)]
 pub(super) fn reseal(key: &[u8], body: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
@@ -366,7 +366,7 @@ impl<'v> Reader<'v> {
         match self.array()? {
             [0] => Ok(None),
             [1] => self.bytes().map(Some),
-            [_] => Err("neither absent nor present"),
+            [_] => Err("invalid option tag"),
         }
     }
 

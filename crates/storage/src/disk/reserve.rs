@@ -1,10 +1,10 @@
-//! [`Reserve`]: room on the disk that is kept for the tables.
+//! [`Reserve`]: disk space set aside for the tables.
 //!
-//! What was acknowledged may be in the journal alone. Applying it takes room, and so does opening the
-//! store after a crash. Neither may depend on whether the disk is full by then. So a store
-//! accepts batches only while a file beside its own takes up as much room as applying all of the
-//! journal needs. When the disk is full, the file is emptied and the tables catch up. Until there is
-//! room to fill it again, the store answers reads and refuses batches.
+//! Acknowledged writes may exist only in the journal. Applying them, and recovering from a crash,
+//! needs space but must work on a full disk. The store therefore accepts batches only while a
+//! reserve file holds enough space to apply the whole journal. When the disk fills up, that file is
+//! truncated so that the tables can catch up. Until the reserve is refilled, the store serves reads
+//! and rejects batches.
 
 use {
     super::{lock::failed, queue::lock},
@@ -17,14 +17,14 @@ use {
     },
 };
 
-/// The file's name.
 const RESERVE: &str = "reserve";
-/// Room for the tables per byte of the journal, because pages can be half empty.
+/// Bytes reserved per journal byte. The tables need more because pages can be half empty.
 const TABLES_PER_JOURNAL: u64 = 2;
-/// Room for pages that a transaction replaces, which are free only after it: at least one for each
-/// group that it changes.
+/// Extra space for copy-on-write. A transaction replaces at least one page per changed group, and
+/// the old pages are freed only after it commits.
 const REPLACED_BYTES: u64 = 4 << 20;
-/// The file grows by this much at a time, so that it keeps what it gets on a disk that is nearly full.
+/// The reserve file grows in steps of this size, so that a nearly full disk allows a partial
+/// refill.
 const STEP_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
@@ -40,11 +40,12 @@ struct State {
 }
 
 impl Reserve {
-    /// The reserve of the store in a directory, as the last run left it. There may be none.
+    /// Loads the state of the reserve file in `directory`. A missing or sparse file counts as
+    /// empty.
     pub(super) fn find(directory: &Path) -> Result<Self, StoreError> {
         let path = directory.join(RESERVE);
         let held = match std::fs::metadata(&path) {
-            Ok(metadata) if is_hollow(&metadata) => 0,
+            Ok(metadata) if is_sparse(&metadata) => 0,
             Ok(metadata) => metadata.len(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(failed(&path, "find", &error)),
@@ -53,20 +54,20 @@ impl Reserve {
         Ok(Self { path, state })
     }
 
-    /// Keeps room for a journal of this size from now on. If there is not enough, the reserve is not
-    /// [whole](Self::is_whole).
+    /// Sizes the reserve for a journal of `journal_bytes`. On a full disk this fails, and
+    /// [`Self::is_whole`] returns `false` until the reserve is refilled.
     pub(super) fn cover(&self, journal_bytes: u64) -> Result<(), StoreError> {
         let mut state = lock(&self.state);
-        state.wanted = room_for(journal_bytes);
+        state.wanted = space_for(journal_bytes);
         self.fill(&mut state)
     }
 
-    /// Prepares for a journal that grows to this size. If there is not enough room, the reserve stays
-    /// as it is, and the journal must, too.
+    /// Extends the reserve before the journal grows to `journal_bytes`. On a full disk this fails
+    /// and leaves the reserve unchanged, and the journal must not grow.
     pub(super) fn grow(&self, journal_bytes: u64) -> Result<(), StoreError> {
         let mut state = lock(&self.state);
         let State { wanted, held } = *state;
-        state.wanted = wanted.max(room_for(journal_bytes));
+        state.wanted = wanted.max(space_for(journal_bytes));
         let Err(error) = self.fill(&mut state) else {
             return Ok(());
         };
@@ -75,13 +76,13 @@ impl Reserve {
         Err(error)
     }
 
-    /// Whether all the room is there that applying the journal may need.
+    /// Returns `true` if the reserve holds enough space to apply the whole journal.
     pub(super) fn is_whole(&self) -> bool {
         let state = lock(&self.state);
         state.held >= state.wanted
     }
 
-    /// Gives the room to the tables. Returns false if there was none.
+    /// Frees the reserved space for the tables. Returns `false` if the reserve was empty.
     pub(super) fn release(&self) -> Result<bool, StoreError> {
         let mut state = lock(&self.state);
         if state.held == 0 {
@@ -98,7 +99,7 @@ impl Reserve {
         cut.map_err(|error| failed(&self.path, "resize", &error))
     }
 
-    /// Takes what is missing, as far as there is room.
+    /// Grows the reserve back to its target size, as far as free space allows.
     pub(super) fn refill(&self) -> Result<(), StoreError> {
         self.fill(&mut lock(&self.state))
     }
@@ -114,7 +115,7 @@ impl Reserve {
         while state.held < state.wanted {
             let len = STEP_BYTES.min(state.wanted - state.held);
             if let Err(error) = allocate(&file, state.held, len) {
-                // A part of a step would not be counted.
+                // Undo a partial allocation, so that the file length matches `held`.
                 file.set_len(state.held).map_err(failed)?;
                 return Err(failed(error));
             }
@@ -124,24 +125,25 @@ impl Reserve {
     }
 }
 
-/// The room that a store needs to apply a journal of this size.
-pub(super) const fn room_for(journal_bytes: u64) -> u64 {
+/// Returns the disk space needed to apply a journal of `journal_bytes`.
+pub(super) const fn space_for(journal_bytes: u64) -> u64 {
     TABLES_PER_JOURNAL * journal_bytes + REPLACED_BYTES
 }
 
-/// Whether a file takes up less room than its length, as after copying the directory.
+/// Returns `true` if the file is sparse, which can happen when the directory is copied.
 #[cfg(unix)]
-fn is_hollow(metadata: &Metadata) -> bool {
+fn is_sparse(metadata: &Metadata) -> bool {
     std::os::unix::fs::MetadataExt::blocks(metadata) * 512 < metadata.len()
 }
 
-/// Elsewhere nobody can tell.
+/// Sparse files are detected only on Unix.
 #[cfg(not(unix))]
-fn is_hollow(_metadata: &Metadata) -> bool {
+fn is_sparse(_metadata: &Metadata) -> bool {
     false
 }
 
-/// Makes the file take up room. Nothing of it has to survive a power failure: then the room is free.
+/// Allocates disk space for a range of the file. No sync is needed: if a power failure undoes the
+/// allocation, the space is free again.
 fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), offset, len) {
@@ -151,7 +153,7 @@ fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
     write_incompressible(file, offset, len)
 }
 
-/// For file systems that allocate only what is written. Some of them compress it.
+/// Allocates space without `fallocate`, by writing data that the file system cannot compress.
 fn write_incompressible(mut file: &File, offset: u64, len: u64) -> io::Result<()> {
     use io::{Seek, Write};
     let mut hasher = blake3::Hasher::new();

@@ -1,4 +1,4 @@
-//! What the handles of a store share with its threads.
+//! State shared between a store's handles and its threads.
 
 use {
     super::{
@@ -21,9 +21,9 @@ use {
     },
 };
 
-/// How long reads wait for the applier to open the file again, and between two looks.
-const REOPENS: Duration = Duration::from_secs(2);
-const LOOK: Duration = Duration::from_millis(5);
+/// How long reads wait for the applier to reopen the file.
+const REOPEN_TIMEOUT: Duration = Duration::from_secs(2);
+const REOPEN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -40,14 +40,14 @@ pub(super) struct Shared {
     pub(super) home: Home,
 }
 
-/// How a store uses the directory that it is in. Stores in other files have none.
+/// The resources that a store holds in its directory. Empty for a store on custom media.
 #[derive(Debug, Default)]
 pub(super) struct Home {
-    /// Room for the tables.
+    /// Disk space reserved for the tables.
     pub(super) reserve: Option<Reserve>,
     pub(super) lock: Option<DirectoryLock>,
-    /// The store is only looked into: it takes no batches and collects no garbage.
-    pub(super) is_view: bool,
+    /// Whether the store is read-only, in which case it rejects batches and collects no garbage.
+    pub(super) is_read_only: bool,
 }
 
 #[derive(Debug, Default)]
@@ -103,11 +103,12 @@ impl Shared {
                 }
                 Err(error) => (Err(error), true),
             };
-            // After a write for which there was no room, the file takes no reads until it is open again.
+            // After a write fails on a full disk, reads fail too until the applier reopens the
+            // file.
             if matches!(result, Err(StoreError::NoSpace { .. }))
-                && since.get_or_insert_with(Instant::now).elapsed() < REOPENS
+                && since.get_or_insert_with(Instant::now).elapsed() < REOPEN_TIMEOUT
             {
-                thread::sleep(LOOK);
+                thread::sleep(REOPEN_POLL_INTERVAL);
             } else if is_current {
                 return result;
             }
@@ -120,14 +121,14 @@ impl Shared {
         run: impl Fn(&Database) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         self.read(|database| {
-            // With the file at hand: one that is opened later may have to catch up again.
+            // Wait only after getting `database`: reopening the file can revert applied commits.
             self.pipeline.wait_applied()?;
             run(database)
         })
     }
 
-    /// Whether this is still the open file. After the disk was full it is another one, and what was
-    /// read from the one before may have been overwritten.
+    /// Returns `true` if `database` is still the open instance. A full disk causes a reopen, after
+    /// which pages read through the old instance may have been overwritten.
     pub(super) fn is_current(&self, database: &Arc<Database>) -> bool {
         let current = lock(&self.database);
         current
@@ -140,16 +141,17 @@ impl Shared {
         Path::new(&self.file).parent().unwrap_or(Path::new(""))
     }
 
-    /// Fails if another store was opened in the directory in spite of this one.
+    /// Fails if a writer opened the directory while this read-only store had no lock file to hold.
     pub(super) fn check_lock(&self) -> Result<(), OpenError> {
         self.home.lock.as_ref().map_or(Ok(()), DirectoryLock::check)
     }
 
-    /// Closes the file and opens it again, which reverts everything that is not committed. Allowed
-    /// only after writes that failed before any fsync. Answers as well whether that took the room that is kept for
-    /// the tables: they can use the rest of it.
+    /// Reopens the file, which reverts non-durable commits. Must not be called after a failed
+    /// fsync.
+    ///
+    /// Returns the node record, and whether the reserve had to be released to open the file.
     pub(super) fn reopen(&self) -> Result<(NodeRecord, bool), StoreError> {
-        // Locked all the time, so that reads wait for it.
+        // Hold the lock throughout, so that reads wait until the file is open again.
         let mut current = lock(&self.database);
         *current = None;
         let open = || Database::open(&self.medium, &self.file, self.cache_bytes);

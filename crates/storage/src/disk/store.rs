@@ -8,14 +8,14 @@ use {
         database::Database,
         frame::StoreId,
         journal::Journal,
-        lock::{DirectoryLock, OpenError, failed, look_into, open_files, set_aside},
+        lock::{DirectoryLock, OpenError, failed, open_files_read_only, open_files, set_aside},
         medium::{Media, SyncObserver},
         pipeline::Pipeline,
         place,
         queue::{Mailbox, Pending, Queue, Reply, Slot, lock},
         read,
         record::{NodeRecord, Origin},
-        reserve::{Reserve, room_for},
+        reserve::{Reserve, space_for},
         shared::{Home, Shared},
         view::View,
         writer::Writer,
@@ -98,10 +98,10 @@ impl fmt::Debug for DiskStore {
     }
 }
 
-/// Where the store is, see [`DiskStore::place`].
+/// The state used to detect copies of the store. See [`DiskStore::place`].
 struct Place {
     directory: Option<PathBuf>,
-    /// Where the content comes from: this store, if it is no copy.
+    /// Identifies the original store, which is this store unless it is a copy.
     origin: Origin,
     number: Mutex<Option<u64>>,
     claim: Mutex<Option<Claim>>,
@@ -120,7 +120,7 @@ impl Place {
 
 struct Thread {
     shared: Arc<Shared>,
-    /// The writer, then the applier, which ends after it.
+    /// The writer and applier threads, in the order in which they exit.
     handles: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -128,7 +128,7 @@ impl Drop for Thread {
     fn drop(&mut self) {
         self.shared.queue.close();
         for handle in lock(&self.handles).drain(..) {
-            // A thread that panicked has stopped the store and has nobody left to tell.
+            // `run_thread` has already handled any panic by stopping the store.
             let _ = handle.join();
         }
     }
@@ -178,7 +178,7 @@ impl DiskStore {
             let home = Home {
                 reserve: Some(reserve),
                 lock: Some(directory_lock),
-                is_view: false,
+                is_read_only: false,
             };
             Self::start(through(media), options, home)
         });
@@ -191,44 +191,46 @@ impl DiskStore {
         Ok(store)
     }
 
-    /// Opens the store in a directory to look into it, and changes nothing there.
+    /// Opens the store in a directory read-only, without modifying any file.
     ///
-    /// Everything can be read, and [`back_up`](Self::back_up) works. Batches fail with
-    /// [`StoreError::Io`] of the kind [`ReadOnlyFilesystem`](io::ErrorKind::ReadOnlyFilesystem). What
-    /// a crash has left to be done is done in memory, which takes about the size of the journal.
+    /// Reads and [`back_up`](Self::back_up) work as usual. Batches fail with [`StoreError::Io`] of
+    /// kind [`ReadOnlyFilesystem`](io::ErrorKind::ReadOnlyFilesystem). Crash recovery happens in
+    /// memory and needs about the size of the journal.
     ///
     /// Fails with [`OpenError::Missing`] if there is no store, and with [`OpenError::Locked`] if
-    /// the store is in use. Whoever opens the store meanwhile waits until nobody looks into it any
-    /// more, up to 10 s.
+    /// the store is open for writing. [`open`](Self::open) waits up to 10 s for read-only users to
+    /// close the store.
     pub fn open_read_only(directory: impl AsRef<Path>) -> Result<Self, OpenError> {
         let directory = directory.as_ref();
         let directory_lock = DirectoryLock::share(directory)?;
-        let media = look_into(directory)?;
+        let media = open_files_read_only(directory)?;
         let home = Home {
             reserve: None,
             lock: Some(directory_lock),
-            is_view: true,
+            is_read_only: true,
         };
         Self::start(media, DiskOptions::DEFAULT, home)
     }
 
     /// Copies the store into a new directory while it is in use.
     ///
-    /// The copy holds everything that was acknowledged before the call, of all groups. Each group is
-    /// there as it was at one moment during the call. Writes continue meanwhile. The copy is a
-    /// store like any other, and counts as a copy from the start: it is in another
-    /// [place](Self::place), wherever its files are put.
+    /// The copy contains every write acknowledged before the call. Writes can continue during the
+    /// backup: each group is copied from a consistent snapshot. The result is an ordinary store
+    /// that is marked as a copy, so its [place id](Self::place) differs from the original's
+    /// wherever its files are moved.
     ///
-    /// The directory must not exist or be empty. Nothing is ever written over. If this fails, what was
-    /// copied is removed; if a crash interrupts it, the directory cannot be opened as a store
-    /// ([`OpenError::Unfinished`]). Blocks until the copy is on disk. Needs 32 MiB of memory, more
-    /// if there are larger records, and room for the copy.
+    /// The directory must be empty or not exist; nothing is overwritten. On failure, the partial
+    /// copy is removed. After a crash, opening it fails with [`OpenError::Unfinished`].
+    ///
+    /// Blocks until the copy is durable. Needs 32 MiB of memory, or more for larger records.
     pub fn back_up(&self, directory: impl AsRef<Path>) -> Result<BackUp, BackUpError> {
         self.back_up_with(directory, &[])
     }
 
-    /// Like [`back_up`](Self::back_up), and also copies the files of these names that lie beside the
-    /// store's own, if they exist. The copy is not a store before they are there.
+    /// Like [`back_up`](Self::back_up), but also copies the files named in `beside` from the
+    /// store's directory.
+    ///
+    /// Missing files are skipped. The backup can be opened only after these files are copied.
     pub fn back_up_with(
         &self,
         directory: impl AsRef<Path>,
@@ -237,8 +239,10 @@ impl DiskStore {
         self.back_up_while(directory, beside, &|| true)
     }
 
-    /// Like [`back_up_with`](Self::back_up_with), but fails with [`BackUpFailure::GivenUp`] soon after
-    /// `wanted` returns false. It is called for every record.
+    /// Like [`back_up_with`](Self::back_up_with), but can be cancelled.
+    ///
+    /// `wanted` is called for every record. If it returns `false`, the backup fails with
+    /// [`BackUpFailure::GivenUp`].
     pub fn back_up_while(
         &self,
         directory: impl AsRef<Path>,
@@ -254,11 +258,10 @@ impl DiskStore {
         copied.map_err(|reason| refused(from, to, reason))
     }
 
-    /// Makes a new directory with the store that is in another one, usually a backup. The other is left
-    /// as it is.
+    /// Restores the store in `backup` into a new directory, leaving `backup` unchanged.
     ///
-    /// Every record is checked on the way. Fails if the new directory holds anything, and if the
-    /// store is damaged, unfinished or in use. Otherwise like [`back_up`](Self::back_up).
+    /// Every record is verified. Fails if the new directory is not empty, or if the source is
+    /// damaged, incomplete or in use. Otherwise behaves like [`back_up`](Self::back_up).
     pub fn restore(
         backup: impl AsRef<Path>,
         directory: impl AsRef<Path>,
@@ -266,8 +269,8 @@ impl DiskStore {
         Self::restore_with(backup, directory, &[])
     }
 
-    /// Like [`restore`](Self::restore), and also copies the files of these names that lie beside the
-    /// store's own, if they exist.
+    /// Like [`restore`](Self::restore), but also copies the files named in `beside` from the backup
+    /// directory. Missing files are skipped.
     pub fn restore_with(
         backup: impl AsRef<Path>,
         directory: impl AsRef<Path>,
@@ -276,7 +279,7 @@ impl DiskStore {
         Self::restore_while(backup, directory, beside, &|| true)
     }
 
-    /// Like [`restore_with`](Self::restore_with), for as long as it is `wanted`, see
+    /// Like [`restore_with`](Self::restore_with), but cancelled when `wanted` returns `false`. See
     /// [`back_up_while`](Self::back_up_while).
     pub fn restore_while(
         backup: impl AsRef<Path>,
@@ -286,20 +289,23 @@ impl DiskStore {
     ) -> Result<BackUp, BackUpError> {
         let (from, to) = (backup.as_ref(), directory.as_ref());
         let refused = |reason| refused(from, to, reason);
-        // Before the backup is read, which may take long.
+        // Check the target first, because opening the backup can be slow.
         copy::is_free(to).map_err(refused)?;
         let store = Self::open_read_only(from).map_err(|error| refused(error.into()))?;
         store.back_up_while(to, beside, wanted)
     }
 
-    /// Whether the store was made by [`back_up`](Self::back_up) or [`restore`](Self::restore), and
-    /// not by [`open`](Self::open). What its groups wrote without a note of the place was then
-    /// written elsewhere.
+    /// Returns `true` if the store was created by [`back_up`](Self::back_up) or
+    /// [`restore`](Self::restore).
+    ///
+    /// In such a store, group state that records no [place id](Self::place) was written by the
+    /// original.
     pub fn is_copy(&self) -> bool {
         self.place.origin.copy != 0
     }
 
-    /// A number that differs for each backup and each restore; 0 unless [`is_copy`](Self::is_copy).
+    /// Returns the random id of this backup or restored store, or 0 if it is not a
+    /// [copy](Self::is_copy).
     pub fn copy_id(&self) -> u64 {
         self.place.origin.copy
     }
@@ -309,8 +315,11 @@ impl DiskStore {
         self.shared.directory()
     }
 
-    /// Makes this process the one on this machine that uses the store, and fails where another
-    /// uses a copy of it. Holds until the last handle is dropped.
+    /// Claims exclusive use of this store and its copies on this machine, until the last handle is
+    /// dropped.
+    ///
+    /// Fails with [`OpenError::Copied`] if another copy is claimed. Enforced only on Linux, within
+    /// one network namespace.
     pub fn claim(&self) -> Result<(), OpenError> {
         let Some(directory) = &self.place.directory else {
             return Ok(());
@@ -328,12 +337,12 @@ impl DiskStore {
         }
     }
 
-    /// The place that the store is in: a number that stays the same as long as its directory is what
-    /// it was, and is another one where the directory, or a file in it, is a copy. What a copy holds may
-    /// be less than what was acknowledged. 0 for a store in [other files](Self::open_media).
+    /// Returns the place id: a number that is stable across restarts, but changes when the
+    /// directory or one of the store's files is a copy.
     ///
-    /// A volume or a machine that is put back as a whole is not noticed. Writes a small file the
-    /// first time that it is asked.
+    /// A changed id means that acknowledged writes may be missing. Rolling back a whole volume or
+    /// machine is not detected. The first call writes a small marker file. Returns 0 for a store
+    /// opened with [`open_media`](Self::open_media).
     pub fn place(&self) -> Result<u64, StoreError> {
         let Some(directory) = &self.place.directory else {
             return Ok(0);
@@ -342,8 +351,8 @@ impl DiskStore {
         if let Some(number) = *number {
             return Ok(number);
         }
-        // The number of the directory alone would be that of the original where a backup is written
-        // over it.
+        // Mix in the copy id: a backup written over the original's files keeps their creation times
+        // and would otherwise get the same place id.
         let settled = place::settle(directory)? ^ self.place.origin.copy;
         Ok(*number.insert(settled.max(1)))
     }
@@ -358,10 +367,10 @@ impl DiskStore {
         set_aside(directory.as_ref())
     }
 
-    /// Opens a store in files of any kind. If the tables are empty, it creates a new store there.
-    /// The caller has to make sure that nobody else uses the files.
+    /// Opens a store on custom [`Media`], creating it if the tables file is empty. The caller must
+    /// ensure exclusive access to the files.
     pub fn open_media(media: Media, options: DiskOptions) -> Result<Self, OpenError> {
-        // An unreadable length shows again, with its error, when the file is opened.
+        // If the length cannot be read, `Database::open` reports the error.
         if media.tables.is_empty().unwrap_or(false) {
             initialize(&media, options)?;
         }
@@ -401,7 +410,7 @@ impl DiskStore {
             .inspect_err(|error| shared.stop(error))?;
         if let Some(reserve) = &shared.home.reserve {
             match reserve.cover(journal.size_with(0)) {
-                // Everything can be read, and batches are taken once there is room.
+                // Open despite the full disk: reads work, and writes resume once space is freed.
                 Err(StoreError::NoSpace { .. }) => {}
                 covered => covered.inspect_err(|error| shared.stop(error))?,
             }
@@ -417,7 +426,7 @@ impl DiskStore {
             let handle = builder.spawn(move || run_thread(&shared, run));
             let handle = handle.map_err(|error| StoreError::Io {
                 file: file.clone(),
-                operation: "start of a thread",
+                operation: "thread spawn",
                 kind: error.kind(),
                 detail: error.to_string(),
             })?;
@@ -436,9 +445,9 @@ impl DiskStore {
         })
     }
 
-    /// Returns the size of a batch that can be taken.
+    /// Checks that the store is writable and the batch is within the size limit. Returns its size.
     fn check(&self, batch: &WriteBatch) -> Result<usize, StoreError> {
-        if self.shared.home.is_view {
+        if self.shared.home.is_read_only {
             return Err(StoreError::Io {
                 file: self.shared.file.clone(),
                 operation: "write",
@@ -482,10 +491,10 @@ fn refused(from: &Path, to: &Path, reason: BackUpFailure) -> BackUpError {
 
 /// The error for a store that cannot be opened because its disk is full.
 fn no_space(directory: &Path, options: DiskOptions) -> OpenError {
-    let needed = room_to_open(directory).unwrap_or_else(|_| {
-        // There is no store yet: it takes a journal and the room for it in the tables.
+    let needed = space_to_open(directory).unwrap_or_else(|_| {
+        // Assume a new store, which needs space for its journal and its reserve.
         let journal_bytes = 2 * options.journal_bytes;
-        journal_bytes + room_for(journal_bytes)
+        journal_bytes + space_for(journal_bytes)
     });
     OpenError::NoSpace {
         directory: directory.to_owned(),
@@ -493,21 +502,21 @@ fn no_space(directory: &Path, options: DiskOptions) -> OpenError {
     }
 }
 
-/// How much room opening a store takes at most: tries it without writing.
-fn room_to_open(directory: &Path) -> Result<u64, OpenError> {
-    let mut media = look_into(directory)?;
+/// Returns an upper bound on the disk space needed to open the store, from a dry run in memory.
+fn space_to_open(directory: &Path) -> Result<u64, OpenError> {
+    let mut media = open_files_read_only(directory)?;
     let view = View::new(media.tables).map_err(|error| failed(directory, "read", &error))?;
     let view = Arc::new(view);
     media.tables = Arc::clone(&view) as _;
     let home = Home {
-        is_view: true,
+        is_read_only: true,
         ..Home::default()
     };
     drop(DiskStore::start(media, DiskOptions::DEFAULT, home)?);
     Ok(view.written_bytes())
 }
 
-/// A number that is not 0. No secret, only unlikely to be drawn twice.
+/// Returns a non-zero random number. Not suitable for secrets.
 fn random_number() -> u64 {
     RandomState::new().build_hasher().finish().max(1)
 }
@@ -538,7 +547,7 @@ fn initialize(media: &Media, options: DiskOptions) -> Result<(), OpenError> {
     )?)
 }
 
-/// Runs a thread of the store. If it panics, the store stops, so that nobody waits for it forever.
+/// Runs a store thread. A panic stops the store, so that callers fail instead of hanging.
 fn run_thread(shared: &Shared, run: Box<dyn FnOnce() + Send>) {
     if catch_unwind(AssertUnwindSafe(run)).is_err() {
         let error = StoreError::Stopped {

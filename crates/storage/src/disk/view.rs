@@ -1,8 +1,8 @@
-//! [`View`]: a file that can be used like any other and stays as it is.
+//! [`View`]: a copy-on-write overlay that leaves the underlying file unchanged.
 //!
-//! Looking into a store takes writes: a file that was not closed has to be repaired, and what the
-//! journal is ahead has to be applied. A view keeps them in memory. They are no more than the
-//! journal holds, because a store that is only looked into takes no batches.
+//! Even a read-only store has to write, to repair the tables after a crash and to replay the
+//! journal. A view keeps these writes in memory. The journal's size bounds them, because a
+//! read-only store accepts no batches.
 
 use {
     super::{medium::Medium, queue::lock},
@@ -25,9 +25,9 @@ pub(super) struct View {
 #[derive(Debug)]
 struct State {
     len: u64,
-    /// From here on, the file's own content does not count: the view was shorter once.
+    /// The shortest length the view has had. The underlying file is ignored beyond this offset.
     stored: u64,
-    /// What was written, by number of the page.
+    /// Modified pages, by page number.
     written: BTreeMap<u64, Box<Page>>,
 }
 
@@ -45,12 +45,13 @@ impl View {
         })
     }
 
-    /// How much was written, in whole pages: no more room than this would be needed to write it.
+    /// Returns the total size of the modified pages, an upper bound on the disk space they would
+    /// need.
     pub(super) fn written_bytes(&self) -> u64 {
         lock(&self.state).written.len() as u64 * PAGE_BYTES
     }
 
-    /// Reads what the file holds at `offset`, and zeros where it holds nothing.
+    /// Reads the underlying file at `offset`, substituting zeros beyond its first `stored` bytes.
     fn read_stored(&self, stored: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let there = stored.saturating_sub(offset).min(out.len() as u64) as usize;
         let (there, beyond) = out.split_at_mut(there);
@@ -62,8 +63,7 @@ impl View {
     }
 }
 
-/// The parts of `offset..offset + len` that lie in one page each: the page's number, where the part
-/// begins in it, and its length.
+/// Splits `offset..offset + len` at page boundaries into (page number, offset in page, length).
 fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize)> {
     let end = offset + len as u64;
     let mut at = offset;
@@ -122,7 +122,7 @@ impl Medium for View {
             let page = state
                 .written
                 .get_mut(&number)
-                .expect("it was just put there");
+                .expect("the page was inserted above");
             page[start..start + len].copy_from_slice(&data[done..done + len]);
             done += len;
         }

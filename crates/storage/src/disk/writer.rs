@@ -21,10 +21,10 @@ use {
     },
 };
 
-/// The longest time that the first batch waits for others.
-const MAX_PATIENCE: Duration = Duration::from_millis(2);
-/// The wait is the duration of the last commit divided by this.
-const PATIENCE_DIVISOR: u32 = 8;
+/// Maximum time that the writer waits for more batches before it commits.
+const MAX_LINGER: Duration = Duration::from_millis(2);
+/// The linger time is the duration of the previous commit divided by this value.
+const LINGER_DIVISOR: u32 = 8;
 
 type Results = Vec<Result<(), StoreError>>;
 
@@ -51,11 +51,11 @@ impl Writer {
     /// for them lets one fsync serve all callers instead of half of them.
     pub(super) fn run(mut self) {
         let shared = Arc::clone(&self.shared);
-        let (mut wanted, mut patience) = (1, Duration::ZERO);
-        while let Taken::Batches(mut batches) = shared.queue.take(wanted, patience) {
+        let (mut wanted, mut linger) = (1, Duration::ZERO);
+        while let Taken::Batches(mut batches) = shared.queue.take(wanted, linger) {
             let began = Instant::now();
             let results = self.commit(&mut batches);
-            patience = (began.elapsed() / PATIENCE_DIVISOR).min(MAX_PATIENCE);
+            linger = (began.elapsed() / LINGER_DIVISOR).min(MAX_LINGER);
             wanted = batches.len() + shared.queue.waiting();
             shared
                 .queue
@@ -77,7 +77,7 @@ impl Writer {
             } else {
                 self.groups.get(&batch.group).cloned()
             };
-            let result = self.judge(batch);
+            let result = self.validate(batch);
             if result.is_ok() {
                 before.entry(batch.group).or_insert(undo);
                 self.frame.push(batch);
@@ -110,7 +110,7 @@ impl Writer {
         let pipeline = &self.shared.pipeline;
         let bytes = accepted.iter().map(|(_, bytes)| bytes).sum();
         if let Some(reserve) = &self.shared.home.reserve {
-            // What is acknowledged must find room in the tables, whatever the disk is like by then.
+            // Accept writes only if the reserve allows applying them even on a full disk.
             if !reserve.is_whole() {
                 let file = self.shared.file.clone();
                 return Err(StoreError::NoSpace { file });
@@ -133,23 +133,23 @@ impl Writer {
             batches,
             bytes,
         });
-        // Long before the other file is needed.
+        // Request the checkpoint early, so that the other journal file is free when it is needed.
         pipeline.want_checkpoint(self.journal.idle_file_last());
         Ok(())
     }
 
     /// Checks whether a batch is valid, and if so, advances the state of its group.
-    fn judge(&mut self, batch: &WriteBatch) -> Result<(), StoreError> {
+    fn validate(&mut self, batch: &WriteBatch) -> Result<(), StoreError> {
         let group = batch.group;
         if let Some(stopped) = self.shared.stopped(group) {
             return Err(stopped);
         }
         let shared = &self.shared;
-        let judged = guard(&shared.file, || {
+        let validated = guard(&shared.file, || {
             let ahead = match self.groups.entry(group) {
                 Entry::Occupied(known) => known.into_mut(),
-                // Nothing of this group is journaled that the tables do not show, so that they
-                // can be read however far they are behind with others.
+                // This group has no unapplied batches, so its record is current even if the tables
+                // lag behind the journal.
                 Entry::Vacant(unknown) => {
                     let record = shared.read(|database| read::record(database, group))?;
                     unknown.insert(Ahead::new(record.map(|record| record.state)))
@@ -162,7 +162,7 @@ impl Writer {
                 }
             })
         });
-        let change = match judged {
+        let change = match validated {
             Ok(change) => change.map_err(|reason| StoreError::Invalid { group, reason })?,
             Err(error) => {
                 match &error {
@@ -173,7 +173,7 @@ impl Writer {
                 return Err(error);
             }
         };
-        let ahead = self.groups.get_mut(&group).expect("it was just there");
+        let ahead = self.groups.get_mut(&group).expect("inserted above");
         ahead.apply(batch, change);
         Ok(())
     }

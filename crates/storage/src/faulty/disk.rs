@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// The files of a store. Written data is at risk until it is synced.
+/// A simulated disk that holds the files of one store. Written data can be lost until it is synced.
 ///
 /// In a power failure, every unsynced write is split into sectors, and chance decides for each
 /// sector whether it survives, independently of all others. After a failed sync, the affected data
@@ -53,7 +53,6 @@ struct FileState {
 /// The tables and the two journal files.
 const FILES: usize = 3;
 
-/// One of the files.
 #[derive(Debug)]
 struct SimulatedFile {
     disk: Arc<SimulatedDisk>,
@@ -82,7 +81,7 @@ impl SimulatedDisk {
         }))
     }
 
-    /// A disk whose files have the content of an [`Self::image`], durably.
+    /// Creates a disk whose durable contents are `image`, as returned by [`Self::image`].
     pub fn with_image(seed: u64, image: &[Vec<u8>]) -> Self {
         let disk = Self::new(seed);
         for (file, content) in disk.state().files.iter_mut().zip(image) {
@@ -113,17 +112,16 @@ impl SimulatedDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the power fail after `operations` more writes, resizes and syncs: the next one does
-    /// not happen.
+    /// Cuts the power after `operations` more writes, resizes and syncs have succeeded.
     pub fn cut_power_after(&self, operations: u64) {
         self.state().cut_after = Some(operations);
     }
 
-    /// Restores the power after a failure, or after one that happens now. Unsynced data is torn.
-    /// Whoever used the disk before must have closed it.
+    /// Power-cycles the disk, losing a random part of the unsynced data. Any store that used the
+    /// disk must be closed first.
     pub fn restore_power(&self) {
         let state = &mut *self.state();
-        // Some cuts lose everything, some nothing, most something.
+        // Vary the share of unsynced sectors that survive, from none to all.
         let survive_permille = [0, 100, 500, 900, 1_000][state.rng.below(5) as usize];
         let sector_len = [64, 512, 4_096][state.rng.below(3) as usize];
         while let Some((file, change)) = state.unsynced.pop_front() {

@@ -22,13 +22,14 @@ impl SplitMix {
 
     /// A number below `bound`, which must not be 0.
     pub const fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "there is no number below 0");
+        assert!(bound > 0, "bound must be positive");
         self.next() % bound
     }
 
     /// True with a probability of `permille` in 1,000.
     pub const fn chance(&mut self, permille: u32) -> bool {
-        // Drawn in any case, so that another rate does not shift all that follows.
+        // Always advance the generator, so that changing one probability does not shift later
+        // values.
         self.below(1_000) < permille as u64
     }
 }

@@ -54,7 +54,7 @@ pub enum Fault {
 /// What happened in a crash to the batches that had not been acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Crash {
-    /// Batches that were stored all the same: the first ones, in the order of submission.
+    /// Batches that were stored despite the crash, in submission order.
     pub survived: Vec<Token>,
     /// Batches that were not stored.
     pub lost: Vec<Token>,
@@ -65,9 +65,9 @@ pub struct Crash {
 /// Wraps a store. Submitted batches are at risk until they are synced, and the store crashes on
 /// request.
 ///
-/// Everything follows from the seed and the calls; there is no thread and no clock. The caller
-/// decides when a sync happens in its virtual time and calls [`Self::sync`]. The wrapped store
-/// contains exactly what is durable, and reads return only that.
+/// Behaviour depends only on the seed and the sequence of calls; there is no thread or clock. The
+/// caller schedules syncs by calling [`Self::sync`]. The wrapped store contains exactly the durable
+/// data, and serves all reads.
 #[derive(Debug)]
 pub struct FaultyStore<S = MemoryStore> {
     durable: S,
@@ -128,8 +128,8 @@ impl<S: LogStore> FaultyStore<S> {
         &mut self.durable
     }
 
-    /// Syncs the first `max` waiting batches. They complete, successfully or not. Returns their
-    /// number.
+    /// Syncs up to `max` of the oldest waiting batches. Returns how many completed, including
+    /// failures.
     pub fn sync(&mut self, max: usize) -> usize {
         let count = max.min(self.unsynced.len());
         if count == 0 {
@@ -201,19 +201,20 @@ impl<S: LogStore> FaultyStore<S> {
         }
     }
 
-    /// Simulates the end of the process and opens the store again. Of the batches that were not
-    /// acknowledged, a random number of the first ones are stored. Completions that were not taken
-    /// are lost. Damaged records remain damaged.
+    /// Simulates a process crash and reopens the store.
+    ///
+    /// A random prefix of the unacknowledged batches survives. Uncollected completions are lost,
+    /// and damaged records stay damaged.
     pub fn crash(&mut self) -> Crash {
         let mut in_doubt = mem::take(&mut self.doubtful);
         if self.stopped.take().is_none() {
             in_doubt.append(&mut self.unsynced);
         }
-        // Behind a failure nothing was written, so nothing can survive.
+        // Batches left in `unsynced` were queued behind a failed sync, so they cannot survive.
         let mut crash = Crash::default();
         let surviving = self.rng.below(in_doubt.len() as u64 + 1) as usize;
         for (number, (token, batch)) in in_doubt.into_iter().enumerate() {
-            // An invalid batch is as good as lost: it never was to be stored.
+            // Count an invalid batch as lost, because the store rejects it.
             let stored = number < surviving && self.durable.write(batch).is_ok();
             let fate = if stored {
                 &mut crash.survived
