@@ -215,15 +215,31 @@ fn fill(
 fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError> {
     for name in beside {
         let (from, to) = (from.join(name), to.join(name));
-        match fs::copy(&from, &to) {
-            Ok(_) => {}
+        let mut source = match File::open(&from) {
+            Ok(source) => source,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(failed(&to, "copy", &error)),
-        }
-        let synced = File::open(&to).and_then(|file| file.sync_all());
+            Err(error) => return Err(failed(&from, "open", &error)),
+        };
+        let file = copy_file(&mut source, &to).map_err(|error| failed(&to, "copy", &error))?;
+        let synced = file.sync_all();
         synced.map_err(|error| failed(&to, "fsync", &error))?;
     }
     Ok(())
+}
+
+/// Copies the contents and permissions of `source`, and returns the copy still open for writing.
+///
+/// Windows can only sync a writable handle, and a read-only copy could not be reopened to get one.
+fn copy_file(source: &mut File, to: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true);
+    // The file may hold a secret key, so keep it private until it has the source's permissions.
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.open(to)?;
+    io::copy(source, &mut file)?;
+    file.set_permissions(source.metadata()?.permissions())?;
+    Ok(file)
 }
 
 /// The tables of a copy while they are written.

@@ -147,8 +147,12 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
         }
         _ => {}
     }
+    #[cfg(windows)]
+    let created = std::time::SystemTime::now();
     let write = || {
         let mut file = File::create_new(&new)?;
+        #[cfg(windows)]
+        set_created(&new, created)?;
         let mut text = format!("{HEADER}\nplace {number:016x}\n");
         for (name, birth) in births(directory, NEW)? {
             let name = if name == NEW { PLACE } else { name.as_str() };
@@ -163,7 +167,20 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
         return Err(failed(&new, "write", &error));
     }
     fs::rename(&new, &path).map_err(|error| failed(&path, "rename", &error))?;
+    // A crash before this step makes the store look like a copy, which errs on the safe side.
+    #[cfg(windows)]
+    set_created(&path, created).map_err(|error| failed(&path, "write", &error))?;
     sync_directory(directory).map_err(|error| failed(directory, "fsync", &error))
+}
+
+/// Durably sets a file's creation time, to undo NTFS "tunneling": a file that takes over a recently
+/// used name, by creation or by rename, inherits the previous file's creation time.
+#[cfg(windows)]
+fn set_created(path: &Path, created: std::time::SystemTime) -> io::Result<()> {
+    use std::os::windows::fs::FileTimesExt;
+    let file = File::options().write(true).open(path)?;
+    file.set_times(fs::FileTimes::new().set_created(created))?;
+    file.sync_all()
 }
 
 #[cfg(test)]
