@@ -1,5 +1,5 @@
-//! An auctioneer: takes what users and solvers send, has the group decide, and tells what came of
-//! it.
+//! The auctioneer role: proposes users' orders and solvers' bids to the group, and publishes the
+//! results.
 
 use {
     crate::{
@@ -26,19 +26,19 @@ use {
     },
 };
 
-/// How often the leader looks whether time has to pass.
-const TICK: Duration = Duration::from_millis(20);
-/// Every auctioneer gets everything, and the leader proposes it. Another one does if it did not
-/// arrive for this long.
-const BACKUP: Duration = Duration::from_millis(500);
-/// After so long without a command, the state is told.
-const CALM: Duration = Duration::from_millis(500);
-/// How often somebody is told that messages have no effect.
-const COMPLAIN: Duration = Duration::from_secs(1);
-/// How many messages are dealt with at once. No more are taken meanwhile.
+/// How often the leader checks whether a clock tick is due.
+const TICK_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a follower waits before proposing a message itself. Every auctioneer receives every
+/// message, and normally the leader proposes it.
+const FOLLOWER_DELAY: Duration = Duration::from_millis(500);
+/// How long the log must be idle before the state digest is printed.
+const IDLE_PERIOD: Duration = Duration::from_millis(500);
+/// The minimum interval between log lines about failed messages.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of messages processed concurrently. Receiving pauses at this limit.
 const MAX_MESSAGES: usize = 10_000;
 
-/// An auctioneer's state, as it tells it: equal on all of them after the same number of commands.
+/// An output line with an auctioneer's log position and state digest, for comparing replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct State(String);
 
@@ -49,7 +49,7 @@ impl State {
         Self(format!("{position}{}{digest}", Self::AFTER))
     }
 
-    /// Reads what an auctioneer said, if it is this.
+    /// Parses a line of an auctioneer's output. Returns `None` if it is not a state line.
     pub(crate) fn read(line: &str) -> Option<Self> {
         line.contains(Self::AFTER).then(|| Self(line.to_owned()))
     }
@@ -61,7 +61,7 @@ impl core::fmt::Display for State {
     }
 }
 
-/// What every task of an auctioneer needs.
+/// The handles shared by an auctioneer's tasks.
 #[derive(Clone)]
 struct Auctioneer {
     group: Group<Machine>,
@@ -70,10 +70,10 @@ struct Auctioneer {
     updates: ProducerOf<Updates>,
 }
 
-/// What a signed message is sent for.
+/// Whether a signed message is an intent to publish or a quote.
 enum Purpose {
     Publish(Terms),
-    /// For the intent with this hash.
+    /// A quote for the intent or request with this hash.
     Quote(Hash),
 }
 
@@ -90,58 +90,56 @@ pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
     };
     let mut orders = Orders::consumer(&network);
     let mut bids = Bids::consumer(&network);
-    tokio::spawn(node.clone().tell_who_leads());
-    tokio::spawn(node.clone().tell_state());
+    tokio::spawn(node.clone().report_leadership());
+    tokio::spawn(node.clone().report_state());
     tokio::spawn(meter::watch(node.group.clone()));
-    tokio::spawn(node.clone().keep_time());
-    tokio::spawn(node.clone().pass_on(notices));
-    // A task for each message: a query waits for the commands before it, and others need not.
+    tokio::spawn(node.clone().commit_ticks());
+    tokio::spawn(node.clone().forward_notices(notices));
+    // Spawn a task per message, so a query that waits for earlier commands blocks no other message.
     let mut messages = JoinSet::new();
-    let mut complaints = Complaints::default();
+    let mut failures = FailureLog::default();
     loop {
-        let has_room = messages.len() < MAX_MESSAGES;
+        let has_capacity = messages.len() < MAX_MESSAGES;
         tokio::select! {
-            order = orders.next(), if has_room => match order {
+            order = orders.next(), if has_capacity => match order {
                 Some(order) => drop(messages.spawn(node.clone().take_order(order))),
                 None => return Ok(()),
             },
-            bid = bids.next(), if has_room => match bid {
+            bid = bids.next(), if has_capacity => match bid {
                 Some(bid) => drop(messages.spawn(node.clone().take_bid(bid))),
                 None => return Ok(()),
             },
             Some(done) = messages.join_next() => {
                 if let Err(why) = done? {
-                    complaints.add(&why);
+                    failures.add(&why);
                 }
             }
         }
     }
 }
 
-/// Messages that had no effect. Whoever sent them sends them again, but somebody may have to look why.
+/// A rate-limited log of failed messages. Senders retry them, but operators may need the cause.
 #[derive(Default)]
-struct Complaints {
+struct FailureLog {
     count: u64,
-    told: Option<Instant>,
+    reported: Option<Instant>,
 }
 
-impl Complaints {
-    /// A busy group can fail thousands of messages for one reason, so they are told together.
+impl FailureLog {
+    /// Counts a failure. Logging is rate-limited because a busy group can fail thousands of
+    /// messages for the same reason.
     fn add(&mut self, why: &Failure) {
         meter::ineffective();
         self.count += 1;
-        if self.told.is_none_or(|told| told.elapsed() >= COMPLAIN) {
-            eprintln!(
-                "messages without effect: {}, now because: {why}",
-                self.count
-            );
-            self.told = Some(Instant::now());
+        if self.reported.is_none_or(|reported| reported.elapsed() >= LOG_INTERVAL) {
+            eprintln!("{} messages failed so far; last error: {why}", self.count);
+            self.reported = Some(Instant::now());
         }
     }
 }
 
 impl Auctioneer {
-    async fn tell_who_leads(self) {
+    async fn report_leadership(self) {
         loop {
             self.group.when().is_leader().await;
             println!("leads");
@@ -149,14 +147,13 @@ impl Auctioneer {
         }
     }
 
-    /// Says what this node's state is whenever nothing has happened for a while, so that it can be
-    /// compared with the others'.
-    async fn tell_state(self) {
-        let (mut seen, mut told) = (Index::zero(), Index::zero());
+    /// Prints the state digest whenever the log goes idle, so that replicas can be compared.
+    async fn report_state(self) {
+        let (mut seen, mut reported) = (Index::zero(), Index::zero());
         loop {
-            tokio::time::sleep(CALM).await;
+            tokio::time::sleep(IDLE_PERIOD).await;
             let now = self.group.committed();
-            if now != told && core::mem::replace(&mut seen, now) == now {
+            if now != reported && core::mem::replace(&mut seen, now) == now {
                 let answer = self.group.query(Question::Digest, Weak).await;
                 if let Ok(QueryResultAt {
                     result: Reply::Digest(digest),
@@ -165,15 +162,15 @@ impl Auctioneer {
                 }) = answer
                 {
                     println!("{}", State::new(at_position, digest));
-                    told = at_position;
+                    reported = at_position;
                 }
             }
         }
     }
 
-    /// Lets time pass in the auction while this node leads.
-    async fn keep_time(self) {
-        let mut ticks = tokio::time::interval(TICK);
+    /// Commits clock ticks when they are due, while this node is the leader.
+    async fn commit_ticks(self) {
+        let mut ticks = tokio::time::interval(TICK_INTERVAL);
         loop {
             ticks.tick().await;
             if !self.group.is_leader() {
@@ -184,24 +181,24 @@ impl Auctioneer {
             if matches!(next, Ok(Reply::NextTick(Some(next_ms))) if due(next_ms))
                 && let Err(why) = self.group.execute(Command::Tick).await
             {
-                eprintln!("time stands still: {why}");
+                eprintln!("failed to commit clock tick: {why}");
             }
         }
     }
 
-    async fn pass_on(self, mut notices: Receiver<Notice>) {
+    async fn forward_notices(self, mut notices: Receiver<Notice>) {
         loop {
             match notices.recv().await {
                 Ok(Notice::Open(intent)) => self.announce(&intent),
                 Ok(Notice::Asked(request)) => {
-                    // As with an intent that nobody hears of, there are no quotes then.
+                    // Best effort: if no solver receives the request, it gets no quotes.
                     if let Some(ask) = Ask::new(&request, market::rules().fee) {
                         drop(self.asks.try_send(ask));
                     }
                 }
                 Ok(Notice::Update(intent, status)) => self.update(intent, status),
                 Ok(Notice::Quoted(_) | Notice::Settled { .. }) => {}
-                Err(RecvError::Lagged(missed)) => eprintln!("{missed} notices were not passed on"),
+                Err(RecvError::Lagged(missed)) => eprintln!("lagging: dropped {missed} notices"),
                 Err(RecvError::Closed) => return,
             }
         }
@@ -210,7 +207,8 @@ impl Auctioneer {
     async fn take_order(self, order: Order) -> Result<(), Failure> {
         let signed = Signed::from_json(&order.signed)?;
         let hash = signed.hash();
-        // Who asks again missed the answer, and solvers may have missed the intent.
+        // A repeated order means that the user missed the status or that solvers missed the intent,
+        // so both are sent again below.
         let known = self.ask(Question::Status(hash)).await?;
         meter::received(!matches!(&known, Reply::Status(Status::Unknown, _)));
         match known {
@@ -241,11 +239,11 @@ impl Auctioneer {
         Ok(())
     }
 
-    /// Checks the signature, which no other member has to do again, and has the group decide. Leaves
-    /// both to the leader if there is one that does it.
+    /// Verifies the signature on behalf of all members and proposes the message. A follower first
+    /// gives the leader `FOLLOWER_DELAY` to do so.
     async fn propose(&self, hash: Hash, signed: Signed, purpose: Purpose) -> Result<(), Failure> {
         if !self.group.is_leader() {
-            tokio::time::sleep(BACKUP).await;
+            tokio::time::sleep(FOLLOWER_DELAY).await;
             if let Reply::Knows(true) = self.ask(Question::Knows(hash)).await? {
                 return Ok(());
             }
@@ -269,13 +267,13 @@ impl Auctioneer {
             .map_err(|why| why.to_string().into())
     }
 
-    /// Tells solvers of a pending intent. Where nobody listens, or not fast enough, the user's next
-    /// order repeats it.
+    /// Announces a pending intent to solvers. This is best effort: the intent is announced again
+    /// when the user resends the order.
     fn announce(&self, intent: &Verified) {
         drop(self.opened.try_send(Open::new(intent)));
     }
 
-    /// Tells users what became of an intent. Those who miss it ask again.
+    /// Publishes an intent's status. This is best effort: a user who misses it resends the order.
     fn update(&self, intent: Hash, status: Status) {
         drop(self.updates.try_send(Update { intent, status }));
     }

@@ -1,4 +1,4 @@
-//! Talks to the group that runs the auction.
+//! Helpers for querying the auction's group and executing commands in it.
 
 use {
     crate::{
@@ -10,10 +10,10 @@ use {
     std::time::{Duration, Instant},
 };
 
-/// How long to wait before a command is repeated.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The delay before a failed command is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Asks the group.
+/// Queries the auction with the given consistency.
 pub(crate) async fn ask(
     group: &Group<Machine>,
     question: Question,
@@ -25,26 +25,26 @@ pub(crate) async fn ask(
         .map_err(|why| why.to_string().into())
 }
 
-/// Has the group execute a command, however long it has no leader, but not longer than `patience`.
+/// Executes a command, retrying transient errors such as a missing leader until `timeout` passes.
 ///
-/// All commands can be repeated without harm, so nothing has to be known about earlier attempts.
-pub(crate) async fn insist(
+/// Auction commands are safe to retry even if the outcome of an earlier attempt is unknown.
+pub(crate) async fn execute(
     group: &Group<Machine>,
     command: Command,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Failure> {
     let begun = Instant::now();
     loop {
         let Err(why) = group.execute(command.clone()).await else {
             return Ok(());
         };
-        let may_pass = matches!(
+        let is_transient = matches!(
             why,
             CommandError::Offline(_) | CommandError::Unknown { .. } | CommandError::Overloaded(_)
         );
-        if !may_pass || begun.elapsed() > patience {
+        if !is_transient || begun.elapsed() > timeout {
             return Err(why.to_string().into());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

@@ -1,22 +1,23 @@
-//! The whole service on one machine: starts a process for each node, kills the auctioneer that leads
-//! after the first settlement, and passes on what the others say.
+//! Runs the whole service on one machine: starts a process per node, forwards their output, and
+//! kills the leading auctioneer after the first settlement.
 
 use {
     crate::{
         Failure,
         market::AUCTIONEERS,
-        nodes::{Nodes, Said},
+        nodes::{Nodes, OutputLine},
         user::SWAPS,
     },
     std::{sync::mpsc::Receiver, time::Duration},
 };
 
-/// After so much silence, something is wrong.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// The demo fails if no node prints anything for this long.
+const OUTPUT_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Succeeds if every swap was settled and the balances add up. With `stay`, the user goes on.
+/// Runs the demo, which succeeds if every swap settles and the balances add up. With `stay`, the
+/// user trades indefinitely.
 pub(crate) fn run(stay: bool) -> Result<(), Failure> {
-    let (mut nodes, said) = Nodes::new();
+    let (mut nodes, output) = Nodes::new();
     for number in 1..=AUCTIONEERS {
         nodes.start(&format!("auctioneer {number}"), &["auctioneer"])?;
     }
@@ -36,13 +37,14 @@ pub(crate) fn run(stay: bool) -> Result<(), Failure> {
         .collect();
     let relayer = nodes.start("relayer", &relayer)?;
     let user = nodes.start("user", user)?;
-    follow(&mut nodes, &said, relayer, user, stay)
+    follow(&mut nodes, &output, relayer, user, stay)
 }
 
-/// Prints what the nodes say until the user and the relayer are done.
+/// Forwards the nodes' output until the user and the relayer exit. Kills the leader after the first
+/// settlement.
 fn follow(
     nodes: &mut Nodes,
-    said: &Receiver<Said>,
+    output: &Receiver<OutputLine>,
     relayer: usize,
     user: usize,
     stay: bool,
@@ -50,9 +52,9 @@ fn follow(
     let (mut leader, mut killed) = (None, false);
     let mut busy = vec![relayer, user];
     while !busy.is_empty() {
-        let (node, line) = said
-            .recv_timeout(PATIENCE)
-            .map_err(|_| "nothing happens any more")?;
+        let (node, line) = output
+            .recv_timeout(OUTPUT_TIMEOUT)
+            .map_err(|_| "timed out waiting for output from the nodes")?;
         let Some(line) = line else {
             if busy.contains(&node) {
                 nodes.wait(node)?;
@@ -71,7 +73,7 @@ fn follow(
             let title = nodes.title(leader).to_owned();
             println!("{title:<14} is killed");
             if stay {
-                // So that the group can lose one again.
+                // Start a replacement, so that the group can tolerate another failure.
                 nodes.start(&title, &["auctioneer"])?;
             }
         }
@@ -79,6 +81,6 @@ fn follow(
     if killed {
         Ok(())
     } else {
-        Err("no auctioneer was killed, so nothing is shown".into())
+        Err("the demo ended before it could kill the leader".into())
     }
 }

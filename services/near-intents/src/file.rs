@@ -1,13 +1,13 @@
-//! Files with secrets, as people save them.
+//! Reads files that contain secrets, in the encodings that text editors use.
 
 use {crate::Failure, std::path::Path};
 
-/// The text of a file in UTF-8, or in UTF-16 where its byte-order mark says so. Without the mark: it is
-/// no part of the secret, and not every editor writes one.
+/// Reads a UTF-8 file, or a UTF-16 file with a byte-order mark. The mark is stripped, so that the
+/// secret does not depend on the editor that saved it.
 pub(crate) fn read(what: &str, file: &Path) -> Result<String, Failure> {
     let describe = |why: String| format!("{what} in {}: {why}", file.display());
     let bytes = std::fs::read(file).map_err(|why| describe(why.to_string()))?;
-    Ok(decode(bytes).ok_or_else(|| describe("it is no text in UTF-8".into()))?)
+    Ok(decode(bytes).ok_or_else(|| describe("not valid UTF-8 or UTF-16".into()))?)
 }
 
 fn decode(bytes: Vec<u8>) -> Option<String> {

@@ -20,21 +20,21 @@ use {
     tokio::sync::broadcast,
 };
 
-/// What a member of the group is there for.
+/// A member's role in the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Seat {
-    /// Orders and stores commands.
+    /// A voter, which orders and stores commands.
     Auctioneer,
-    /// Follows what is decided, and reports.
+    /// A non-voting observer: a relayer, a gateway or the load generator.
     Relayer,
 }
 
-/// Something that others may want to hear, once it is decided.
+/// A notification to this node's tasks about the effect of a committed command.
 #[derive(Clone, Debug)]
 pub(crate) enum Notice {
     Open(Verified),
     Asked(Request),
-    /// A request has another quote, or can get no more.
+    /// A request or intent received a quote, or a request's window closed.
     Quoted(Hash),
     Update(Hash, Status),
     Settled {
@@ -46,35 +46,35 @@ pub(crate) enum Notice {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
-    /// What became of an intent.
+    /// The status of an intent.
     Status(Hash),
-    /// Whether a message has arrived.
+    /// Whether the auction knows the message with this hash.
     Knows(Hash),
-    /// When time has to pass next.
+    /// When the next clock tick is due.
     NextTick,
-    /// So many settlements from this index on.
+    /// A page of settlements, given the first index and the maximum count.
     Settlements(u64, usize),
-    /// What an account has.
+    /// The balances of an account.
     Balances(AccountId),
     /// Whether all balances add up to what was deposited.
     AddsUp,
-    /// Who may submit settlements.
+    /// The relayer that holds the lease to submit settlements.
     Relayer,
-    /// Equal on members with the same state.
+    /// The hash of the state, for comparing replicas.
     Digest,
-    /// What waits for quotes, at most so much.
+    /// The open requests and intents, up to the given count.
     Open(usize),
-    /// The latest settlements, at most so many.
+    /// The latest settlements, up to the given count.
     Latest(usize),
     /// The settlement with this id.
     Settlement(Hash),
     /// The quotes for a request.
     Offers(Hash),
-    /// Whether the auction would take a command that brings this. Asking costs the group nothing.
+    /// Whether the auction would accept this proposal. Nothing is written to the log.
     Check(Proposal),
 }
 
-/// What somebody outside the group wants from the auction.
+/// A command submitted on behalf of a client outside the group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Proposal {
     Ask(Request),
@@ -94,7 +94,7 @@ impl From<Proposal> for Command {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// With the intent, as long as it is pending.
+    /// The status, and the intent itself while it is pending.
     Status(Status, Option<Verified>),
     Knows(bool),
     NextTick(Option<u64>),
@@ -105,14 +105,14 @@ pub(crate) enum Reply {
     Digest(Hash),
     Open(Vec<Open>),
     Settlement(Option<Box<Settlement>>),
-    /// And whether there can be more.
+    /// The offers, and whether the request still accepts quotes.
     Offers(Vec<Offer>, bool),
     Check(Result<(), Refusal>),
 }
 
-/// How many notices wait for a node that is busy. It misses the oldest if there are more, and users
-/// ask again.
-const NOTICES: usize = 10_000;
+/// The capacity of the notice channel. A lagging receiver misses the oldest notices, and users
+/// recover by resending their orders.
+const NOTICE_CAPACITY: usize = 10_000;
 
 pub(crate) struct Machine {
     config: Config,
@@ -124,7 +124,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new(config: Config, seat: Seat) -> (Self, broadcast::Receiver<Notice>) {
-        let (notices, receiver) = broadcast::channel(NOTICES);
+        let (notices, receiver) = broadcast::channel(NOTICE_CAPACITY);
         let auction = Auction::new(config.clone());
         let machine = Self {
             config,
@@ -136,30 +136,30 @@ impl Machine {
         (machine, receiver)
     }
 
-    fn tell(&self, event: &Event) {
-        // Nobody listens on a node that only follows.
-        let tell = |notice| drop(self.notices.send(notice));
-        let update = |hash: Hash| tell(Notice::Update(hash, self.auction.status(&hash)));
+    fn notify(&self, event: &Event) {
+        // Sending fails on nodes that do not consume notices, such as relayers.
+        let notify = |notice| drop(self.notices.send(notice));
+        let update = |hash: Hash| notify(Notice::Update(hash, self.auction.status(&hash)));
         match event {
             Event::Published(hash) => {
-                // It may have been matched by the same command.
+                // The intent is no longer pending if the same command matched it.
                 if let Some(intent) = self.auction.intent(hash) {
-                    tell(Notice::Open(intent.clone()));
+                    notify(Notice::Open(intent.clone()));
                 }
                 update(*hash);
             }
             Event::Asked(id) => {
                 if let Some((request, true)) = self.auction.request(id) {
-                    tell(Notice::Asked(request.clone()));
+                    notify(Notice::Asked(request.clone()));
                 }
             }
-            Event::Quoted { subject: id, .. } | Event::Closed(id) => tell(Notice::Quoted(*id)),
+            Event::Quoted { subject: id, .. } | Event::Closed(id) => notify(Notice::Quoted(*id)),
             Event::Matched(index) | Event::Progressed(index) => {
                 for settlement in self.auction.settlements(*index, 1) {
                     if let (Progress::Settled(transaction), [intent, quote]) =
                         (&settlement.progress, &settlement.members[..])
                     {
-                        tell(Notice::Settled {
+                        notify(Notice::Settled {
                             intent: intent.hash(),
                             quote: quote.hash(),
                             transaction: transaction.clone(),
@@ -172,7 +172,7 @@ impl Machine {
                 }
             }
             Event::Refused { subject, why } => {
-                tell(Notice::Update(*subject, Status::Refused(why.clone())));
+                notify(Notice::Update(*subject, Status::Refused(why.clone())));
             }
             _ => {}
         }
@@ -186,7 +186,7 @@ impl StateMachine for Machine {
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
-        // Members with other rules would decide differently.
+        // Include the config, because members with different rules would diverge.
         UniqueId::from("near-intents.auction.1").derive(format!("{:?}", self.config))
     }
 
@@ -195,7 +195,7 @@ impl StateMachine for Machine {
         let time_ms = time.map_or(0, |time| time.as_millis() as u64);
         for event in self.auction.apply(time_ms, command) {
             self.meter.count(&event, &self.auction);
-            self.tell(&event);
+            self.notify(&event);
         }
     }
 

@@ -1,18 +1,18 @@
 //! Trades on NEAR Intents without a central relay.
 //!
-//! Users, solvers, auctioneers and relayers are processes that find each other by the name of their
-//! network. What decides is in `near-intents-core`; this package connects it:
+//! Users, solvers, auctioneers and relayers are processes that discover each other by network
+//! name. The auction logic is in `near-intents-core`; this package adds the networking:
 //!
-//! | role | does |
+//! | role | responsibility |
 //! |---|---|
-//! | auctioneer | is one of three members that order, match and remember |
-//! | solver | sees open intents and competes for them |
-//! | user | signs intents, and sends them until somebody says what became of them |
-//! | relayer | submits what was matched, and reports what arrives at the verifier |
-//! | gateway | serves wallets and solvers that were written for the central relay, and a page for people |
+//! | auctioneer | orders, matches and stores intents, as one of three voters |
+//! | solver | competes for open intents |
+//! | user | signs intents, and resends them until it learns their outcome |
+//! | relayer | submits settlements to the verifier, and reports results and deposits |
+//! | gateway | serves the central relay's API to wallets and solvers, and a status page |
 //!
-//! `near-intents demo` runs all of them on this machine. The relayer then is the verifier as well.
-//! `near-intents load 20000` measures how fast the auctioneers are.
+//! `near-intents demo` runs all roles locally, with the relayer simulating the verifier.
+//! `near-intents load 20000` measures the auctioneers' throughput.
 
 mod auctioneer;
 mod council;
@@ -41,7 +41,7 @@ use {
 #[derive(Parser)]
 #[command(name = "near-intents", version)]
 struct Arguments {
-    /// End with the standard input, as whoever started this process does
+    /// Exit when standard input closes, so that this process does not outlive its parent
     #[arg(long, hide = true)]
     attended: bool,
     #[command(subcommand)]
@@ -50,54 +50,54 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Role {
-    /// Run the whole service on this machine, and kill an auctioneer on the way
+    /// Run the whole service on this machine, and kill the leader to demonstrate failover
     Demo {
-        /// Go on after the last trade, until the process is stopped
+        /// Keep trading until the process is stopped
         #[arg(long)]
         stay: bool,
     },
-    /// Measure three auctioneers on this machine
+    /// Load-test three auctioneers on this machine
     Load {
         #[command(flatten)]
         plan: load::Plan,
-        /// Kill the auctioneer that leads, again and again. In seconds, as in `5s`
+        /// Kill the leading auctioneer at this interval, in seconds (such as `5s`)
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         kill_leader_every: Option<Duration>,
     },
-    /// Order and match, as one of three
+    /// Run one of the three auctioneers that order and match intents
     Auctioneer {
         #[command(flatten)]
         node: Node,
     },
-    /// Compete for intents, at the prices of the demonstration
+    /// Run a demo solver that bids on intents at fixed prices
     Solver {
         #[command(flatten)]
         node: Node,
-        /// north or south
+        /// The solver's strategy: north or south
         name: String,
     },
-    /// Submit settlements to the demonstration's verifier
+    /// Submit settlements to a simulated verifier
     Relayer {
         #[command(flatten)]
         node: Node,
-        /// How many, before the balances are compared
+        /// Check the balances and exit after this many settlements
         settlements: Option<u64>,
-        /// Give an account something to trade at first. Can be repeated
+        /// Give this account an initial balance of every token. Can be repeated
         #[arg(long, value_name = "ACCOUNT")]
         fund: Vec<near_intents_core::AccountId>,
     },
-    /// Serve wallets and solvers of the central relay
+    /// Serve the central relay's API to wallets and solvers
     Gateway {
         #[command(flatten)]
         node: Node,
         #[command(flatten)]
         gateway: gateway::Settings,
     },
-    /// Make three swaps
+    /// Run a demo user that makes three swaps
     User {
         #[command(flatten)]
         node: Node,
-        /// Make them again and again
+        /// Repeat the swaps until the process is stopped
         #[arg(long)]
         again: bool,
     },
@@ -111,13 +111,13 @@ enum Role {
     },
 }
 
-/// Why a node can not go on, for people.
+/// An error that is only displayed, never matched on.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let Arguments { attended, role } = Arguments::parse();
-    // The others start nodes, and end with them as any program does.
+    // `demo` and `load` only spawn nodes, and have no network of their own to shut down.
     let is_node = !matches!(role, Role::Demo { .. } | Role::Load { .. });
     let node = async {
         match role {
@@ -138,12 +138,13 @@ async fn main() -> ExitCode {
             Role::Traders { node, plan } => load::trade(&node, &plan).await,
         }
     };
-    // Not called for the others: its handlers would keep signals from ending them.
+    // Install signal handlers only for nodes. They would keep signals from stopping `demo` and
+    // `load`.
     let shutdown = OptionFuture::from(is_node.then(mosaik::shutdown_signal));
-    // Dropping `node` closes its network, and waits for that.
+    // Dropping `node` closes its network and waits for the shutdown to finish.
     let done = tokio::select! {
         done = node => done,
-        end = abandoned(), if attended => end.map_err(Into::into),
+        end = stdin_closed(), if attended => end.map_err(Into::into),
         Some(()) = shutdown => Ok(()),
     };
     match done {
@@ -158,19 +159,18 @@ async fn main() -> ExitCode {
 fn seconds(text: &str) -> Result<Duration, String> {
     match text.strip_suffix('s').unwrap_or(text).parse() {
         Ok(seconds @ 1..=3600) => Ok(Duration::from_secs(seconds)),
-        _ => Err("1 to 3600 seconds are expected".to_owned()),
+        _ => Err("expected 1 to 3600 seconds".to_owned()),
     }
 }
 
-/// Resolves when the standard input ends, which is how whoever started this process says that it may
-/// go.
-async fn abandoned() -> std::io::Result<()> {
-    let (gone, abandoned) = tokio::sync::oneshot::channel();
-    // A thread of its own: a task that reads the standard input would keep the runtime from ending.
+/// Resolves when standard input closes, which is the parent process's signal to exit.
+async fn stdin_closed() -> std::io::Result<()> {
+    let (gone, stdin_closed) = tokio::sync::oneshot::channel();
+    // Use a thread, because a task blocked on standard input would prevent runtime shutdown.
     std::thread::spawn(move || {
         let read = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        // Nobody listens if the node is done.
+        // The receiver is gone if the node has already finished.
         let _ = gone.send(read.map(drop));
     });
-    abandoned.await.unwrap_or(Ok(()))
+    stdin_closed.await.unwrap_or(Ok(()))
 }

@@ -1,4 +1,4 @@
-//! What all nodes of the demonstration agree on: tokens, prices, accounts, rules.
+//! The tokens, prices, accounts and auction rules shared by all demo nodes.
 
 use {
     mosaik::UniqueId,
@@ -9,7 +9,7 @@ use {
     std::time::SystemTime,
 };
 
-/// A token, and what it costs.
+/// A token and its fixed price.
 pub(crate) struct Asset {
     pub(crate) symbol: &'static str,
     id: &'static str,
@@ -44,9 +44,9 @@ pub(crate) const ASSETS: &[Asset; 4] = &[
     },
 ];
 
-/// Who takes part, besides the auctioneers and the relayer.
+/// The names of the demo's user and its two solvers.
 pub(crate) const ACCOUNTS: [&str; 3] = ["user", "north", "south"];
-/// The members that order and match.
+/// The number of voters in the auction's group.
 pub(crate) const AUCTIONEERS: u32 = 3;
 
 impl Asset {
@@ -54,12 +54,12 @@ impl Asset {
         self.id.parse().expect("a token id")
     }
 
-    /// So many whole units in the smallest one.
+    /// Converts whole tokens to the token's smallest unit.
     pub(crate) fn units(&self, whole: u128) -> u128 {
         whole * 10_u128.pow(self.decimals)
     }
 
-    /// What this amount is worth in another asset. `None` if that is too large to count.
+    /// Converts `amount` to its value in the asset `to`, or returns `None` on overflow.
     pub(crate) fn convert(&self, amount: u128, to: &Self) -> Option<u128> {
         let up = 10_u128.pow(to.decimals.saturating_sub(self.decimals));
         let down = 10_u128.pow(self.decimals.saturating_sub(to.decimals));
@@ -67,7 +67,7 @@ impl Asset {
         Some(cents / to.cents / down)
     }
 
-    /// An amount for people.
+    /// Formats an amount as whole tokens, followed by the symbol.
     pub(crate) fn show(&self, amount: u128) -> String {
         let whole = amount as f64 / 10_f64.powi(self.decimals.cast_signed());
         format!("{whole:.4} {}", self.symbol)
@@ -78,7 +78,7 @@ impl Asset {
     }
 }
 
-/// The auction's rules: the live contract's fee, and its windows.
+/// Returns the auction's configuration: the live contract's fee and the default timings.
 pub(crate) fn rules() -> Config {
     let account = |name: &str| -> AccountId { name.parse().expect("an account") };
     Config {
@@ -87,7 +87,7 @@ pub(crate) fn rules() -> Config {
     }
 }
 
-/// The wallet of one of [`ACCOUNTS`]. In a demonstration, everybody may know its secret.
+/// Derives the demo wallet named `who`. Anybody who knows the network name can derive its key.
 pub(crate) fn wallet(network: &str, who: &str) -> Wallet {
     Wallet::from_secret(UniqueId::from(network).derive(who).as_bytes())
 }
@@ -97,12 +97,12 @@ pub(crate) fn now_ms() -> u64 {
     since.map_or(0, |since| since.as_millis() as u64)
 }
 
-/// What a wallet signs, valid for a minute.
+/// Builds a payload for `wallet` that is valid for one minute.
 pub(crate) fn payload(wallet: &Wallet, intents: Vec<Intent>) -> Payload {
     payload_for(wallet, intents, 60_000)
 }
 
-/// What a wallet signs, valid for so long.
+/// Builds a payload for `wallet` with a fresh nonce, valid for `valid_ms`.
 pub(crate) fn payload_for(wallet: &Wallet, intents: Vec<Intent>, valid_ms: u64) -> Payload {
     let deadline = Deadline::from_millis(now_ms().saturating_add(valid_ms));
     let mut random = [0; 15];

@@ -1,4 +1,4 @@
-//! What nodes tell each other on streams.
+//! The streams between users, solvers and auctioneers, and their message types.
 
 use {
     near_intents_core::{
@@ -8,56 +8,56 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// A user wants an intent carried out.
+/// A user's request to execute an intent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order {
-    /// The signed intent, as JSON. It is not checked yet.
+    /// The signed intent as JSON, not yet verified.
     pub(crate) signed: String,
     pub(crate) terms: Terms,
 }
 
-/// An intent waits for quotes. Solvers can select by every field.
+/// Announces an intent that is waiting for quotes. Solvers can filter on any field.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Open {
     /// The first token that the user gives.
     pub(crate) give: String,
-    /// How much of it, in its smallest unit.
+    /// The amount of `give`, in its smallest unit.
     pub(crate) amount: f64,
     /// The first token that the user gets.
     pub(crate) get: String,
-    /// The intent's hash, to name in a [`Bid`].
+    /// The intent's hash, which a [`Bid`] refers to.
     pub(crate) intent: Hash,
-    /// The signed intent, as JSON. Whoever bids checks it.
+    /// The signed intent as JSON. Solvers must verify it before bidding.
     pub(crate) signed: String,
 }
 
-/// A user asks for quotes before he signs. Solvers can select by every field.
+/// Announces a quote request from a user who has not signed yet. Solvers can filter on any field.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Ask {
     /// The token that the user gives.
     pub(crate) give: String,
     /// The token that the user gets.
     pub(crate) get: String,
-    /// Whether `amount` is what the user gives, and not what he gets.
+    /// `true` if `amount` refers to `give`, and `false` if it refers to `get`.
     pub(crate) is_given: bool,
-    /// What the solver has to sign, in the token's smallest unit, as decimal text.
+    /// The amount that the solver must sign, in the token's smallest unit, as a decimal string.
     pub(crate) amount: String,
     /// How long the quote has to be valid.
     pub(crate) min_deadline_ms: u64,
-    /// The request's id, to name in a [`Bid`].
+    /// The request's id, which a [`Bid`] refers to.
     pub(crate) request: Hash,
 }
 
-/// A solver wants to trade with an intent, or with whoever asked.
+/// A solver's quote for an intent or a quote request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Bid {
     /// The intent's hash or the request's id.
     pub(crate) intent: Hash,
-    /// The solver's half, as JSON. It is not checked yet.
+    /// The solver's signed half of the trade as JSON, not yet verified.
     pub(crate) signed: String,
 }
 
-/// Something became of an intent.
+/// Reports the status of an intent to users.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Update {
     pub(crate) intent: Hash,
@@ -71,7 +71,7 @@ mosaik::stream! { pub(crate) Bids = Bid, "near-intents.bids" }
 mosaik::stream! { pub(crate) Updates = Update, "near-intents.updates" }
 
 impl Ask {
-    /// `None` if no solver could sign the amount.
+    /// Builds the announcement of `request`. Returns `None` if adding the fee overflows the amount.
     pub(crate) fn new(request: &Request, fee: Fee) -> Option<Self> {
         let (is_given, amount) = match request.solver_amount(fee)? {
             Exact::In(amount) => (true, amount),

@@ -1,7 +1,7 @@
-//! [`Meter`]: what happens in the auction, as metrics.
+//! [`Meter`]: the auction's metrics.
 //!
-//! Every member measures the same, in the group's committed time. What one node alone sees is
-//! counted where it happens, by the functions below.
+//! Auction events are measured in the group's committed time, so all members record the same
+//! values. The free functions record events that are local to one node.
 
 use {
     crate::machine::Machine,
@@ -15,14 +15,15 @@ use {
     tokio::sync::broadcast::error::RecvError,
 };
 
-/// When what is open was opened, in the group's time. As bounded as the auction is.
+/// Tracks when each open request or intent was accepted, to measure latencies. The auction's limits
+/// bound its size.
 #[derive(Default)]
 pub(crate) struct Meter {
     opened: HashMap<Hash, u64>,
 }
 
 impl Meter {
-    /// After a command brought this about.
+    /// Records the metrics for an event of the command that was just applied.
     pub(crate) fn count(&mut self, event: &Event, auction: &Auction) {
         let now_ms = auction.now_ms();
         match event {
@@ -97,7 +98,8 @@ fn progressed(settlement: &Settlement, now_ms: u64) {
     }
 }
 
-/// How much more the user gets than he asked for. `None` without a solver or for several tokens.
+/// Returns the counterparty's bonus as a percentage of the amount that the user asked for. Returns
+/// `None` unless the settlement has two parties and the user buys one token.
 fn improvement(settlement: &Settlement) -> Option<f64> {
     let [user, other] = &settlement.members[..] else {
         return None;
@@ -111,7 +113,7 @@ fn improvement(settlement: &Settlement) -> Option<f64> {
     Some(gifts.get(token) as f64 / asked as f64 * 100.0)
 }
 
-/// Counts a message that arrived at this node, and whether it was known.
+/// Counts a message received by this node, and also a duplicate if `is_known`.
 pub(crate) fn received(is_known: bool) {
     counter!("near_intents_received_total").increment(1);
     if is_known {
@@ -119,12 +121,12 @@ pub(crate) fn received(is_known: bool) {
     }
 }
 
-/// Counts a message that had no effect, because the group had no leader or too much to do.
+/// Counts a message that failed, for example because the group was leaderless or overloaded.
 pub(crate) fn ineffective() {
     counter!("near_intents_ineffective_total").increment(1);
 }
 
-/// Counts an answer of a gateway, by its HTTP status.
+/// Counts a gateway response by its HTTP status.
 pub(crate) fn answered(status: u16) {
     counter!("near_intents_gateway_answers_total", "status" => status.to_string()).increment(1);
 }
@@ -137,7 +139,7 @@ pub(crate) fn failed(code: i32) {
 /// Measures how long the group is without a leader, and counts members whose state differs, until
 /// the group ends.
 pub(crate) async fn watch(group: Group<Machine>) {
-    // So that an alarm can tell zero from a node that does not measure.
+    // Register the counters at zero, so that alerts can distinguish zero from missing data.
     counter!("near_intents_invariant_violations_total").increment(0);
     counter!("near_intents_replica_digest_mismatch_total").increment(0);
     let mut events = group.events();
@@ -158,7 +160,7 @@ pub(crate) async fn watch(group: Group<Machine>) {
                 eprintln!("the state of {peer} differs from this node's at command {index}");
             }
             Ok(GroupEvent::Left | GroupEvent::Halted(_)) | Err(RecvError::Closed) => return,
-            // Whoever leads now is told with the next change.
+            // After missed events, the next `Leader` event brings this task up to date.
             Ok(_) | Err(RecvError::Lagged(_)) => {}
         }
     }

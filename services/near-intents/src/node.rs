@@ -1,4 +1,4 @@
-//! [`Node`]: where a process takes part, and how it is set up.
+//! [`Node`]: the options for joining the network and the auction's group.
 
 use {
     crate::{Failure, file, machine::Machine, market},
@@ -6,19 +6,19 @@ use {
     std::{net::SocketAddr, num::NonZero, path::PathBuf},
 };
 
-/// The settings that every role has.
+/// The command-line options common to all roles.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Node {
-    /// The network's name. Nodes with the same one find each other.
+    /// The network's name. Nodes that use the same name discover each other.
     pub(crate) network: String,
     /// How far the network reaches: isolated, local, lan or internet.
     #[arg(long, default_value = "local")]
     preset: Preset,
-    /// Where to keep this node's identity and its log. Without it, both are lost with the process.
+    /// The directory for this node's identity and log. Without it, both are lost on exit.
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// A file whose content only members of the auction's group know. Without it, everybody who knows
-    /// the network's name can become a member.
+    /// A file containing the secret of the auction's group. Without it, anybody who knows the
+    /// network's name can join the group.
     #[arg(long, value_name = "FILE")]
     group_secret: Option<PathBuf>,
     /// Serve Prometheus metrics at this address.
@@ -26,7 +26,7 @@ pub(crate) struct Node {
     metrics: Option<SocketAddr>,
 }
 
-/// A group secret that can be guessed is none.
+/// The minimum length of the group secret, to prevent guessing.
 const MIN_SECRET_BYTES: usize = 16;
 /// How often, in commands, members compare their states.
 const DIGEST_INTERVAL: NonZero<u64> = NonZero::new(10_000).expect("not zero");
@@ -40,7 +40,7 @@ impl Node {
         if let Some(directory) = &self.data_dir {
             builder = builder.with_data_dir(directory);
         }
-        // Boxed, because starting a node takes much more memory than the rest of any role.
+        // Box this future, because it is much larger than the rest of any role's future.
         Ok(Box::pin(builder.build()).await?)
     }
 
@@ -50,7 +50,7 @@ impl Node {
         network: &Network,
         machine: Machine,
     ) -> Result<Group<Machine>, Failure> {
-        // Nobody founds the group without the others: it forms once.
+        // Require all auctioneers for bootstrapping, so that the group cannot form twice.
         let consensus = ConsensusConfig::builder()
             .with_min_voters(market::AUCTIONEERS)
             .with_digest_interval(Some(DIGEST_INTERVAL))

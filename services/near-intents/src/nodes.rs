@@ -1,4 +1,4 @@
-//! [`Nodes`]: other roles of this program, each in a process of its own.
+//! [`Nodes`]: runs roles of this program as child processes.
 
 use {
     crate::Failure,
@@ -10,38 +10,38 @@ use {
     },
 };
 
-/// Processes of one network, and what they say.
+/// The child processes of one network.
 pub(crate) struct Nodes {
     network: String,
     processes: Vec<(String, Child)>,
-    say: SyncSender<Said>,
+    sender: SyncSender<OutputLine>,
 }
 
-/// Which process said it, and a line or the end.
-pub(crate) type Said = (usize, Option<String>);
+/// A child's index and one line of its output, or `None` at the end of its output.
+pub(crate) type OutputLine = (usize, Option<String>);
 
 impl Nodes {
-    /// No processes yet. What they will say comes out of the receiver.
-    pub(crate) fn new() -> (Self, Receiver<Said>) {
-        let (say, said) = sync_channel(1000);
+    /// Creates an empty set of processes, and the receiver for their output.
+    pub(crate) fn new() -> (Self, Receiver<OutputLine>) {
+        let (sender, receiver) = sync_channel(1000);
         let network = format!("near-intents-{}", std::process::id());
         let processes = Vec::new();
         (
             Self {
                 network,
                 processes,
-                say,
+                sender,
             },
-            said,
+            receiver,
         )
     }
 
-    /// What a process is called.
+    /// Returns the display name of a process.
     pub(crate) fn title(&self, node: usize) -> &str {
         &self.processes[node].0
     }
 
-    /// Ends a process without warning. Another one can have its data directory afterwards.
+    /// Kills a process and waits for it to exit, so that its data directory can be reused.
     pub(crate) fn kill(&mut self, node: usize) -> Result<(), Failure> {
         let (_, process) = &mut self.processes[node];
         process.kill()?;
@@ -49,7 +49,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Starts this program in another role.
+    /// Spawns this program with the subcommand and arguments in `role`. Returns the child's index.
     pub(crate) fn start(&mut self, title: &str, role: &[&str]) -> Result<usize, Failure> {
         let (role, rest) = role.split_first().ok_or("no role")?;
         let mut child = Command::new(std::env::current_exe()?)
@@ -59,15 +59,15 @@ impl Nodes {
             .stdout(Stdio::piped())
             .spawn()?;
         let output = child.stdout.take().ok_or("no output")?;
-        let (node, say) = (self.processes.len(), self.say.clone());
+        let (node, sender) = (self.processes.len(), self.sender.clone());
         thread::spawn(move || {
             let lines = BufReader::new(output)
                 .lines()
                 .map_while(Result::ok)
                 .map(Some);
             for line in lines.chain([None]) {
-                // Nobody listens once the demonstration has ended.
-                if say.send((node, line)).is_err() {
+                // The receiver is dropped when the run ends.
+                if sender.send((node, line)).is_err() {
                     return;
                 }
             }
@@ -76,7 +76,7 @@ impl Nodes {
         Ok(node)
     }
 
-    /// Waits for a process to end, and fails if it did.
+    /// Waits for a process to exit, and fails unless it exited successfully.
     pub(crate) fn wait(&mut self, node: usize) -> Result<(), Failure> {
         let (title, child) = &mut self.processes[node];
         if child.wait()?.success() {
@@ -87,7 +87,7 @@ impl Nodes {
     }
 }
 
-/// The end of its input tells a node that it may go.
+/// Closes each child's standard input, which makes it exit, and waits for all of them.
 impl Drop for Nodes {
     fn drop(&mut self) {
         for (_, child) in &mut self.processes {
@@ -95,7 +95,7 @@ impl Drop for Nodes {
         }
         for (title, child) in &mut self.processes {
             if let Err(why) = child.wait() {
-                eprintln!("{title} is left behind: {why}");
+                eprintln!("failed to wait for {title}: {why}");
             }
         }
     }

@@ -1,10 +1,10 @@
-//! A relayer: submits what was matched to the verifier, and reports what happens there.
+//! The relayer role: submits settlements to the verifier and reports the results to the auction.
 //!
-//! Of several relayers, one submits. If it does not prolong its lease, another takes over, which may
-//! submit something once more; the nonces in it make that harmless.
+//! Only the relayer that holds the lease submits. If it fails to renew the lease, another takes
+//! over and may submit a settlement again, which the nonces make harmless.
 //!
-//! In the demonstration a relayer is the verifier itself: a ledger of its own, which checks every
-//! signature again. Those on standby do the same as the one that submits.
+//! In the demo, each relayer simulates the verifier with its own ledger and verifies every
+//! signature again. Standby relayers replay the executed settlements to keep their ledgers in sync.
 
 use {
     crate::{
@@ -21,18 +21,19 @@ use {
     std::time::Duration,
 };
 
-/// How often to look for settlements.
-const PAUSE: Duration = Duration::from_millis(20);
-/// How often to look whether the relayer that submits is still there.
-const STANDBY: Duration = Duration::from_millis(500);
+/// How often to poll for new settlements.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a standby relayer tries to acquire the lease.
+const STANDBY_INTERVAL: Duration = Duration::from_millis(500);
 /// How many settlements to read at once.
-const PAGE: usize = 100;
-/// How long the group may be without a leader.
-const PATIENCE: Duration = Duration::from_mins(1);
-/// What everybody has of each token at first, in whole units.
+const PAGE_SIZE: usize = 100;
+/// How long a command is retried before the relayer fails.
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
+/// Each account's initial balance of each token, in whole tokens.
 const DEPOSIT: u128 = 1_000_000;
 
-/// Submits so many settlements, then compares both ledgers. Without a number, it never ends.
+/// Processes the given number of settlements, then compares the auction's ledger with the
+/// verifier's. Runs indefinitely if `settlements` is `None`.
 pub(crate) async fn run(
     node: &Node,
     settlements: Option<u64>,
@@ -50,9 +51,9 @@ pub(crate) async fn run(
     let me = Hash(*UniqueId::random().as_bytes());
     let mut next = 0;
     while settlements.is_none_or(|settlements| next < settlements) {
-        let question = Question::Settlements(next, PAGE);
+        let question = Question::Settlements(next, PAGE_SIZE);
         let Reply::Settlements(matched) = council::ask(&group, question, Weak).await? else {
-            return Err("not an answer".into());
+            return Err("unexpected reply to a query".into());
         };
         let is_done = matched
             .iter()
@@ -60,7 +61,7 @@ pub(crate) async fn run(
         let may_submit = is_done || may_submit(&group, me).await?;
         for settlement in matched {
             if settlement.progress.is_final() {
-                follow(&mut chain, &settlement)?;
+                replay(&mut chain, &settlement)?;
             } else if may_submit {
                 let progress = submit(&mut chain, &settlement, market::now_ms());
                 println!("{}", describe(node, &settlement, &progress));
@@ -68,21 +69,22 @@ pub(crate) async fn run(
                     settlement: settlement.id,
                     progress,
                 };
-                council::insist(&group, command, PATIENCE).await?;
+                council::execute(&group, command, COMMAND_TIMEOUT).await?;
             } else {
-                tokio::time::sleep(STANDBY).await;
+                tokio::time::sleep(STANDBY_INTERVAL).await;
                 break;
             }
             next = settlement.index + 1;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     audit(accounts, &group, &chain).await?;
     network.close().await;
     Ok(())
 }
 
-/// Gives everybody something to trade, at the verifier and then, as its news, in the auction.
+/// Funds `accounts` in a new verifier ledger, which it returns, and reports the deposits to the
+/// auction.
 async fn deposit(accounts: &[AccountId], group: &Group<Machine>) -> Result<Ledger, Failure> {
     let rules = market::rules();
     let mut chain = Ledger::new(rules.contract, rules.collector, rules.fee, Salt::default());
@@ -98,32 +100,32 @@ async fn deposit(accounts: &[AccountId], group: &Group<Machine>) -> Result<Ledge
             amount,
         };
         let command = Command::Observe { position, news };
-        council::insist(group, command, PATIENCE).await?;
+        council::execute(group, command, COMMAND_TIMEOUT).await?;
     }
     Ok(chain)
 }
 
-/// Whether this relayer is the one that submits at the moment.
+/// Tries to acquire or renew the lease, and returns whether this relayer holds it.
 async fn may_submit(group: &Group<Machine>, me: Hash) -> Result<bool, Failure> {
-    council::insist(group, Command::Lease { relayer: me }, PATIENCE).await?;
+    council::execute(group, Command::Lease { relayer: me }, COMMAND_TIMEOUT).await?;
     match council::ask(group, Question::Relayer, Weak).await? {
         Reply::Relayer(holder) => Ok(holder == Some(me)),
-        _ => Err("not an answer".into()),
+        _ => Err("unexpected reply to a query".into()),
     }
 }
 
-/// Does on this relayer's verifier what another one has submitted.
-fn follow(chain: &mut Ledger, settlement: &Settlement) -> Result<(), Failure> {
+/// Replays a settlement that another relayer executed on this relayer's verifier ledger.
+fn replay(chain: &mut Ledger, settlement: &Settlement) -> Result<(), Failure> {
     let Progress::Settled(_) = settlement.progress else {
         return Ok(());
     };
     match submit(chain, settlement, settlement.matched_ms) {
         Progress::Settled(_) => Ok(()),
-        other => Err(format!("settlement {} is settled, but: {other:?}", settlement.index).into()),
+        other => Err(format!("cannot replay settlement {}: {other:?}", settlement.index).into()),
     }
 }
 
-/// Has the verifier execute a settlement. It takes nobody's word and checks the signatures.
+/// Executes a settlement on the verifier ledger, verifying all signatures as the contract would.
 fn submit(chain: &mut Ledger, settlement: &Settlement, now_ms: u64) -> Progress {
     let members = settlement
         .members
@@ -136,7 +138,7 @@ fn submit(chain: &mut Ledger, settlement: &Settlement, now_ms: u64) -> Progress 
     }
 }
 
-/// Who traded what with whom, for people.
+/// Formats a one-line summary of a settlement.
 fn describe(node: &Node, settlement: &Settlement, progress: &Progress) -> String {
     let [user, other] = &settlement.members[..] else {
         return format!("{}: {progress:?}", settlement.id);
@@ -185,10 +187,10 @@ async fn audit(
         let Reply::Balances(balances) =
             council::ask(group, Question::Balances(account.clone()), Strong).await?
         else {
-            return Err("not an answer".into());
+            return Err("unexpected reply to a query".into());
         };
         if balances != chain.balances(account) {
-            return Err(format!("auctioneers and verifier disagree on what {account} has").into());
+            return Err(format!("auction and verifier balances differ for {account}").into());
         }
     }
     for asset in ASSETS {
@@ -205,7 +207,7 @@ async fn audit(
         council::ask(group, Question::AddsUp, Strong).await?,
         Reply::AddsUp(true)
     ) {
-        return Err("the auction does not add up".into());
+        return Err("the auction's balances do not match its deposits".into());
     }
     println!("all balances add up");
     Ok(())

@@ -1,4 +1,4 @@
-//! A solver: trades with users at its own price.
+//! The demo solver role: bids at the market's fixed prices, minus a margin.
 
 use {
     crate::{
@@ -18,11 +18,11 @@ use {
     },
 };
 
-/// What a solver keeps of a trade, in hundredths of a percent, and what it trades in.
+/// A solver's margins in basis points, and its filter for intents and requests.
 struct Strategy {
     margin: u128,
     margin_for_ether: u128,
-    sees: Criteria,
+    filter: Criteria,
 }
 
 fn strategy(name: &str) -> Result<Strategy, Failure> {
@@ -30,24 +30,24 @@ fn strategy(name: &str) -> Result<Strategy, Failure> {
         "north" => Ok(Strategy {
             margin: 10,
             margin_for_ether: 30,
-            sees: Criteria::default(),
+            filter: Criteria::default(),
         }),
-        // Only hears of those who pay in dollars.
+        // This solver subscribes only to trades in which the user pays USDC.
         "south" => Ok(Strategy {
             margin: 20,
             margin_for_ether: 15,
-            sees: Criteria::field("give").eq(market::ASSETS[0].token().as_str()),
+            filter: Criteria::field("give").eq(market::ASSETS[0].token().as_str()),
         }),
-        other => Err(format!("there is no solver {other}").into()),
+        other => Err(format!("unknown solver `{other}`: expected north or south").into()),
     }
 }
 
 /// How many bids are remembered, to repeat them when an intent is announced again.
-const MEMORY: usize = 1000;
-/// How long after a bid it is not repeated.
-const PAUSE: Duration = Duration::from_millis(500);
-/// How much longer than it has to a quote is valid, for clocks that differ.
-const SPARE_MS: u64 = 5000;
+const MAX_CACHED_BIDS: usize = 1000;
+/// The minimum interval before the same bid is sent again.
+const RESEND_INTERVAL: Duration = Duration::from_millis(500);
+/// Extra validity added to a quote to tolerate clock skew.
+const CLOCK_SKEW_MS: u64 = 5000;
 
 /// Bids until the network closes.
 pub(crate) async fn run(node: &Node, who: &str) -> Result<(), Failure> {
@@ -57,19 +57,19 @@ pub(crate) async fn run(node: &Node, who: &str) -> Result<(), Failure> {
     let wallet = market::wallet(&node.network, who);
     let opened = network.streams().consumer::<Open>();
     let opened = opened.with_stream_id("near-intents.open");
-    let mut opened = opened.with_criteria(strategy.sees.clone()).build();
+    let mut opened = opened.with_criteria(strategy.filter.clone()).build();
     let asked = network.streams().consumer::<Ask>();
     let asked = asked.with_stream_id("near-intents.asks");
-    let mut asked = asked.with_criteria(strategy.sees.clone()).build();
+    let mut asked = asked.with_criteria(strategy.filter.clone()).build();
     let mut bids = Bids::producer(&network);
-    let mut memory = Memory::default();
+    let mut cache = BidCache::default();
     loop {
         let bid = tokio::select! {
             Some(open) = opened.next() => {
-                memory.bid(open.intent, || bid(&wallet, &strategy, &open))?
+                cache.bid(open.intent, || bid(&wallet, &strategy, &open))?
             }
             Some(ask) = asked.next() => {
-                memory.bid(ask.request, || Ok(quote(&wallet, &strategy, &ask)))?
+                cache.bid(ask.request, || Ok(quote(&wallet, &strategy, &ask)))?
             }
             else => return Ok(()),
         };
@@ -79,29 +79,30 @@ pub(crate) async fn run(node: &Node, who: &str) -> Result<(), Failure> {
     }
 }
 
-/// The bids that were made, and when.
+/// Recent bids by subject, with the time when each was last sent.
 #[derive(Default)]
-struct Memory(VecDeque<(Hash, Instant, Option<Bid>)>);
+struct BidCache(VecDeque<(Hash, Instant, Option<Bid>)>);
 
-impl Memory {
-    /// The bid to send now, if there is one.
+impl BidCache {
+    /// Returns the bid to send for `subject` now, if any, calling `make` only for a new subject.
     ///
-    /// Every auctioneer announces what is open. Announced again later, it lacks the bid: that is
-    /// repeated, because a second signature would be a second bid.
+    /// Every auctioneer announces each subject, so duplicates within `RESEND_INTERVAL` are ignored.
+    /// A later announcement suggests that the bid was lost. The cached bid is then resent, because
+    /// signing again would create a second bid.
     fn bid(
         &mut self,
         subject: Hash,
         make: impl FnOnce() -> Result<Option<Bid>, Failure>,
     ) -> Result<Option<Bid>, Failure> {
         match self.0.iter_mut().find(|(known, ..)| *known == subject) {
-            Some((_, sent, _)) if sent.elapsed() < PAUSE => Ok(None),
+            Some((_, sent, _)) if sent.elapsed() < RESEND_INTERVAL => Ok(None),
             Some((_, sent, bid)) => {
                 *sent = Instant::now();
                 Ok(bid.clone())
             }
             None => {
                 let bid = make()?;
-                if self.0.len() == MEMORY {
+                if self.0.len() == MAX_CACHED_BIDS {
                     self.0.pop_front();
                 }
                 self.0.push_back((subject, Instant::now(), bid.clone()));
@@ -112,13 +113,13 @@ impl Memory {
 }
 
 impl Strategy {
-    /// What this solver gives for an amount.
+    /// Returns how much of `to` the solver pays for `amount` of `from`.
     fn gives(&self, amount: u128, from: &Asset, to: &Asset) -> Option<u128> {
         let price = from.convert(amount, to)?;
         Some(price - price / 10_000 * self.margin(to))
     }
 
-    /// What this solver takes for an amount.
+    /// Returns how much of `from` the solver charges for `amount` of `to`.
     fn takes(&self, amount: u128, from: &Asset, to: &Asset) -> Option<u128> {
         let price = to.convert(amount, from)?;
         price.checked_add(price / 10_000 * self.margin(to) + 1)
@@ -133,8 +134,8 @@ impl Strategy {
     }
 }
 
-/// The solver's half of a trade, or none if it does not want it: the intent is not readable, or asks
-/// for more than the solver gives.
+/// Signs a bid for an open intent. Returns `None` if the intent is invalid, trades an unknown
+/// token, or asks for more than the solver pays.
 fn bid(wallet: &Wallet, strategy: &Strategy, open: &Open) -> Result<Option<Bid>, Failure> {
     let Ok(intent) = Verified::from_json(&open.signed) else {
         return Ok(None);
@@ -174,7 +175,7 @@ fn bid(wallet: &Wallet, strategy: &Strategy, open: &Open) -> Result<Option<Bid>,
     }))
 }
 
-/// The solver's offer to somebody who has not signed yet, or none if it does not trade in this.
+/// Signs a quote for a request. Returns `None` if a token is unknown or the amount is invalid.
 fn quote(wallet: &Wallet, strategy: &Strategy, ask: &Ask) -> Option<Bid> {
     let (give, get): (TokenId, TokenId) = (ask.give.parse().ok()?, ask.get.parse().ok()?);
     let (from, to) = (Asset::of(&give)?, Asset::of(&get)?);
@@ -187,7 +188,7 @@ fn quote(wallet: &Wallet, strategy: &Strategy, ask: &Ask) -> Option<Bid> {
     let mut diff = Deltas::default();
     diff.add(&give, i128::try_from(takes).ok()?)?;
     diff.add(&get, i128::try_from(gives).ok()?.checked_neg()?)?;
-    let valid_ms = ask.min_deadline_ms.saturating_add(SPARE_MS);
+    let valid_ms = ask.min_deadline_ms.saturating_add(CLOCK_SKEW_MS);
     let payload = market::payload_for(wallet, vec![Intent::TokenDiff { diff }], valid_ms);
     Some(Bid {
         intent: ask.request,

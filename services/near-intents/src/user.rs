@@ -1,4 +1,4 @@
-//! A user: wants three swaps, one after the other.
+//! The demo user role: makes three swaps in sequence.
 
 use {
     crate::{
@@ -18,17 +18,17 @@ use {
     std::time::{Duration, Instant},
 };
 
-/// From, to, and how many whole units to give.
+/// The swaps as `(asset sold, asset bought, whole tokens sold)`.
 pub(crate) const SWAPS: [(&Asset, &Asset, u128); 3] = [
     (&ASSETS[0], &ASSETS[1], 100),
     (&ASSETS[0], &ASSETS[2], 600),
     (&ASSETS[1], &ASSETS[3], 50),
 ];
 
-/// When to ask again.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long to wait for an update before resending the order.
+const RESEND_DELAY: Duration = Duration::from_secs(1);
 
-/// Makes the swaps, once or again and again.
+/// Makes the swaps, and repeats them indefinitely if `again` is set.
 pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
     let network = node.join().await?;
     network.discovery().add_tags("user");
@@ -47,7 +47,7 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
         .take(SWAPS.len().saturating_mul(times))
     {
         let gives = from.units(whole);
-        // At worst one percent less than the price.
+        // Accept up to 1% slippage.
         let price = from.convert(gives, to).ok_or("an amount is too large")?;
         let gets = price / 100 * 99;
         let mut diff = Deltas::default();
@@ -66,9 +66,9 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
         orders.send(order.clone()).await?;
         let mut matched = None;
         loop {
-            let update = tokio::time::timeout(PATIENCE, updates.next()).await;
+            let update = tokio::time::timeout(RESEND_DELAY, updates.next()).await;
             match update {
-                // Whoever had the order may be gone. It counts once, however often it is sent.
+                // The auctioneer that had the order may have crashed. Resending is idempotent.
                 Err(_) => orders.send(order.clone()).await?,
                 Ok(None) => return Err("the network is closed".into()),
                 Ok(Some(update)) if update.intent != hash => {}
@@ -86,7 +86,7 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
                         ..
                     } => return Err(why.into()),
                     // The relayer has not reported the deposit yet.
-                    Status::Refused(Refusal::Balance) => tokio::time::sleep(PATIENCE / 4).await,
+                    Status::Refused(Refusal::Balance) => tokio::time::sleep(RESEND_DELAY / 4).await,
                     Status::Refused(why) => return Err(why.into()),
                     _ => {}
                 },

@@ -13,7 +13,7 @@ pub struct Fee(u32);
 
 /// The error for a fee of 100% or more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a fee is less than {} pips", Fee::WHOLE)]
+#[error("the fee must be less than {} pips", Fee::WHOLE)]
 pub struct TooHigh;
 
 impl Fee {

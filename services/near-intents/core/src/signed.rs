@@ -112,7 +112,7 @@ impl Signed {
 
     /// Returns the message as JSON, in the format that the verifier contract accepts.
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("text and numbers can be written")
+        serde_json::to_string(self).expect("serialization cannot fail")
     }
 
     /// Returns the signed JSON text.

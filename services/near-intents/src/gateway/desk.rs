@@ -1,4 +1,4 @@
-//! [`Desk`]: brings what clients want to the auction, and the auction's answers back.
+//! [`Desk`]: turns client calls into auction commands and queries.
 
 use {
     super::guard::Client,
@@ -28,12 +28,12 @@ use {
     },
 };
 
-/// How long the group may be without a leader before clients are told to try again.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// After this long without a word, a request is looked at again.
-const SILENCE: Duration = Duration::from_secs(1);
-/// How many events a solver may be behind.
-const EVENTS: usize = 1000;
+/// How long a command is retried before the client gets an error.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a `quote` call polls the auction in case it missed a notification.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How many events a solver may lag behind before it is disconnected.
+const EVENT_CAPACITY: usize = 1000;
 
 #[derive(Clone)]
 pub(super) struct Desk(Arc<Inner>);
@@ -41,13 +41,13 @@ pub(super) struct Desk(Arc<Inner>);
 struct Inner {
     group: Group<Machine>,
     events: broadcast::Sender<Arc<Event>>,
-    /// Those who wait for quotes, by the request's id. As many as there are requests being served.
+    /// Wakes the `quote` calls in progress, keyed by request id. Each call removes its own entry.
     waiting: Mutex<HashMap<Hash, Arc<Notify>>>,
 }
 
 impl Desk {
     pub(super) fn new(group: Group<Machine>, notices: broadcast::Receiver<Notice>) -> Self {
-        let (events, _) = broadcast::channel(EVENTS);
+        let (events, _) = broadcast::channel(EVENT_CAPACITY);
         let waiting = Mutex::default();
         let desk = Self(Arc::new(Inner {
             group,
@@ -58,19 +58,19 @@ impl Desk {
         desk
     }
 
-    /// What solvers are told from now on.
+    /// Subscribes to the events for solvers.
     pub(super) fn events(&self) -> broadcast::Receiver<Arc<Event>> {
         self.0.events.subscribe()
     }
 
     async fn follow(self, mut notices: broadcast::Receiver<Notice>) {
-        // Nobody listens if no solver is connected.
-        let tell = |event| drop(self.0.events.send(Arc::new(event)));
+        // Sending fails only if no solver is connected.
+        let emit = |event| drop(self.0.events.send(Arc::new(event)));
         loop {
             match notices.recv().await {
                 Ok(Notice::Asked(request)) => {
                     if let Some(event) = Event::request(&request, market::rules().fee) {
-                        tell(event);
+                        emit(event);
                     }
                 }
                 Ok(Notice::Quoted(request)) => {
@@ -82,8 +82,8 @@ impl Desk {
                     intent,
                     quote,
                     transaction,
-                }) => tell(Event::settled(quote, intent, &transaction)),
-                // Clients look again after a while.
+                }) => emit(Event::settled(quote, intent, &transaction)),
+                // Waiting `quote` calls also poll, so they recover from missed notices.
                 Ok(Notice::Open(_) | Notice::Update(..)) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             }
@@ -96,7 +96,7 @@ impl Desk {
         waiting.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does what a wallet wants.
+    /// Executes a wallet's call and returns its JSON-RPC result.
     pub(super) async fn serve(
         &self,
         client: Client,
@@ -130,13 +130,13 @@ impl Desk {
             if !is_open || (now >= enough && !offers.is_empty()) {
                 return Ok(ask.answer(&offers, basis, fee));
             }
-            let look = if now < enough {
-                enough.min(now + SILENCE)
+            let next_poll = if now < enough {
+                enough.min(now + POLL_INTERVAL)
             } else {
-                now + SILENCE
+                now + POLL_INTERVAL
             };
-            // Either way, the state tells.
-            let _ = tokio::time::timeout_at(look, waiter.notify.notified()).await;
+            // After a notification or a timeout alike, the loop reads the offers again.
+            let _ = tokio::time::timeout_at(next_poll, waiter.notify.notified()).await;
         }
     }
 
@@ -151,7 +151,7 @@ impl Desk {
             Err(why) => return Ok(relay::published(&[], Some(&why), many)),
         };
         let hashes: Vec<_> = signed.iter().map(Signed::hash).collect();
-        // Nothing is published if one of them can not be.
+        // Verify all messages first, so that nothing is published if one is invalid.
         let verified: Result<Vec<_>, _> = signed.into_iter().map(Verified::new).collect();
         let refused = match verified {
             Ok(intents) => self.publish_each(intents, &quotes).await?,
@@ -167,7 +167,7 @@ impl Desk {
     ) -> Result<Option<Refusal>, Problem> {
         for intent in intents {
             let hash = intent.hash();
-            // Who publishes again has missed the answer.
+            // The intent was already accepted; the client is retrying after a lost response.
             if let Status::Pending | Status::Matched { .. } = self.status(hash).await? {
                 continue;
             }
@@ -185,7 +185,7 @@ impl Desk {
         Ok(None)
     }
 
-    /// Brings a solver's quote to the auction, and returns its verdict.
+    /// Submits a solver's quote. The inner result says whether the auction accepted it.
     pub(super) async fn bid(
         &self,
         request: Hash,
@@ -204,12 +204,13 @@ impl Desk {
         }
         match self.ask(Question::Knows(hash)).await? {
             Reply::Knows(true) => Ok(Ok(())),
-            // It was good when it was checked, so it came too late.
+            // The quote passed the local check, so assume that the window closed before it
+            // committed.
             _ => Ok(Err(Refusal::WindowClosed)),
         }
     }
 
-    /// The settlement with this id.
+    /// Returns the settlement with this id.
     pub(super) async fn settlement(&self, id: Hash) -> Result<Option<Box<Settlement>>, Problem> {
         match self.ask(Question::Settlement(id)).await? {
             Reply::Settlement(settlement) => Ok(settlement),
@@ -224,15 +225,15 @@ impl Desk {
         }
     }
 
-    /// Has the group decide, unless it is clear on this node that it would refuse. So what is wrong
-    /// costs the group nothing.
+    /// Checks a proposal against the local replica and commits it only if it passes, which keeps
+    /// invalid proposals out of the log.
     async fn propose(&self, proposal: Proposal) -> Result<Result<(), Refusal>, Problem> {
         match self.ask(Question::Check(proposal.clone())).await? {
             Reply::Check(Ok(())) => {}
             Reply::Check(refused) => return Ok(refused),
             _ => return Err(internal("not an answer")),
         }
-        let done = council::insist(&self.0.group, proposal.into(), PATIENCE).await;
+        let done = council::execute(&self.0.group, proposal.into(), COMMAND_TIMEOUT).await;
         done.map(Ok).map_err(internal)
     }
 
@@ -242,7 +243,7 @@ impl Desk {
     }
 }
 
-/// Longer than any window.
+/// An upper bound for `min_wait_ms`, longer than any quote window.
 const MAX_WAIT_MS: u64 = 60_000;
 
 fn internal(why: impl Into<Failure>) -> Problem {
@@ -250,7 +251,7 @@ fn internal(why: impl Into<Failure>) -> Problem {
     Problem::new(Problem::INTERNAL, message)
 }
 
-/// Somebody who waits for quotes.
+/// Registers a `quote` call for notifications until dropped.
 struct Waiter<'d> {
     desk: &'d Desk,
     request: Hash,

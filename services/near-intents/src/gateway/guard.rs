@@ -1,4 +1,4 @@
-//! [`Guard`]: who may use the gateway, and how often.
+//! [`Guard`]: API keys, rate limits and allowed origins.
 
 use {
     crate::{Failure, file},
@@ -11,34 +11,34 @@ use {
     },
 };
 
-/// Decides about requests. Without keys, all clients count as one.
+/// Authenticates and rate-limits requests. Without API keys, all clients share one rate limit.
 pub(super) struct Guard {
-    /// What each client may still do, by the hash of its key. Comparing hashes tells nobody how much
-    /// of a key he has guessed.
-    keys: Option<HashMap<[u8; 32], Allowance>>,
-    anybody: Allowance,
+    /// Each client's rate limiter, by the hash of its API key. Comparing hashes keeps timing from
+    /// revealing how much of a guessed key is correct.
+    keys: Option<HashMap<[u8; 32], TokenBucket>>,
+    anybody: TokenBucket,
     origins: Vec<String>,
     rate: f64,
 }
 
-/// Whom a request is counted for.
+/// A client's identity: the hash of its API key, or all zeros if no keys are configured.
 pub(super) type Client = [u8; 32];
 
 /// Why a request is not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
-    /// It has no key, or a wrong one.
+    /// The API key is missing or unknown.
     Key,
-    /// The client asks too often.
+    /// The client exceeded its rate limit.
     Rate,
 }
 
-/// A key that can be guessed is none.
+/// The minimum length of an API key, to prevent guessing.
 const MIN_KEY_BYTES: usize = 16;
 /// How many seconds' worth of requests a client may make at once.
 const BURST_SECONDS: f64 = 2.0;
 
-/// Reads the keys of clients from a file.
+/// Reads API keys from a file, one per line, skipping blank lines and `#` comments.
 pub(super) fn read_keys(path: &Path) -> Result<Vec<String>, Failure> {
     let describe = |why: &str| format!("the API keys in {}: {why}", path.display());
     let text = file::read("the API keys", path)?;
@@ -48,57 +48,57 @@ pub(super) fn read_keys(path: &Path) -> Result<Vec<String>, Failure> {
         .map(str::to_owned)
         .collect();
     if keys.is_empty() {
-        return Err(describe("there are none").into());
+        return Err(describe("the file contains no keys").into());
     }
     if keys.iter().any(|key| key.len() < MIN_KEY_BYTES) {
-        let why = format!("one is shorter than {MIN_KEY_BYTES} characters");
+        let why = format!("a key is shorter than {MIN_KEY_BYTES} characters");
         return Err(describe(&why).into());
     }
     Ok(keys)
 }
 
-/// What a client may still do. It grows with time, up to a limit.
+/// A rate limiter that stores the time of its last refill and the tokens left. It starts full.
 #[derive(Default)]
-struct Allowance(Mutex<Option<(Instant, f64)>>);
+struct TokenBucket(Mutex<Option<(Instant, f64)>>);
 
-impl Allowance {
+impl TokenBucket {
     fn take(&self, now: Instant, rate: f64) -> bool {
         // Nothing can panic while the lock is held.
-        let mut allowance = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bucket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let most = (rate * BURST_SECONDS).max(1.0);
-        let left = allowance.map_or(most, |(then, left)| {
+        let left = bucket.map_or(most, |(then, left)| {
             let grown = now.saturating_duration_since(then).as_secs_f64() * rate;
             (left + grown).min(most)
         });
         let may = left >= 1.0;
-        *allowance = Some((now, if may { left - 1.0 } else { left }));
+        *bucket = Some((now, if may { left - 1.0 } else { left }));
         may
     }
 }
 
 impl Guard {
-    /// Lets clients with these keys make so many requests in a second, or everybody together if there
+    /// Creates a guard that allows `rate` requests per second for each key, or in total if there
     /// are no keys.
     pub(super) fn new(keys: Option<Vec<String>>, origins: Vec<String>, rate: u32) -> Self {
         let keys = keys.map(|keys| {
             let hashes = keys
                 .iter()
                 .map(|key| *blake3::hash(key.as_bytes()).as_bytes());
-            hashes.map(|hash| (hash, Allowance::default())).collect()
+            hashes.map(|hash| (hash, TokenBucket::default())).collect()
         });
         Self {
             keys,
-            anybody: Allowance::default(),
+            anybody: TokenBucket::default(),
             origins,
             rate: f64::from(rate),
         }
     }
 
-    pub(super) fn knows_clients(&self) -> bool {
+    pub(super) fn has_keys(&self) -> bool {
         self.keys.is_some()
     }
 
-    /// Counts a request of whoever has this key.
+    /// Authenticates a request by its API key and charges it to the client's rate limit.
     pub(super) fn admit(&self, key: Option<&str>, now: Instant) -> Result<Client, Denied> {
         let client = match &self.keys {
             None => Client::default(),
@@ -107,23 +107,23 @@ impl Guard {
         self.admit_again(&client, now).map(|()| client)
     }
 
-    /// Counts another request of the same client.
+    /// Charges one request to the rate limit of an authenticated client.
     pub(super) fn admit_again(&self, client: &Client, now: Instant) -> Result<(), Denied> {
-        let allowance = match &self.keys {
+        let bucket = match &self.keys {
             None => &self.anybody,
             Some(keys) => keys.get(client).ok_or(Denied::Key)?,
         };
-        if allowance.take(now, self.rate) {
+        if bucket.take(now, self.rate) {
             Ok(())
         } else {
             Err(Denied::Rate)
         }
     }
 
-    /// Whether a web page of this origin may use the gateway: one of this machine, or a named one.
+    /// Returns whether `origin` is a loopback origin or an explicitly allowed one.
     ///
-    /// Browsers say where a request comes from. Without this, every page that somebody visits could
-    /// use the gateways on his machine.
+    /// Without this check of the `Origin` header, any website could use a gateway on its visitor's
+    /// machine.
     pub(super) fn trusts(&self, origin: &str) -> bool {
         if self.origins.iter().any(|allowed| allowed == origin) {
             return true;

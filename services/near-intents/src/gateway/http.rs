@@ -1,11 +1,11 @@
-//! [`Server`]: the gateway's HTTP.
+//! [`Server`]: the gateway's HTTP server.
 //!
-//! | request | answer |
+//! | request | response |
 //! |---|---|
 //! | `POST /rpc` | JSON-RPC: `quote`, `publish_intent`, `publish_intents`, `get_status` |
 //! | `GET /ws` | the solvers' WebSocket |
-//! | `GET /settlements/<id>` | what the verifier contract's `execute_intents` takes |
-//! | `GET /` | the page for people, and `GET /state` what it shows |
+//! | `GET /settlements/<id>` | the arguments for the verifier contract's `execute_intents` |
+//! | `GET /`, `GET /state` | the status page, and its data as JSON |
 
 use {
     super::{
@@ -44,20 +44,20 @@ use {
 
 /// How many clients may be connected.
 const MAX_CONNECTIONS: usize = 1000;
-/// How many more are told that there are too many. Others are disconnected.
+/// How many connections beyond `MAX_CONNECTIONS` get a 503 response. Any more are just closed.
 const MAX_REFUSALS: usize = 100;
-/// The longest request, in bytes.
+/// The maximum size of a request body, in bytes.
 const MAX_BODY: usize = 512 * 1024;
-/// How much of a longer one is read, in bytes.
-const MAX_FORGOTTEN: usize = 16 * MAX_BODY;
-/// The longest head of a request, in bytes.
-const MAX_HEAD: usize = 16 * 1024;
-/// How long a client may take to send a head, or do nothing.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many bytes of an oversized body are read before responding.
+const MAX_DRAINED_BYTES: usize = 16 * MAX_BODY;
+/// The maximum size of the request line and headers, in bytes.
+const MAX_HEADER_BYTES: usize = 16 * 1024;
+/// How long a client may stay idle or take to send its headers.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client may take to send a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to wait when no connection can be accepted, because there are too many files for example.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The delay after `accept` fails, for example because the process has too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 type Answer = Response<Full<Bytes>>;
 
@@ -75,38 +75,38 @@ impl Server {
         Self(Arc::new(Inner { desk, guard, page }))
     }
 
-    /// Serves whoever connects.
+    /// Accepts and serves connections forever.
     pub(super) async fn serve(self, listener: TcpListener) {
-        let seats = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
         loop {
             let stream = match listener.accept().await {
                 Ok((stream, _)) => stream,
                 Err(why) => {
-                    eprintln!("a client could not connect: {why}");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    eprintln!("failed to accept a connection: {why}");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     continue;
                 }
             };
-            if let Ok(seat) = Arc::clone(&seats).try_acquire_owned() {
-                tokio::spawn(self.clone().connection(stream, Arc::new(seat)));
-            } else if let Ok(seat) = Arc::clone(&refusals).try_acquire_owned() {
-                tokio::spawn(refuse(stream, seat));
+            if let Ok(permit) = Arc::clone(&permits).try_acquire_owned() {
+                tokio::spawn(self.clone().connection(stream, Arc::new(permit)));
+            } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
+                tokio::spawn(refuse(stream, permit));
             }
         }
     }
 
-    async fn connection(self, stream: TcpStream, seat: Arc<OwnedSemaphorePermit>) {
+    async fn connection(self, stream: TcpStream, permit: Arc<OwnedSemaphorePermit>) {
         let service = service_fn(|request| {
-            let (server, seat) = (self.clone(), Arc::clone(&seat));
-            async move { Ok::<_, Infallible>(server.answer(request, seat).await) }
+            let (server, permit) = (self.clone(), Arc::clone(&permit));
+            async move { Ok::<_, Infallible>(server.answer(request, permit).await) }
         });
         let connection = builder().serve_connection(TokioIo::new(stream), service);
-        // What is wrong with a connection is the client's business.
+        // A connection error affects only this client, so it is not reported.
         let _ = connection.with_upgrades().await;
     }
 
-    async fn answer(self, request: Request<Body>, seat: Arc<OwnedSemaphorePermit>) -> Answer {
+    async fn answer(self, request: Request<Body>, permit: Arc<OwnedSemaphorePermit>) -> Answer {
         let origin = request.headers().get(header::ORIGIN).cloned();
         if let Some(origin) = &origin
             && !origin.to_str().is_ok_and(|text| self.0.guard.trusts(text))
@@ -114,7 +114,7 @@ impl Server {
             let why = "web pages of this origin may not use this gateway";
             return refusal(StatusCode::FORBIDDEN, Problem::UNAUTHORIZED, why);
         }
-        let mut answer = self.route(request, seat).await;
+        let mut answer = self.route(request, permit).await;
         meter::answered(answer.status().as_u16());
         let headers = answer.headers_mut();
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, value("nosniff"));
@@ -125,7 +125,7 @@ impl Server {
         answer
     }
 
-    async fn route(&self, request: Request<Body>, seat: Arc<OwnedSemaphorePermit>) -> Answer {
+    async fn route(&self, request: Request<Body>, permit: Arc<OwnedSemaphorePermit>) -> Answer {
         let path = request.uri().path().to_owned();
         let settlement = path.strip_prefix("/settlements/");
         let expected = match path.as_str() {
@@ -140,7 +140,7 @@ impl Server {
         if request.method() == Method::OPTIONS {
             return preflight(&expected);
         }
-        // Whoever may get something may ask what he would get.
+        // Allow HEAD wherever GET is allowed, except for the WebSocket upgrade.
         let is_head = request.method() == Method::HEAD && expected == Method::GET && path != "/ws";
         if *request.method() != expected && !is_head {
             let why = format!("{path} is for {expected}");
@@ -151,7 +151,7 @@ impl Server {
                 .insert(header::ALLOW, value(expected.as_str()));
             return answer;
         }
-        // The page's files are the same for everybody.
+        // The status page's static files need no API key.
         if let Some(file) = page::file(&path) {
             return file;
         }
@@ -162,7 +162,7 @@ impl Server {
         };
         match path.as_str() {
             "/rpc" => self.rpc(client, request).await,
-            "/ws" => self.upgrade(client, request, seat),
+            "/ws" => self.upgrade(client, request, permit),
             "/state" => match self.0.page.state().await {
                 Ok(state) => json(StatusCode::OK, state),
                 Err(why) => unavailable(&why.to_string()),
@@ -204,10 +204,10 @@ impl Server {
             Incoming::One(request) => self.call(client, request, basis).await,
             Incoming::Batch(requests) => {
                 let mut admitted = Vec::new();
-                for (place, request) in requests.into_iter().enumerate() {
-                    // The first is paid for already.
+                for (index, request) in requests.into_iter().enumerate() {
+                    // `route` has already charged the first request to the rate limit.
                     let paid =
-                        place == 0 || self.0.guard.admit_again(&client, Instant::now()).is_ok();
+                        index == 0 || self.0.guard.admit_again(&client, Instant::now()).is_ok();
                     admitted.push(if paid { request } else { request.too_many() });
                 }
                 let calls = admitted
@@ -226,7 +226,7 @@ impl Server {
         }
     }
 
-    /// Answers one request, unless it wants no answer.
+    /// Executes one JSON-RPC request and returns its response, or `None` for a notification.
     async fn call(&self, client: Client, request: rpc::Request, basis: Basis) -> Option<Value> {
         let result = match request.method.and_then(Call::try_from) {
             Ok(call) => self.0.desk.serve(client, call, basis).await,
@@ -242,7 +242,7 @@ impl Server {
         &self,
         client: Client,
         mut request: Request<Body>,
-        seat: Arc<OwnedSemaphorePermit>,
+        permit: Arc<OwnedSemaphorePermit>,
     ) -> Answer {
         let shapes = match parameter(&request, "events") {
             None => Shapes::Both,
@@ -264,12 +264,12 @@ impl Server {
         };
         let (server, upgrade) = (self.clone(), hyper::upgrade::on(&mut request));
         tokio::spawn(async move {
-            // A client that leaves before it is served needs nothing.
+            // The upgrade fails if the client has already disconnected.
             if let Ok(stream) = upgrade.await {
                 let Inner { desk, guard, .. } = &*server.0;
                 socket::serve(TokioIo::new(stream), desk, guard, client, shapes).await;
             }
-            drop(seat);
+            drop(permit);
         });
         Response::builder()
             .status(StatusCode::SWITCHING_PROTOCOLS)
@@ -300,15 +300,15 @@ fn builder() -> http1::Builder {
     let mut builder = http1::Builder::new();
     builder
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(MAX_HEAD);
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(MAX_HEADER_BYTES);
     builder
 }
 
-/// Reads a body, `None` if it is too long.
+/// Reads a request body. Returns `None` if it exceeds `MAX_BODY`.
 ///
-/// Of a body that is too long, some more is read and forgotten: most clients look at the answer only
-/// once they have sent everything.
+/// An oversized body is drained up to `MAX_DRAINED_BYTES`, because most clients read the response
+/// only after sending the whole request.
 async fn read(mut body: Body) -> Result<Option<Vec<u8>>, hyper::Error> {
     let (mut read, mut len) = (Vec::new(), 0);
     while let Some(frame) = body.frame().await {
@@ -318,15 +318,15 @@ async fn read(mut body: Body) -> Result<Option<Vec<u8>>, hyper::Error> {
         len += data.len();
         if len <= MAX_BODY {
             read.extend_from_slice(&data);
-        } else if len > MAX_FORGOTTEN {
+        } else if len > MAX_DRAINED_BYTES {
             break;
         }
     }
     Ok((len <= MAX_BODY).then_some(read))
 }
 
-/// Tells a client that there are too many.
-async fn refuse(stream: TcpStream, seat: OwnedSemaphorePermit) {
+/// Responds with 503 to a client that exceeds the connection limit.
+async fn refuse(stream: TcpStream, permit: OwnedSemaphorePermit) {
     let service = service_fn(|_: Request<Body>| async {
         let mut answer = unavailable("too many clients are connected");
         answer
@@ -335,12 +335,12 @@ async fn refuse(stream: TcpStream, seat: OwnedSemaphorePermit) {
         Ok::<_, Infallible>(answer)
     });
     let connection = builder().serve_connection(TokioIo::new(stream), service);
-    // It is refused either way.
+    // The response is best effort; the connection is closed regardless.
     let _ = tokio::time::timeout(BODY_TIMEOUT, connection).await;
-    drop(seat);
+    drop(permit);
 }
 
-/// The client's key, as the relay takes it, or as programs usually send it.
+/// Returns the API key from `x-api-key`, which the central relay uses, or from a bearer token.
 fn key(headers: &HeaderMap) -> Option<&str> {
     if let Some(key) = headers.get("x-api-key") {
         return key.to_str().ok();
@@ -350,7 +350,8 @@ fn key(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
 }
 
-/// Pages of other origins can only send this with permission.
+/// Returns whether the content type is JSON. Requiring it forces cross-origin requests through a
+/// CORS preflight.
 fn is_json(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE);
     let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
@@ -365,7 +366,7 @@ fn parameter<'r>(request: &'r Request<Body>, name: &str) -> Option<&'r str> {
     pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
-/// What a browser asks before it lets a page send JSON or a key.
+/// Builds the response to a CORS preflight request.
 fn preflight(expected: &Method) -> Answer {
     Response::builder()
         .status(StatusCode::NO_CONTENT)
@@ -398,7 +399,7 @@ fn unavailable(why: &str) -> Answer {
     refusal(StatusCode::SERVICE_UNAVAILABLE, Problem::INTERNAL, why)
 }
 
-/// Refuses a request of which nothing is known, in the form that clients of the relay read.
+/// Builds a JSON-RPC error response with a null id, for a request whose id is unknown.
 fn refusal(status: StatusCode, code: i32, why: &str) -> Answer {
     let answer = rpc::answer(&Value::Null, Err(Problem::new(code, why)));
     json(status, answer.to_string())

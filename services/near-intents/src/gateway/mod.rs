@@ -1,18 +1,18 @@
-//! The gateway: programs written for the central relay find it here, as its interface on this node.
+//! The gateway role: serves the central relay's API to existing wallets and solvers.
 //!
-//! | part | does |
+//! | module | responsibility |
 //! |---|---|
-//! | `guard` | decides who may ask, and how often |
-//! | `http` | answers requests: the relay's JSON-RPC, settlements for the verifier, the page |
-//! | `socket` | serves solvers at the relay's WebSocket |
-//! | `desk` | brings what they want to the auction |
-//! | `page` | shows people what happens |
+//! | `guard` | API keys, rate limits and allowed origins |
+//! | `http` | HTTP routes for JSON-RPC, settlements and the status page |
+//! | `socket` | WebSocket connections of solvers |
+//! | `desk` | turning client calls into auction commands and queries |
+//! | `page` | the status page |
 //!
-//! What clients say and are told is in `near_intents_core::relay`.
+//! The message formats are defined in `near_intents_core::relay`.
 //!
-//! A gateway is a member of the auction's group that never votes. It checks signatures itself, so the
-//! auctioneers need not, and keeps nothing: any number of gateways can serve one auction, and clients
-//! may change between them at any time, except that a WebSocket belongs to one.
+//! A gateway is a non-voting member of the auction's group. It verifies signatures, so the
+//! auctioneers need not. It has no state of its own apart from WebSocket sessions, so any number
+//! of gateways can serve one auction, and HTTP clients can switch between them at any time.
 
 mod desk;
 mod guard;
@@ -33,20 +33,19 @@ use {
     tokio::net::TcpListener,
 };
 
-/// How a gateway serves.
+/// The gateway's command-line options.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Settings {
-    /// The address for clients. Port 0 takes a free one
+    /// The address to listen on. Port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8645")]
     listen: SocketAddr,
-    /// A file with the API keys that clients may use, one in a line. Required for addresses that other
-    /// machines can reach
+    /// A file of accepted API keys, one per line. Required unless listening on loopback
     #[arg(long, value_name = "FILE")]
     api_keys: Option<PathBuf>,
     /// Let web pages of this origin use the gateway, such as `https://wallet.example`
     #[arg(long, value_name = "ORIGIN")]
     allow_origin: Vec<String>,
-    /// How many requests a client may make in a second
+    /// The maximum number of requests per second for each client
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
 }
@@ -59,9 +58,9 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
         settings.allow_origin.clone(),
         settings.rate,
     );
-    if !settings.listen.ip().is_loopback() && !guard.knows_clients() {
+    if !settings.listen.ip().is_loopback() && !guard.has_keys() {
         let why = format!(
-            "{} can be reached from elsewhere: name the keys of those who may use it with --api-keys",
+            "{} is not a loopback address, so --api-keys is required",
             settings.listen
         );
         return Err(why.into());
@@ -83,6 +82,6 @@ pub(crate) async fn run(node: &Node, settings: &Settings) -> Result<(), Failure>
     );
     tokio::select! {
         () = server.serve(listener) => Ok(()),
-        () = group.ended() => Err("the group has ended on this node".into()),
+        () = group.ended() => Err("the auction's group stopped on this node".into()),
     }
 }

@@ -1,7 +1,7 @@
-//! [`Page`]: shows people what happens.
+//! [`Page`]: the gateway's status page.
 //!
-//! The page loads nothing from elsewhere, and puts everything that users, solvers and the chain say
-//! into it as text, never as markup. Its content security policy would stop a script all the same.
+//! The page loads no external resources, and inserts all data from users, solvers and the chain as
+//! text, never as markup. Its content security policy is a second defence against injected scripts.
 
 use {
     crate::{
@@ -22,26 +22,26 @@ use {
     tokio::sync::Mutex,
 };
 
-/// How long a state is shown, however many people look.
-const FRESH: Duration = Duration::from_millis(250);
-/// How much of what is open is shown.
+/// How long the `/state` response is cached for all viewers.
+const CACHE_TTL: Duration = Duration::from_millis(250);
+/// How many open requests and intents are shown.
 const MAX_OPEN: usize = 50;
-/// How many quotes for the same are shown.
+/// How many quotes are shown per request or intent.
 const MAX_QUOTES: usize = 5;
 /// How many settlements are shown.
 const MAX_SETTLEMENTS: usize = 50;
 /// How many nodes are shown.
 const MAX_NODES: usize = 100;
-/// How much of a text of others is shown, in bytes.
+/// The maximum displayed length of untrusted text, in bytes.
 const MAX_TEXT: usize = 200;
-/// What a node can be, as it tells the others with a tag.
+/// The roles that nodes advertise as discovery tags.
 const ROLES: [&str; 5] = ["auctioneer", "relayer", "gateway", "solver", "user"];
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
-/// The file of the page at this path.
+/// Returns the response for the static file at `path`, if there is one.
 pub(super) fn file(path: &str) -> Option<Response<Full<Bytes>>> {
     let (kind, text) = match path {
         "/" => ("text/html", include_str!("page/index.html")),
@@ -73,12 +73,12 @@ impl Page {
         }
     }
 
-    /// What the page shows now, in JSON.
+    /// Returns the page's data as JSON, from the cache if it is fresh.
     pub(super) async fn state(&self) -> Result<Bytes, Failure> {
-        // Held while the state is read, so that it is read once for all who wait.
+        // Hold the lock during a refresh, so that concurrent callers share its result.
         let mut shown = self.shown.lock().await;
         if let Some((then, state)) = &*shown
-            && then.elapsed() < FRESH
+            && then.elapsed() < CACHE_TTL
         {
             return Ok(state.clone());
         }
@@ -99,7 +99,7 @@ impl Page {
             "now_ms": market::now_ms(),
             "group": self.members(),
             "nodes": self.nodes(),
-            "open": open.iter().map(waits).collect::<Vec<_>>(),
+            "open": open.iter().map(open_json).collect::<Vec<_>>(),
             "settlements": settlements.iter().map(settled).collect::<Vec<_>>(),
         }))
     }
@@ -149,8 +149,8 @@ fn name(peer: PeerId) -> String {
     peer.fmt_short().to_string()
 }
 
-/// A request or an intent that waits.
-fn waits(open: &Open) -> Value {
+/// Converts an open request or intent and its best quotes to JSON for the page.
+fn open_json(open: &Open) -> Value {
     let mut shown = match &open.subject {
         Subject::Request(request) => {
             let (gives, gets) = match request.amount {
@@ -182,7 +182,7 @@ fn waits(open: &Open) -> Value {
     shown
 }
 
-/// Of a signed message: what its signer gives, gifts to `user` included, and what he gets.
+/// Formats the amounts that the signer gives (including any bonus for `user`) and gets.
 fn sides(signed: &Verified, user: Option<&Payload>) -> (Vec<String>, Vec<String>) {
     let payload = signed.payload();
     let trades = payload.trades().unwrap_or_default();
@@ -229,7 +229,7 @@ fn settled(settlement: &Settlement) -> Value {
     })
 }
 
-/// What the user wrote to his trade.
+/// Returns the first memo among the message's intents, truncated for display.
 fn memo(signed: &Verified) -> Option<String> {
     let text: Value = serde_json::from_str(signed.signed().text()).ok()?;
     let mut intents = text["intents"].as_array()?.iter();

@@ -1,4 +1,4 @@
-//! Solvers at the relay's WebSocket.
+//! Serves the WebSocket connections of solvers.
 
 use {
     super::{
@@ -25,21 +25,21 @@ use {
     tokio_websockets::{CloseCode, Error, Limits, Message, ServerBuilder, WebSocketStream},
 };
 
-/// The longest message of a solver, in bytes.
+/// The maximum size of a message from a solver, in bytes.
 const MAX_MESSAGE: usize = 64 * 1024;
-/// How much of what a solver still sends is read when it is disconnected, in bytes.
+/// The maximum number of bytes read and discarded while closing a connection.
 const MAX_UNREAD: u64 = 1024 * 1024;
-/// How long a solver has to read why it is disconnected.
-const PARTING: Duration = Duration::from_secs(5);
-/// How many quotes of one solver are checked at once. No more messages are read meanwhile.
+/// How long closing a connection may take, which gives the solver time to read the reason.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of quotes in flight per connection. Reading pauses at this limit.
 const MAX_QUOTES: usize = 100;
-/// How often a silent solver is asked whether it is there.
-const PING: Duration = Duration::from_secs(20);
-/// How long a solver may be silent, or not take what it is sent.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// How often the gateway pings a solver.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+/// A solver is disconnected if it sends nothing, or blocks a write, for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The value of `sec-websocket-accept`, by [RFC 6455](https://www.rfc-editor.org/rfc/rfc6455), section
-/// 4.2. `None` if this is no client of its version.
+/// Returns the `sec-websocket-accept` value ([RFC 6455](https://www.rfc-editor.org/rfc/rfc6455),
+/// section 4.2), or `None` if the headers are not a valid version 13 handshake.
 pub(super) fn accept(headers: &HeaderMap) -> Option<String> {
     let has = |name: HeaderName, wanted: &str| {
         let values = headers.get_all(name).into_iter();
@@ -65,10 +65,10 @@ pub(super) fn accept(headers: &HeaderMap) -> Option<String> {
 
 /// Why a solver is disconnected.
 enum End {
-    /// It has left, or the connection broke.
+    /// The solver left, or the connection broke.
     Gone,
-    /// It is told why.
-    Told(CloseCode, &'static str),
+    /// The gateway closes the connection with this code and reason.
+    Close(CloseCode, &'static str),
 }
 
 impl From<Error> for End {
@@ -87,28 +87,28 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
 ) {
     let limits = Limits::default().max_payload_len(Some(MAX_MESSAGE));
     let mut socket = ServerBuilder::new().limits(limits).serve(stream);
-    if let Err(End::Told(code, why)) =
-        converse(&mut socket, desk, guard, client, Session::new(shapes)).await
+    if let Err(End::Close(code, why)) =
+        run_session(&mut socket, desk, guard, client, Session::new(shapes)).await
     {
-        // It is disconnected either way.
-        let _ = in_time(socket.send(Message::close(Some(code), why))).await;
+        // The close frame is best effort; the connection is closed regardless.
+        let _ = with_timeout(socket.send(Message::close(Some(code), why))).await;
     }
     hang_up(socket).await;
 }
 
-/// Ends a connection so that the client can read why: with something unread, closing it would take that
-/// back.
+/// Closes the connection and drains its input. Closing a TCP socket with unread data resets it,
+/// which could keep the client from reading the close reason.
 async fn hang_up<S: AsyncRead + AsyncWrite + Unpin>(mut socket: WebSocketStream<S>) {
     let end = async {
         socket.close().await.map_err(io::Error::other)?;
         let mut unread = socket.into_inner().take(MAX_UNREAD);
         tokio::io::copy(&mut unread, &mut tokio::io::sink()).await
     };
-    // The client is gone, or has had its time.
-    let _ = tokio::time::timeout(PARTING, end).await;
+    // On an error or a timeout, dropping the connection is all that is left to do.
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
 }
 
-async fn converse<S: AsyncRead + AsyncWrite + Unpin>(
+async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut WebSocketStream<S>,
     desk: &Desk,
     guard: &Guard,
@@ -118,7 +118,7 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(
     let mut events = desk.events();
     let mut quotes = JoinSet::new();
     let mut heard = Instant::now();
-    let mut pings = tokio::time::interval_at((heard + PING).into(), PING);
+    let mut pings = tokio::time::interval_at((heard + PING_INTERVAL).into(), PING_INTERVAL);
     loop {
         let messages: Vec<String> = tokio::select! {
             message = socket.next(), if quotes.len() < MAX_QUOTES => {
@@ -129,7 +129,7 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(
                 }
                 if guard.admit_again(&client, heard).is_err() {
                     let why = "too many messages: wait a second";
-                    return Err(End::Told(CloseCode::POLICY_VIOLATION, why));
+                    return Err(End::Close(CloseCode::POLICY_VIOLATION, why));
                 }
                 if !message.is_text() && !message.is_binary() {
                     continue;
@@ -146,7 +146,7 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(
             }
             Some(quote) = quotes.join_next() => {
                 let (reply, verdict): (Reply, _) = quote.map_err(|_| {
-                    End::Told(CloseCode::INTERNAL_SERVER_ERROR, "a quote was not dealt with")
+                    End::Close(CloseCode::INTERNAL_SERVER_ERROR, "a quote was not dealt with")
                 })?;
                 let answer = match verdict {
                     Ok(verdict) => reply.decided(verdict),
@@ -158,29 +158,29 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(
                 Ok(event) => session.tell(&event),
                 Err(RecvError::Lagged(_)) => {
                     let why = "too slow: events were missed";
-                    return Err(End::Told(CloseCode::POLICY_VIOLATION, why));
+                    return Err(End::Close(CloseCode::POLICY_VIOLATION, why));
                 }
                 Err(RecvError::Closed) => {
-                    return Err(End::Told(CloseCode::GOING_AWAY, "the gateway ends"));
+                    return Err(End::Close(CloseCode::GOING_AWAY, "the gateway ends"));
                 }
             },
             _ = pings.tick() => {
-                if heard.elapsed() > PATIENCE {
-                    return Err(End::Told(CloseCode::POLICY_VIOLATION, "no answer"));
+                if heard.elapsed() > IDLE_TIMEOUT {
+                    return Err(End::Close(CloseCode::POLICY_VIOLATION, "no answer"));
                 }
-                in_time(socket.send(Message::ping(""))).await?;
+                with_timeout(socket.send(Message::ping(""))).await?;
                 continue;
             }
         };
         for message in messages {
-            in_time(socket.feed(Message::text(message))).await?;
+            with_timeout(socket.feed(Message::text(message))).await?;
         }
-        in_time(socket.flush()).await?;
+        with_timeout(socket.flush()).await?;
     }
 }
 
-async fn in_time(sent: impl Future<Output = Result<(), Error>>) -> Result<(), End> {
-    match tokio::time::timeout(PATIENCE, sent).await {
+async fn with_timeout(sent: impl Future<Output = Result<(), Error>>) -> Result<(), End> {
+    match tokio::time::timeout(IDLE_TIMEOUT, sent).await {
         Ok(sent) => Ok(sent?),
         Err(_) => Err(End::Gone),
     }

@@ -1,11 +1,9 @@
-//! Puts three auctioneers on this machine under load, and checks that nothing is lost or done twice.
+//! Load-tests three local auctioneers, and checks that every intent settles exactly once.
 //!
-//! Three questions have a command each:
-//!
-//! - How many intents are matched in a second? All come in pairs that complement each other, so no
-//!   solver sets the pace.
-//! - Does that hold while the auctioneer that leads is killed again and again?
-//! - How long does an intent take for which solvers compete?
+//! - By default, the test measures matching throughput. Intents come in complementary pairs, so
+//!   solvers do not limit the rate.
+//! - `--kill-leader-every` repeatedly kills the leading auctioneer during the run.
+//! - `--quoted` measures the latency of intents for which solvers compete.
 
 mod traders;
 
@@ -14,7 +12,7 @@ use {
         Failure,
         auctioneer::State,
         market::AUCTIONEERS,
-        nodes::{Nodes, Said},
+        nodes::{Nodes, OutputLine},
     },
     std::{
         collections::BTreeMap,
@@ -26,13 +24,13 @@ use {
 
 pub(crate) use traders::trade;
 
-/// What to do.
+/// The options of a load test.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Plan {
     /// How many intents to publish.
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) intents: u32,
-    /// How many of them in a second. Without it, as many as the auctioneers take.
+    /// Intents to publish per second. By default, as many as the auctioneers accept.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: Option<u32>,
     /// Let solvers compete for every intent.
@@ -40,11 +38,11 @@ pub(crate) struct Plan {
     pub(crate) quoted: bool,
 }
 
-/// After so much silence, something is wrong.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// How long to wait for output from any node, and for the auctioneers' states to converge.
+const OUTPUT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The processes of a run, and which of them are the auctioneers.
-struct Field {
+struct Cluster {
     nodes: Nodes,
     auctioneers: Vec<usize>,
     states: BTreeMap<usize, State>,
@@ -52,26 +50,26 @@ struct Field {
     data: Option<Scratch>,
 }
 
-/// Starts the auctioneers and whoever keeps them busy. Fails unless every intent is settled once, and
-/// all auctioneers have the same state at the end.
+/// Runs the load test. Fails unless every intent settles exactly once and all auctioneers end with
+/// the same state.
 pub(crate) fn run(plan: &Plan, kill_every: Option<Duration>) -> Result<(), Failure> {
-    let (nodes, said) = Nodes::new();
-    let mut field = Field {
+    let (nodes, output) = Nodes::new();
+    let mut cluster = Cluster {
         nodes,
         auctioneers: Vec::new(),
         states: BTreeMap::new(),
         leader: None,
-        // Whoever is killed has to come back with what it knew.
+        // A killed auctioneer needs a data directory to restart with its state.
         data: kill_every.map(|_| Scratch::new()).transpose()?,
     };
     for number in 1..=AUCTIONEERS {
-        let auctioneer = field.start_auctioneer(number)?;
-        field.auctioneers.push(auctioneer);
+        let auctioneer = cluster.start_auctioneer(number)?;
+        cluster.auctioneers.push(auctioneer);
     }
     if plan.quoted {
         for solver in ["north", "south"] {
             let title = format!("solver {solver}");
-            field.nodes.start(&title, &["solver", solver])?;
+            cluster.nodes.start(&title, &["solver", solver])?;
         }
     }
     let (intents, rate) = (
@@ -85,12 +83,12 @@ pub(crate) fn run(plan: &Plan, kill_every: Option<Duration>) -> Result<(), Failu
     if plan.quoted {
         role.push("--quoted");
     }
-    let traders = field.nodes.start("traders", &role)?;
-    let killed = field.until_done(&said, traders, kill_every)?;
+    let traders = cluster.nodes.start("traders", &role)?;
+    let killed = cluster.until_done(&output, traders, kill_every)?;
     if kill_every.is_some() && killed == 0 {
         return Err("no leader was killed: publish more intents, or kill more often".into());
     }
-    let state = field.compare(&said)?;
+    let state = cluster.compare(&output)?;
     if kill_every.is_some() {
         println!("the leader was killed {killed} times");
     }
@@ -98,22 +96,22 @@ pub(crate) fn run(plan: &Plan, kill_every: Option<Duration>) -> Result<(), Failu
     Ok(())
 }
 
-impl Field {
+impl Cluster {
     fn start_auctioneer(&mut self, number: u32) -> Result<usize, Failure> {
         let title = format!("auctioneer {number}");
         let Some(data) = &self.data else {
             return self.nodes.start(&title, &["auctioneer"]);
         };
         let directory = data.path().join(number.to_string());
-        let directory = directory.to_str().ok_or("a directory's name is not text")?;
+        let directory = directory.to_str().ok_or("data path is not valid UTF-8")?;
         self.nodes
             .start(&title, &["auctioneer", "--data-dir", directory])
     }
 
-    /// Follows what happens until the traders are done. Returns how often it killed the leader.
+    /// Forwards output and kills leaders until the traders exit. Returns the number of kills.
     fn until_done(
         &mut self,
-        said: &Receiver<Said>,
+        output: &Receiver<OutputLine>,
         traders: usize,
         kill_every: Option<Duration>,
     ) -> Result<u32, Failure> {
@@ -129,10 +127,10 @@ impl Field {
                 killed += 1;
                 next_kill = Some(Instant::now() + every);
             }
-            let (node, line) = match said.recv_timeout(Duration::from_millis(50)) {
-                Ok(said) => said,
-                Err(RecvTimeoutError::Timeout) if heard.elapsed() < PATIENCE => continue,
-                Err(_) => return Err("nothing happens any more".into()),
+            let (node, line) = match output.recv_timeout(Duration::from_millis(50)) {
+                Ok(output) => output,
+                Err(RecvTimeoutError::Timeout) if heard.elapsed() < OUTPUT_TIMEOUT => continue,
+                Err(_) => return Err("timed out waiting for output from the nodes".into()),
             };
             heard = Instant::now();
             match line {
@@ -141,7 +139,7 @@ impl Field {
                     if node == traders && line == traders::BEGIN {
                         next_kill = kill_every.map(|every| Instant::now() + every);
                     }
-                    self.hear(node, &line);
+                    self.handle_line(node, &line);
                 }
                 None if node == traders => {
                     self.nodes.wait(traders)?;
@@ -157,12 +155,12 @@ impl Field {
         self.nodes.kill(auctioneer)?;
         println!("{:<14} is killed", self.nodes.title(auctioneer));
         let seat = self.auctioneers.iter().position(|node| *node == auctioneer);
-        let seat = seat.ok_or("the leader is no auctioneer")?;
+        let seat = seat.ok_or("the leader is not a running auctioneer")?;
         self.auctioneers[seat] = self.start_auctioneer(seat as u32 + 1)?;
         Ok(())
     }
 
-    fn hear(&mut self, node: usize, line: &str) {
+    fn handle_line(&mut self, node: usize, line: &str) {
         if !self.auctioneers.contains(&node) {
             return;
         }
@@ -174,17 +172,17 @@ impl Field {
         }
     }
 
-    /// Only those that were killed may end.
+    /// Fails if the exited `node` is a current auctioneer, as opposed to one killed on purpose.
     fn check_end(&self, node: usize) -> Result<(), Failure> {
         if self.auctioneers.contains(&node) {
-            Err(format!("{} is gone", self.nodes.title(node)).into())
+            Err(format!("{} exited unexpectedly", self.nodes.title(node)).into())
         } else {
             Ok(())
         }
     }
 
-    /// Waits until all auctioneers tell the same state.
-    fn compare(&mut self, said: &Receiver<Said>) -> Result<State, Failure> {
+    /// Waits until all auctioneers report the same state.
+    fn compare(&mut self, output: &Receiver<OutputLine>) -> Result<State, Failure> {
         let begun = Instant::now();
         loop {
             let states: Vec<_> = self
@@ -195,20 +193,20 @@ impl Field {
             if states.len() == self.auctioneers.len() && states.iter().all(|s| *s == states[0]) {
                 return Ok(states[0].clone());
             }
-            let left = PATIENCE.saturating_sub(begun.elapsed());
-            let Ok((node, line)) = said.recv_timeout(left) else {
+            let left = OUTPUT_TIMEOUT.saturating_sub(begun.elapsed());
+            let Ok((node, line)) = output.recv_timeout(left) else {
                 let states: Vec<_> = states.into_iter().map(ToString::to_string).collect();
                 return Err(format!("auctioneers disagree: {}", states.join("; ")).into());
             };
             match line {
-                Some(line) => self.hear(node, &line),
+                Some(line) => self.handle_line(node, &line),
                 None => self.check_end(node)?,
             }
         }
     }
 }
 
-/// A directory that is removed at the end.
+/// A temporary directory that is removed on drop.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -226,7 +224,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(why) = std::fs::remove_dir_all(&self.0) {
-            eprintln!("{} is left behind: {why}", self.0.display());
+            eprintln!("failed to remove {}: {why}", self.0.display());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Those who publish the intents, and check afterwards what became of each.
+//! The load generator: publishes intents, then checks that each one settled exactly once.
 
 use {
     super::Plan,
@@ -21,20 +21,20 @@ use {
     tokio::sync::broadcast::{Receiver, error::RecvError},
 };
 
-/// What traders say when they publish the first intent.
+/// The line printed just before the first intent is published.
 pub(super) const BEGIN: &str = "begin";
 /// How many accounts trade.
 const USERS: usize = 50;
-/// How many intents may be on their way.
+/// The maximum number of intents that are published but not yet matched.
 const MAX_OPEN: usize = 1000;
-/// When to send again what got lost.
-const RESEND: Duration = Duration::from_secs(2);
-/// When an intent that is not matched counts as lost.
-const LOST: Duration = Duration::from_mins(1);
+/// How long to wait for a match before resending an order.
+const RESEND_DELAY: Duration = Duration::from_secs(2);
+/// An intent that is still unmatched after this long counts as lost.
+const MATCH_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long intents are valid.
 const VALID_MS: u64 = 1_800_000;
 /// How many settlements to read at once.
-const PAGE: usize = 100;
+const PAGE_SIZE: usize = 100;
 
 /// An intent that is published and not matched.
 struct Open {
@@ -43,7 +43,7 @@ struct Open {
     sent: Instant,
 }
 
-/// Publishes so many intents, reports how fast they are matched, and checks that each is settled once.
+/// Publishes the planned intents, prints throughput and latency, and audits the settlements.
 pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let network = node.join().await?;
     let (machine, mut notices) = Machine::new(market::rules(), Seat::Relayer);
@@ -69,8 +69,8 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let mut open: HashMap<Hash, Open> = HashMap::new();
     let mut times = Vec::new();
     let mut looked = begun;
-    // With a window to wait for, nothing is late before it has closed.
-    let resend = RESEND + Duration::from_millis(u64::from(plan.quoted) * market::rules().window_ms);
+    // Quoted intents match only when their window closes, so wait that much longer to resend.
+    let resend = RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market::rules().window_ms);
     while times.len() < published.len() {
         // How long until the next intent is due.
         let mut pause = resend;
@@ -101,8 +101,8 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
         if looked.elapsed() >= resend / 4 {
             looked = Instant::now();
             for (hash, open) in &mut open {
-                if open.begun.elapsed() > LOST {
-                    return Err(format!("intent {hash} is lost").into());
+                if open.begun.elapsed() > MATCH_TIMEOUT {
+                    return Err(format!("intent {hash} was not matched in time").into());
                 }
                 if open.sent.elapsed() > resend {
                     open.sent = looked;
@@ -126,7 +126,7 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The next of these intents that is matched.
+/// Waits for the next match and returns the message's hash. Fails if an `open` intent is refused.
 async fn matched(
     notices: &mut Receiver<Notice>,
     open: &HashMap<Hash, Open>,
@@ -134,7 +134,7 @@ async fn matched(
     loop {
         match notices.recv().await {
             Ok(Notice::Update(hash, Status::Matched { .. })) => return Ok(hash),
-            // Solvers' quotes may be refused.
+            // Only refused intents are errors. Refused quotes are expected.
             Ok(Notice::Update(hash, Status::Refused(why))) if open.contains_key(&hash) => {
                 return Err(why.into());
             }
@@ -145,7 +145,7 @@ async fn matched(
     }
 }
 
-/// Gives everybody something to trade, at the verifier and in the auction.
+/// Funds `accounts` in the auction and in a new verifier ledger, which it returns.
 async fn deposit<'a>(
     group: &Group<Machine>,
     accounts: impl Iterator<Item = &'a AccountId>,
@@ -161,15 +161,15 @@ async fn deposit<'a>(
             token,
             amount,
         };
-        council::insist(group, Command::Observe { position, news }, LOST).await?;
+        council::execute(group, Command::Observe { position, news }, MATCH_TIMEOUT).await?;
     }
     Ok(chain)
 }
 
-/// The intents to publish, each for one dollar and different from the others.
+/// Signs the intents to publish. Each trades one USDC at a unique price.
 ///
-/// If solvers compete, everybody buys. Otherwise, every second one sells what the one before buys, and
-/// nobody else can.
+/// With `plan.quoted`, every intent buys NEAR. Otherwise the intents come in buy and sell pairs
+/// that match only each other.
 fn sign(users: &[Wallet], plan: &Plan) -> Result<Vec<(Hash, Order)>, Failure> {
     let [usdc, near, ..] = ASSETS;
     let mut orders = Vec::new();
@@ -217,8 +217,8 @@ fn sign(users: &[Wallet], plan: &Plan) -> Result<Vec<(Hash, Order)>, Failure> {
     Ok(orders)
 }
 
-/// Has the verifier execute all settlements, which it refuses if anything happens twice, and looks for
-/// intents that are in none.
+/// Replays all settlements on the verifier ledger, which rejects duplicates, and checks that they
+/// include every published intent.
 async fn audit(
     group: &Group<Machine>,
     chain: &mut Ledger,
@@ -226,9 +226,9 @@ async fn audit(
 ) -> Result<(), Failure> {
     let mut next = 0;
     loop {
-        let question = Question::Settlements(next, PAGE);
+        let question = Question::Settlements(next, PAGE_SIZE);
         let Reply::Settlements(settlements) = council::ask(group, question, Weak).await? else {
-            return Err("not an answer".into());
+            return Err("unexpected reply to a query".into());
         };
         let Some(last) = settlements.last() else {
             break;
@@ -242,7 +242,7 @@ async fn audit(
             let members: Vec<_> = members.collect::<Result<_, _>>()?;
             chain
                 .execute(&members, market::now_ms())
-                .map_err(|why| format!("settlement {} fails: {why}", settlement.index))?;
+                .map_err(|why| format!("settlement {} failed: {why}", settlement.index))?;
             for member in members {
                 published.remove(&member.hash());
             }
@@ -250,6 +250,6 @@ async fn audit(
     }
     match published.first() {
         None => Ok(()),
-        Some(lost) => Err(format!("{} intents are lost, one is {lost}", published.len()).into()),
+        Some(lost) => Err(format!("{} intents lost, including {lost}", published.len()).into()),
     }
 }

@@ -80,7 +80,7 @@ impl Request {
     /// If requesters chose their ids, one could claim another's id first, or choose the hash of an
     /// intent and receive its quotes.
     pub fn id(&self) -> Hash {
-        let fields = postcard::to_stdvec(self).expect("text and numbers can be written");
+        let fields = postcard::to_stdvec(self).expect("serialization cannot fail");
         Hash(blake3::derive_key(
             "near-intents request for quotes",
             &fields,

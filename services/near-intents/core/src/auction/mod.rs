@@ -461,7 +461,7 @@ impl Auction {
             .state
             .settlements
             .get_mut(&index)
-            .expect("the index has what is there");
+            .expect("indexed settlements exist");
         let progress = progress.bounded();
         if settlement.progress.is_final() || progress == Progress::Matched {
             return;
@@ -479,7 +479,7 @@ impl Auction {
                     .state
                     .settlements
                     .remove(&oldest)
-                    .expect("the index has what is there");
+                    .expect("indexed settlements exist");
                 self.index.forget_settlement(&oldest.id);
             }
         }

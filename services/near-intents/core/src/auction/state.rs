@@ -178,10 +178,10 @@ impl Auction {
         from.read_to_end(&mut bytes)?;
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
         let state = bytes.strip_prefix(&VERSION.to_le_bytes());
-        let state = state.ok_or_else(|| invalid("a state of another version"))?;
+        let state = state.ok_or_else(|| invalid("unsupported snapshot version"))?;
         let state: State = postcard::from_bytes(state).map_err(|why| invalid(&why.to_string()))?;
         if !state.is_consistent() {
-            return Err(invalid("the state contradicts itself"));
+            return Err(invalid("inconsistent snapshot"));
         }
         self.index = Index::of(&state);
         self.state = state;
@@ -192,7 +192,7 @@ impl Auction {
     pub fn digest(&self) -> Hash {
         let mut hasher = blake3::Hasher::new();
         self.save(&mut hasher)
-            .expect("a hasher takes everything, and the state can be written");
+            .expect("serializing the state into a hasher cannot fail");
         Hash(*hasher.finalize().as_bytes())
     }
 }

@@ -55,7 +55,7 @@ impl Nonces {
     }
 
     /// Returns whether the account may use another nonce without a deadline.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.random.len() < Self::MAX_RANDOM
     }
 

@@ -164,7 +164,7 @@ impl<'l> Batch<'l> {
             }
         } else {
             let account = self.ledger.accounts.get(signer);
-            if account.is_some_and(|account| !account.nonces.has_room()) {
+            if account.is_some_and(|account| !account.nonces.has_capacity()) {
                 return Err(Refusal::TooManyNonces);
             }
         }

@@ -105,7 +105,7 @@ impl<Q: Quantity> PerToken<Q> {
 
 impl Amounts {
     /// Subtracts `amount` of `token`. On underflow, returns `None` and changes nothing.
-    #[must_use = "there may be less"]
+    #[must_use = "the balance may be insufficient"]
     pub fn take(&mut self, token: &TokenId, amount: u128) -> Option<()> {
         match self.get(token).checked_sub(amount)? {
             0 => {

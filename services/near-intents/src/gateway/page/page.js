@@ -1,11 +1,11 @@
 "use strict";
 
-// Everything that comes from others is set as text. Nothing here makes markup of it.
+// Untrusted data is only ever inserted as text, never as markup.
 
 const INTERVAL_MS = 1000;
 const STATES = { settled: "good", failed: "bad" };
 
-// A gateway that wants a key gets it from the address: /#key=...
+// The API key, if the gateway needs one, comes from the URL fragment: /#key=...
 const key = new URLSearchParams(location.hash.slice(1)).get("key");
 const headers = key ? { "x-api-key": key } : {};
 
@@ -47,7 +47,7 @@ function showOpen(open, now) {
 function showSettlement(settlement) {
   const file = element("a", "", `#${settlement.index}`);
   file.href = `settlements/${encodeURIComponent(settlement.id)}`;
-  file.title = "What the verifier contract takes";
+  file.title = "Arguments for the verifier contract";
   const time = new Date(settlement.matched_ms).toLocaleTimeString();
   return element("li", "",
     row(trade(settlement.gives, settlement.gets),
@@ -74,13 +74,13 @@ function show(id, items, nothing) {
 
 function summarise(text, isBad) {
   const summary = document.getElementById("summary");
-  // Screen readers say it whenever it changes.
+  // Screen readers announce every update, so skip unchanged text.
   if (summary.textContent !== text) summary.textContent = text;
   summary.classList.toggle("bad", isBad);
 }
 
 function describe(group) {
-  if (!group.leader) return ["No auctioneer leads: nothing is decided at the moment", true];
+  if (!group.leader) return ["No leader: matching is paused", true];
   if (group.can_lose === 0) return [`${group.voters} auctioneers, none of which may fail`, true];
   return [`${group.voters} auctioneers, ${group.leader} leads`, false];
 }
@@ -92,11 +92,11 @@ async function update() {
     if (!answer.ok) throw new Error(state.error?.message ?? answer.statusText);
     summarise(...describe(state.group));
     document.getElementById("open-count").textContent = state.open.length || "";
-    show("open", state.open.map((open) => showOpen(open, state.now_ms)), "Nobody waits for quotes.");
-    show("settlements", state.settlements.map(showSettlement), "Nothing was settled yet.");
+    show("open", state.open.map((open) => showOpen(open, state.now_ms)), "No open requests or intents.");
+    show("settlements", state.settlements.map(showSettlement), "No settlements yet.");
     show("nodes", state.nodes.map(showNode), "No nodes are known.");
   } catch (error) {
-    summarise(`The gateway does not answer: ${error.message}`, true);
+    summarise(`Failed to load the status: ${error.message}`, true);
   }
   setTimeout(update, INTERVAL_MS);
 }
