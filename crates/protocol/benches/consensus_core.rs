@@ -1,6 +1,7 @@
-//! The core alone: three members in one thread, no store, no network, 64-byte commands in batches
-//! of 64. Prints committed commands a second, as the leader's caller learns of them, and what a
-//! member of a group that has fallen silent keeps in memory.
+//! Benchmarks the consensus core without a store or a network.
+//!
+//! Three members run in one thread and commit 64-byte commands in batches of 64. Prints the commits
+//! per second that the leader reports, and the memory used by a member of an idle group.
 
 use {
     bytes::Bytes,
@@ -17,7 +18,7 @@ use {
 const MEMBERS: usize = 3;
 const COMMAND_BYTES: usize = 64;
 const BATCH: usize = 64;
-/// Batches on their way at one time.
+/// Number of batches in flight.
 const PIPELINE: u64 = 8;
 
 struct World {
@@ -45,7 +46,7 @@ impl World {
             committed: 0,
             out,
         };
-        // What each asked for first: its hard state, token 1.
+        // Acknowledge each core's first write (its hard state, token 1) and connect the cores.
         for id in 0..MEMBERS {
             let token = mosaik_protocol::consensus::Token(1);
             world.inbox.push_back((id, Input::Persisted(token)));
@@ -60,7 +61,7 @@ impl World {
         world
     }
 
-    /// Works until nothing is left to do, or `enough`.
+    /// Processes inputs until the inbox is empty or `enough` returns true.
     fn work(&mut self, mut enough: impl FnMut(&Self) -> bool) {
         while let Some((id, input)) = self.inbox.pop_front() {
             self.cores[id].handle(self.now, input, &mut self.out);
@@ -105,7 +106,7 @@ impl World {
 }
 
 impl World {
-    /// Goes on until nobody waits for anything.
+    /// Advances time until no core has a pending deadline.
     fn fall_silent(&mut self) {
         loop {
             self.work(|_| false);
@@ -120,7 +121,7 @@ impl World {
     }
 }
 
-/// Resident memory of this process, bytes; none where the system does not tell.
+/// Returns this process's resident memory in bytes, or `None` if `/proc` is unavailable.
 fn resident() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
@@ -128,11 +129,11 @@ fn resident() -> Option<u64> {
     Some(kib << 10)
 }
 
-/// What an idle member costs, when its group has done something before.
+/// Prints the memory used by an idle member whose group has committed `commands` commands.
 fn idle(commands: u64) {
     const GROUPS: usize = 400;
     let Some(before) = resident() else {
-        println!("resident memory is not told here");
+        println!("resident memory is not available on this system");
         return;
     };
     let groups: Vec<World> = (0..GROUPS)
@@ -177,7 +178,7 @@ fn main() {
         .map(|at| payload.slice(at * COMMAND_BYTES..(at + 1) * COMMAND_BYTES))
         .collect();
     let (mut proposed, mut best) = (0u64, 0.0f64);
-    // Rounds, so that a busy machine shows; the best is what the core can do.
+    // Report the best of several rounds, because other load on the machine adds noise.
     for round in 0..5 {
         let (start, before) = (Clock::now(), world.committed);
         while start.elapsed() < Duration::from_secs(1) {

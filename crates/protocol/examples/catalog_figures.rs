@@ -1,7 +1,8 @@
-//! Prints what a simulated network of catalogs reaches: time to be complete, bits a second in
-//! steady state, time until a death is known. Arguments: nodes (1000), seed (1).
+//! Measures discovery in a simulated network: convergence time, steady-state traffic and failure
+//! detection time. Arguments: nodes (1000), seed (1).
 //!
-//! Exits with an error when a figure is missed: complete within 10 s, 20 kbit/s a node.
+//! Fails if convergence takes over 10 s, mean traffic exceeds 20 kbit/s per node, or a live node is
+//! reported as departed.
 
 #[path = "../tests/integration/catalog/world/mod.rs"]
 #[allow(dead_code, reason = "used by tests")]
@@ -80,7 +81,7 @@ fn main() {
     assert_eq!(falsely, 0, "nobody alive is reported departed");
 }
 
-/// Kills ten nodes one after the other; how long the last to learn of a death took.
+/// Kills ten nodes in turn and returns the longest time any node took to notice a failure.
 fn slowest_report(world: &mut World) -> Duration {
     let mut slowest = Duration::ZERO;
     for victim in 1..=10 {

@@ -1,11 +1,11 @@
-//! Prints what discovery costs in networks too large for everybody to know everybody, beside a
-//! smaller one: what a node keeps, what it sends, and how long it takes to find the others of its
-//! service. Arguments: nodes of the large network (10000), of one service (20), seed (1).
+//! Compares the cost of discovery with partial views in two simulated networks of different sizes.
 //!
-//! Exits with an error when a figure grows with the network.
+//! Prints the entries and traffic per node, and the time to find the other nodes of a service.
+//! Fails if a figure grows with the network. Arguments: nodes in the larger network (10000), nodes
+//! per service (20), seed (1).
 //!
-//! A crowd begins with 256 nodes here, because it takes long to simulate more who know each other. By
-//! default it begins with 1,024, and a node keeps 48 more entries (landmarks).
+//! `crowd_above` is 256 here, because simulating more nodes with full catalogs is slow. With the
+//! default of 1,024, each node keeps 48 more landmark entries.
 
 #[path = "../tests/integration/catalog/world/mod.rs"]
 #[allow(dead_code, reason = "used by tests")]
@@ -19,12 +19,12 @@ use {
     world::World,
 };
 
-/// Number of services, for the function that gives a node its own.
+/// Number of services. A static, because `World::topics_of` cannot capture variables.
 static SERVICES: AtomicUsize = AtomicUsize::new(1);
 
 /// How long the traffic is measured.
 const MEASURED: Duration = Duration::from_secs(30);
-/// Nodes that join when the network is calm.
+/// Number of nodes that join after the network has converged.
 const NEWCOMERS: usize = 20;
 
 struct Figures {
@@ -114,7 +114,8 @@ fn measure(size: usize, per_service: usize, seed: u64) -> Figures {
     }
 }
 
-/// How long it takes the last of a few newcomers to meet its service, one of which has only two nodes.
+/// Adds nodes and returns the longest time that one took to find the other nodes of its service.
+/// The first two form a new service of their own.
 fn newcomers(world: &mut World) -> Duration {
     let services = SERVICES.load(Ordering::Relaxed);
     let mut took = Vec::new();

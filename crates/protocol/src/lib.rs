@@ -1,8 +1,8 @@
 //! The protocols of mosaik as pure state machines.
 //!
-//! Each takes `handle(now, input, out)`: time and randomness are passed in, everything the
-//! machine wants done comes out as values. Absent on purpose: async, sockets, clocks, threads,
-//! entropy, and any collection whose iteration order is not deterministic.
+//! Each is driven by `handle(now, input, out)`: time and randomness are passed in, and effects are
+//! returned as values. To stay deterministic, this crate uses no async code, sockets, clocks,
+//! threads, entropy or collections with an unpredictable iteration order.
 
 pub mod catalog;
 pub mod consensus;

@@ -1,17 +1,16 @@
-//! What a durable log store for many consensus groups of one node takes, promises and answers.
+//! The interface of a log store, which persists all consensus groups of one node.
 //!
-//! Only the vocabulary and the rules live here, so that the consensus core, its drivers and the
-//! simulator agree without knowing which store they use. Absent on purpose: files, threads, clocks,
-//! and any meaning of hard state, payloads and snapshot bytes: they are opaque.
+//! This module defines only the types and rules that the consensus core, its drivers and the
+//! simulator share. It does no I/O, and treats hard state, payloads and snapshots as opaque bytes.
 //!
 //! # Contract of every store
-//! - A [`WriteBatch`] is applied whole or not at all, whatever crash interrupts it.
-//! - A batch is acknowledged ([`Completion`] with `Ok`) only when it survives a loss of power, as far
-//!   as the store is [`LogStore::is_durable`].
-//! - Batches of one group complete in the order of their submission. Between groups there is no order.
-//! - Once a batch of a group failed with an error that [`StoreError::is_fatal`], every later
-//!   batch and read of that group fails until the store is opened again.
-//! - Reads show every acknowledged batch and nothing that a crash could take back.
+//! - A [`WriteBatch`] is applied atomically, even across a crash.
+//! - A store that [is durable](LogStore::is_durable) acknowledges a batch ([`Completion`] with `Ok`)
+//!   only once the batch would survive a power loss.
+//! - Batches of one group complete in submission order. There is no order between groups.
+//! - After a batch fails with a [fatal](StoreError::is_fatal) error, all later batches and reads of
+//!   that group fail until the store is reopened.
+//! - Reads see every acknowledged batch, and no data that a crash could undo.
 
 mod batch;
 mod error;
@@ -29,18 +28,17 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// The group that a batch or a read is about.
+/// Identifies a group in the store.
 pub type GroupId = Digest;
 
-/// Tells one life of a member's log from the next.
+/// Identifies one instance of a member's log.
 ///
-/// A member that lost its log is another member, so that it never votes as the old one. Whoever
-/// opens a group draws a value at random for the case that the store does not know the group;
-/// the store keeps the one that the group was created with.
+/// A member that has lost its log must rejoin as a new member, so that it cannot vote twice. The
+/// caller of [`LogStore::open`] supplies a random value, which is used only if the group is new.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
-/// A place in a log: an index and the term of the entry there. Index 0 is before the first entry.
+/// The index and term of a log entry. Index 0 precedes the first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     /// Log index, counted from 1 over all entries, internal ones included.
@@ -61,7 +59,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Index and term of the entry.
+    /// Returns the entry's index and term.
     pub const fn position(&self) -> Position {
         Position {
             index: self.index,
@@ -70,25 +68,25 @@ impl Entry {
     }
 }
 
-/// What describes an installed snapshot; its data is read chunk by chunk.
+/// The metadata of a snapshot. Its data is read with [`LogStore::chunk`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotMeta {
-    /// The last entry that the snapshot contains the effect of.
+    /// The last log entry that the snapshot covers.
     pub last: Position,
     /// Number of chunks, which are numbered from 0.
     pub chunks: u32,
-    /// Membership and whatever else goes with the data, opaque to the store.
+    /// The caller's metadata, such as the membership. Opaque to the store.
     pub meta: Bytes,
 }
 
-/// Names a submitted batch until it completes. Increases by one a submission on one handle.
+/// Identifies a submitted batch. Each store handle numbers its submissions consecutively.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// The end of a submitted batch.
+/// The result of a submitted batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Completion {
-    /// What [`LogStore::submit`] returned.
+    /// The token that [`LogStore::submit`] returned for the batch.
     pub token: Token,
     /// Group of the batch.
     pub group: GroupId,
@@ -96,16 +94,16 @@ pub struct Completion {
     pub result: Result<(), StoreError>,
 }
 
-/// Bounds of what a store holds for its callers.
+/// Limits on the size and number of the batches that a store queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoreLimits {
-    /// [`WriteBatch::size_bytes`] of one batch. 128 MiB.
+    /// Maximum [`WriteBatch::size_bytes`] of one batch. Default: 128 MiB.
     pub batch_bytes: usize,
-    /// Batches submitted and not completed, all handles together. 16,384.
+    /// Maximum number of pending batches across all handles. Default: 16,384.
     pub queued_batches: usize,
-    /// [`WriteBatch::size_bytes`] of all batches submitted and not completed. At least one
-    /// batch is taken whatever its size within `batch_bytes`. 256 MiB.
+    /// Maximum total [`WriteBatch::size_bytes`] of the pending batches. An empty queue accepts any
+    /// batch within `batch_bytes`. Default: 256 MiB.
     pub queued_bytes: usize,
 }
 
@@ -124,42 +122,46 @@ impl Default for StoreLimits {
     }
 }
 
-/// A store of logs, hard states and snapshots of many groups, see the module's contract.
+/// Stores the logs, hard states and snapshots of many groups. See the module's contract.
 ///
-/// There are two ways to write. [`submit`](Self::submit) never blocks: it queues the batch, and
-/// [`completed`](Self::completed) tells its end later, which lets one fsync serve all that
-/// waits. [`write`](Self::write) blocks until the batch is durable. Mixing them on one handle is
-/// allowed; a `write` takes its place behind what was submitted before it.
+/// There are two ways to write. [`submit`](Self::submit) queues a batch without blocking, and
+/// [`completed`](Self::completed) reports the result later, so one fsync can cover many batches.
+/// [`write`](Self::write) blocks until the batch is durable. A handle may mix both; a `write` is
+/// ordered after earlier submissions.
 ///
 /// Reads may block on the disk.
 pub trait LogStore: Send {
-    /// Whether acknowledged batches survive the end of the process.
+    /// Returns whether acknowledged batches survive a restart of the process.
     fn is_durable(&self) -> bool;
 
-    /// The groups that the store holds, in ascending order.
+    /// Returns the stored groups in ascending order.
     fn groups(&mut self) -> Result<Vec<GroupId>, StoreError>;
 
-    /// Queues a batch. What could not be queued is handed back in the error.
+    /// Queues a batch. On failure, the error contains the batch.
     fn submit(&mut self, batch: WriteBatch) -> Result<Token, SubmitError>;
 
-    /// Moves the batches of this handle that ended since the last call to the end of `out`.
+    /// Appends to `out` the results of this handle's batches that completed since the last call.
     fn completed(&mut self, out: &mut Vec<Completion>);
 
-    /// Has `waker` woken after every later completion on this handle, replacing the one before.
-    /// To miss none: register, then drain [`completed`](Self::completed), then sleep.
+    /// Registers `waker` to be woken on every later completion, replacing the previous waker.
+    ///
+    /// To avoid missing a completion, register first, then drain [`completed`](Self::completed),
+    /// then sleep.
     fn wake_on_completion(&mut self, waker: &Waker);
 
     /// Applies a batch and returns when it is durable. It causes no [`Completion`].
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError>;
 
-    /// The state of a group, or `None` when the store does not hold it.
+    /// Returns the state of a group, or `None` if the group is not stored.
     ///
-    /// The first call for a group after opening the store verifies every record that the store
-    /// holds for it; damage is [`StoreError::Corrupt`] and makes the group unusable, never empty.
+    /// The first call for a group after opening the store verifies all its records. A damaged group
+    /// fails with [`StoreError::Corrupt`] and becomes unusable; it is never treated as empty.
     fn load(&mut self, group: GroupId) -> Result<Option<GroupState>, StoreError>;
 
-    /// The entries of `range` that exist, in order, at most about `max_bytes` of payload but at
-    /// least one entry when there is one. An index at or below [`GroupState::base`] is skipped.
+    /// Returns the stored entries in `range`, in order, up to about `max_bytes` of payload.
+    ///
+    /// The first entry is returned whatever its size. Indices at or below [`GroupState::base`] are
+    /// skipped.
     fn entries(
         &mut self,
         group: GroupId,
@@ -167,11 +169,11 @@ pub trait LogStore: Send {
         max_bytes: usize,
     ) -> Result<Vec<Entry>, StoreError>;
 
-    /// A chunk of the installed snapshot, or `None` when there is none of that number.
+    /// Returns a chunk of the installed snapshot, or `None` if there is no such chunk.
     fn chunk(&mut self, group: GroupId, number: u32) -> Result<Option<Bytes>, StoreError>;
 
-    /// The state of a group, which is created with the incarnation `fresh` when the store does
-    /// not hold it. The incarnation of a group that exists is kept.
+    /// Loads a group, or creates it with the incarnation `fresh` if it is not stored. An existing
+    /// group keeps its incarnation.
     fn open(&mut self, group: GroupId, fresh: Incarnation) -> Result<GroupState, StoreError> {
         if let Some(state) = self.load(group)? {
             return Ok(state);

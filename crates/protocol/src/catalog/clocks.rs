@@ -1,10 +1,9 @@
-//! Peers whose clocks differ from this node's.
+//! Detects clock skew between this node and its peers.
 //!
-//! Entries and announcements are dated, and a date that is too far off is refused. Two nodes whose
-//! clocks differ by more than that do not find each other, and neither could tell why. So a node
-//! that refuses a peer's own statement for its date tells the peer what time it is here, and asks
-//! for the peer's time. Both then know by how much they differ, from each other and not from what a
-//! third handed on. Which of the two clocks is wrong, neither can know.
+//! Entries and announcements are refused if their timestamp is too far off, so two nodes with very
+//! different clocks never discover each other. To make the cause visible, a node that refuses a
+//! timestamp received directly from its author exchanges wall-clock times with that peer. Both then
+//! report the skew, although neither can tell which clock is wrong.
 
 use {
     super::{
@@ -19,18 +18,17 @@ use {
     std::collections::BTreeMap,
 };
 
-/// Peers remembered at one time. A node whose own clock is wrong differs from everybody; these are
-/// enough to show it.
-const MAX: usize = 16;
-/// A peer is forgotten, and reported again if it still differs, when nothing it says has been
-/// refused for its date for this long.
-const FORGET: Duration = Duration::from_mins(10);
-/// A difference below this may be the time that the message took.
-const NOISE: Duration = Duration::from_secs(10);
+/// Maximum number of skewed peers tracked. If the local clock is wrong, every peer looks skewed,
+/// and a few reports are enough to show that.
+const MAX_PEERS: usize = 16;
+/// A peer is forgotten after this long without a sign of skew, and can then be reported again.
+const FORGET_AFTER: Duration = Duration::from_mins(10);
+/// A smaller clock difference may be just network delay.
+const MIN_SKEW: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Differing {
-    /// When something was refused last.
+    /// When the skew was last observed.
     last: Instant,
     reported: bool,
 }
@@ -39,12 +37,12 @@ struct Differing {
 pub(super) struct Clocks(BTreeMap<NodeKey, Differing>);
 
 impl Clocks {
-    /// Notes that this peer's clock seems to differ; `None` where there is no room.
+    /// Records skew for `peer`. Returns its record and whether it is new, or `None` at capacity.
     fn note(&mut self, now: Instant, peer: NodeKey) -> Option<(&mut Differing, bool)> {
         self.0
-            .retain(|_, differing| now.since(differing.last) < FORGET);
+            .retain(|_, differing| now.since(differing.last) < FORGET_AFTER);
         let is_new = !self.0.contains_key(&peer);
-        if is_new && self.0.len() >= MAX {
+        if is_new && self.0.len() >= MAX_PEERS {
             return None;
         }
         let differing = self.0.entry(peer).or_insert(Differing {
@@ -55,15 +53,15 @@ impl Clocks {
         Some((differing, is_new))
     }
 
-    /// This node's clock was set: what differed may not differ now.
+    /// Forgets all recorded skew. Called after the local clock was set.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }
 }
 
 impl<A: Authority> Catalog<A> {
-    /// Takes note of a refusal of something that `peer` has said, which came by `route`.
-    pub(super) fn mind_refused_date(
+    /// Starts a clock exchange with `peer` if its statement was refused because of the timestamp.
+    pub(super) fn check_clock_skew(
         &mut self,
         now: Instant,
         route: Route,
@@ -72,7 +70,7 @@ impl<A: Authority> Catalog<A> {
         out: &mut Outputs,
     ) {
         let for_its_date = matches!(reason, Refusal::FutureDated | Refusal::Stale);
-        // What others hand on may be old, or kept on purpose.
+        // A forwarded statement may be delayed or replayed, so it is no evidence of skew.
         if !for_its_date || route.from != Some(peer) || self.has_left() {
             return;
         }
@@ -82,7 +80,7 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// A peer says what time it is there.
+    /// Handles a peer's wall-clock time: replies if asked, and reports significant skew once.
     pub(super) fn take_clock(
         &mut self,
         now: Instant,
@@ -95,7 +93,7 @@ impl<A: Authority> Catalog<A> {
         if asks && !self.has_left() {
             self.send(from, &Message::Clock { wall, asks: false }, out);
         }
-        let noise = NOISE.min(self.config.max_time_drift.max(Duration::from_secs(1)));
+        let noise = MIN_SKEW.min(self.config.max_time_drift.max(Duration::from_secs(1)));
         if u128::from(theirs.0.abs_diff(wall.0)) < noise.as_millis() {
             return;
         }

@@ -1,37 +1,37 @@
-//! Comparing what two catalogs hold, range by range.
+//! Range-based set reconciliation between two catalogs.
 
 use {
     super::{
         io::Outputs,
         machine::Catalog,
         message::{AgeWindow, Gossip, Item, Message, Range, RangeContent},
-        pulls::Word,
+        pulls::Claim,
         scope::Scope,
-        sync::{ANSWER_WITHIN, LOWEST},
+        sync::{SYNC_TIMEOUT, LOWEST},
         types::{Authority, NodeKey, Topic, Version},
     },
     mosaik_primitives::time::Instant,
     std::collections::BTreeMap,
 };
 
-/// A range with at most so many entries is sent item by item.
-const LEAF: usize = 16;
-/// Parts a larger range is split into.
-const PARTS: usize = 16;
-/// Items, and so ranges, in one message at most.
-pub(super) const ITEMS: usize = 2_048;
+/// A range with at most this many entries is listed item by item.
+const MAX_LEAF_ITEMS: usize = 16;
+/// Number of subranges into which a larger range is split.
+const SUBRANGES: usize = 16;
+/// Maximum number of items and ranges in one message.
+pub(super) const MAX_ITEMS: usize = 2_048;
 
-/// What a node answers to the ranges of another.
+/// The reply to a peer's comparison message, built up range by range.
 #[derive(Default)]
 struct Answer {
     ranges: Vec<Range>,
     items: usize,
     push: Vec<NodeKey>,
     wanted: Vec<Item>,
-    /// A newer version of this node's entry than its own, which the other claims to hold.
+    /// A version of this node's entry that the peer claims to hold and that beats the current one.
     own: Option<Version>,
     statements: Vec<Gossip>,
-    /// Something was left out for its size.
+    /// Whether the reply was truncated to fit the size limits.
     more: bool,
 }
 
@@ -41,7 +41,7 @@ impl Answer {
             RangeContent::Items(items) => items.len() + 1,
             _ => 1,
         };
-        let content = if self.items + size > ITEMS {
+        let content = if self.items + size > MAX_ITEMS {
             self.more = true;
             RangeContent::Skip
         } else {
@@ -64,7 +64,7 @@ impl Answer {
     }
 }
 
-/// The message of a comparison, of everything or of what is shared.
+/// Builds a comparison message for `topics`, or for the whole catalog if `topics` is `None`.
 pub(super) fn comparison(
     topics: Option<Vec<Topic>>,
     session: u32,
@@ -155,18 +155,18 @@ impl<A: Authority> Catalog<A> {
             );
         }
         if let (false, Some(own)) = (opener, self.syncs.sessions.get_mut(&session)) {
-            own.deadline = now + ANSWER_WITHIN;
+            own.deadline = now + SYNC_TIMEOUT;
             own.answered = true;
             own.ended |= done;
             self.close_if_complete(session, out);
         }
     }
 
-    /// Has what the other holds and this node lacks asked for. A comparison that this node opened
-    /// waits for it.
+    /// Queues pulls for the `wanted` entries. If this node opened the comparison, session `opened`
+    /// waits for them to arrive.
     fn want(&mut self, now: Instant, from: NodeKey, opened: Option<u32>, wanted: &[Item]) {
         for item in wanted {
-            let noted = self.pull(now, item.peer, item.version, from, Word::Offered);
+            let noted = self.pull(now, item.peer, item.version, from, Claim::Offered);
             if noted && let Some(own) = opened.and_then(|id| self.syncs.sessions.get_mut(&id)) {
                 own.awaiting.insert(item.peer);
             }
@@ -192,7 +192,7 @@ impl<A: Authority> Catalog<A> {
                 };
                 if sum.count() == count && sum.finish() == fingerprint {
                     answer.range(end, RangeContent::Skip);
-                } else if sum.count() as usize <= LEAF {
+                } else if sum.count() as usize <= MAX_LEAF_ITEMS {
                     let items = self
                         .store
                         .part(scope, first, end)
@@ -210,7 +210,7 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Splits a range into parts of equally many entries.
+    /// Splits a range into subranges of equal size and adds their fingerprints to `answer`.
     fn split(
         &self,
         scope: &Scope,
@@ -225,11 +225,11 @@ impl<A: Authority> Catalog<A> {
             .map(|slot| slot.record.peer)
             .collect();
         let mut low = first;
-        for part in 1..=PARTS {
-            let high = if part == PARTS {
+        for part in 1..=SUBRANGES {
+            let high = if part == SUBRANGES {
                 end
             } else {
-                keys.get(count * part / PARTS).copied()
+                keys.get(count * part / SUBRANGES).copied()
             };
             let sum = self.store.part_sum(scope, low, high);
             let (count, fingerprint) = (sum.count(), sum.finish());

@@ -1,22 +1,24 @@
-//! Networks that are too large for everybody to know everybody.
+//! Partial views, for networks too large for every node to keep every entry.
 //!
-//! Above `Limits::crowd_above` nodes, a node keeps the entries of
-//! - its **kin**: the peers that share a topic with it. They know each other completely, as a small
-//!   network does: they watch each other, tell each other of changes, and compare what they have;
-//! - the **landmarks**, which are the same for all (see `scope`);
-//! - a few **strangers**, chosen by a secret, so that nobody can arrange to be among them or to push
-//!   others out: of all that were ever met, those with the lowest keyed hashes stay for as long as
-//!   they live (Bortnikov et al., "Brahms: Byzantine Resilient Random Membership Sampling", 2009).
-//!   They keep the network connected, whatever becomes of a node's kin.
+//! A network of more than `Limits::crowd_above` nodes is called a *crowd*. In it, a node keeps only
+//! the entries of:
+//! - its **topic peers**, which share a topic with it. They behave like a small network: they
+//!   monitor each other, forward changes and compare catalogs;
+//! - the **landmarks**, which are the same for all nodes (see `scope`);
+//! - a **random sample** of other peers, which keeps the network connected if all topic peers fail.
+//!   The sample holds the live peers with the lowest keyed hashes seen so far. The key is secret,
+//!   so an attacker cannot bias the choice (Bortnikov et al., "Brahms: Byzantine Resilient Random
+//!   Membership Sampling", 2009).
 //!
-//! Whoever begins to offer or seek something **calls** it out, which everybody hears and only kin
-//! keep. One of them answers with all that there is. So finding takes as long in a large network as in
-//! a small one, and nobody has to know who is whose kin. Nothing else is told to all.
+//! A node that gains a topic broadcasts its entry to the whole network; this is a **call**. Its
+//! topic peers store the entry, and a few of them start a comparison to send it their entries.
+//! Finding peers is therefore as fast as in a small network, and needs no directory of topics.
+//! Other changes go to topic peers only.
 
 use {
     super::{
         io::{Departure, Outputs, Refusal},
-        machine::{Catalog, Says},
+        machine::{Catalog, Purpose},
         message::{Carried, Gossip, Item, Message, Range, RangeContent, Request},
         rings::RINGS,
         scope::{common, landmark_position, share},
@@ -31,60 +33,62 @@ use {
     },
 };
 
-/// Strangers that are kept at most.
-const STRANGERS: usize = 16;
-/// Of these, those with which a node compares landmarks, and so stays connected.
-const COMPANIONS: usize = 3;
-/// Strangers passed over last that are remembered, for newcomers.
-const HEARD: usize = 64;
-/// Entries of strangers given to one newcomer, and their size, bytes.
-const GIVEN: usize = 24;
-const GIVEN_BYTES: usize = 24 << 10;
-/// So many calls may follow each other, and as many again in the given time.
-const CALLS: usize = 8;
-const CALLS_WITHIN: Duration = Duration::from_mins(4);
-/// The first calls may have been lost: whoever starts among many has no neighbours to gossip with yet.
-/// The pauses between them grow. Late ones repair what a long partition has done.
-const CALL_AGAIN: Duration = Duration::from_secs(3);
-const CALL_SELDOM: Duration = Duration::from_hours(1);
-/// Whoever told everybody of itself longer ago than this had neighbours to hear it.
-const SETTLED: Duration = Duration::from_secs(10);
-/// Rings on which somebody answers a call: more than one, since the first may be dead.
-const ANSWERING: usize = 2;
-/// Topics named in one call.
-const CALLED_TOPICS: usize = 512;
-/// Entries of which an older node is told at one time.
-const OFFERED: usize = 256;
-/// Peers remembered that do not answer comparisons of what is shared.
-const PLAIN: usize = 1_024;
+/// Maximum size of the random sample.
+const MAX_SAMPLE: usize = 16;
+/// Number of sampled peers with which a node compares landmarks, and so stays connected.
+const SAMPLE_PARTNERS: usize = 3;
+/// Number of recently discarded entries that are cached to seed the samples of joining nodes.
+const MAX_RECENT: usize = 64;
+/// Maximum number and total size of the sample entries sent to one joining node.
+const MAX_SEED_ENTRIES: usize = 24;
+const MAX_SEED_BYTES: usize = 24 << 10;
+/// Rate limit for topic broadcasts: at most this many per `CALL_WINDOW`.
+const MAX_CALLS: usize = 8;
+const CALL_WINDOW: Duration = Duration::from_mins(4);
+/// Bounds of the backoff between repeated topic broadcasts. Early repeats help a node that had no
+/// gossip neighbours at first; late repeats repair long partitions.
+const CALL_BACKOFF_MIN: Duration = Duration::from_secs(3);
+const CALL_BACKOFF_MAX: Duration = Duration::from_hours(1);
+/// A node whose last broadcast is older than this assumes that the broadcast was delivered.
+const DELIVERED_AFTER: Duration = Duration::from_secs(10);
+/// Number of rings on which a node's monitor answers its topic broadcast. More than one, in case
+/// the first monitor is dead.
+const ANSWERING_RINGS: usize = 2;
+/// Maximum number of topics in one `Gossip::Call`.
+const MAX_CALL_TOPICS: usize = 512;
+/// Maximum number of entries offered to a legacy peer at once.
+const MAX_LEGACY_OFFERS: usize = 256;
+/// Maximum number of peers remembered as not supporting `Message::CompareShared`.
+const MAX_LEGACY_PEERS: usize = 1_024;
 
-/// What a node knows of the crowd that it is in.
+/// The state with which a node maintains its partial view of a large network.
 #[derive(Debug)]
 pub(super) struct Crowd {
     pub(super) is_on: bool,
-    /// Somebody behaves as in a crowd. Whether there is one, the landmarks tell.
+    /// Whether a peer has sent `CompareShared`, implying that the network is large. The claim is
+    /// checked against the size estimated from the landmarks.
     is_claimed: bool,
     secret: Digest,
-    max_strangers: usize,
-    strangers: BTreeMap<u64, NodeKey>,
-    /// The rank of the stranger that was asked for its entry last.
+    max_sample: usize,
+    sample: BTreeMap<u64, NodeKey>,
+    /// The rank of the sampled peer whose entry was requested last.
     asked: u64,
-    /// Put in by the program.
+    /// Peers that the program added with `Input::Feed`. They are kept regardless of their topics.
     fed: BTreeSet<NodeKey>,
-    heard: VecDeque<(NodeKey, Carried)>,
-    /// Own topics that some kin has.
-    company: Vec<Topic>,
-    /// Own topics that everybody was told of.
+    recent: VecDeque<(NodeKey, Carried)>,
+    /// This node's topics that at least one known peer shares.
+    shared_topics: Vec<Topic>,
+    /// This node's topics that have already been broadcast.
     called: BTreeSet<Topic>,
-    /// There is something to call out.
+    /// Whether a topic broadcast is pending, other than a periodic repeat.
     must_call: bool,
     calls: VecDeque<Instant>,
     next_call: Instant,
-    /// Until the call after the next.
-    pause: Duration,
+    /// The current backoff between repeated topic broadcasts.
+    backoff: Duration,
     next_round: Instant,
-    /// Kin of an older version, which compares everything or nothing.
-    plain: BTreeSet<NodeKey>,
+    /// Peers that did not answer `CompareShared` and are assumed to run an older version.
+    legacy: BTreeSet<NodeKey>,
 }
 
 impl Crowd {
@@ -93,19 +97,19 @@ impl Crowd {
             is_on: false,
             is_claimed: false,
             secret,
-            max_strangers: (crowd_above / 8).clamp(2, STRANGERS),
-            strangers: BTreeMap::new(),
+            max_sample: (crowd_above / 8).clamp(2, MAX_SAMPLE),
+            sample: BTreeMap::new(),
             asked: 0,
             fed: BTreeSet::new(),
-            heard: VecDeque::new(),
-            company: Vec::new(),
+            recent: VecDeque::new(),
+            shared_topics: Vec::new(),
             called: BTreeSet::new(),
             must_call: false,
             calls: VecDeque::new(),
             next_call: Instant::FAR_FUTURE,
-            pause: CALL_AGAIN,
+            backoff: CALL_BACKOFF_MIN,
             next_round: Instant::FAR_FUTURE,
-            plain: BTreeSet::new(),
+            legacy: BTreeSet::new(),
         }
     }
 
@@ -125,28 +129,28 @@ impl Crowd {
         u64::from_le_bytes(*bytes.expect("a digest has 32 bytes"))
     }
 
-    fn has_room_for(&self, peer: &NodeKey) -> bool {
-        let last = self.strangers.last_key_value();
-        self.strangers.len() < self.max_strangers
+    fn would_sample(&self, peer: &NodeKey) -> bool {
+        let last = self.sample.last_key_value();
+        self.sample.len() < self.max_sample
             || last.is_some_and(|(last, _)| self.rank(peer) <= *last)
     }
 
-    /// Takes a stranger in; who has to give way.
-    fn take_in(&mut self, peer: NodeKey) -> Option<NodeKey> {
-        self.strangers.insert(self.rank(&peer), peer);
-        if self.strangers.len() <= self.max_strangers {
+    /// Adds `peer` to the sample and returns the peer evicted for it, if any.
+    fn add_to_sample(&mut self, peer: NodeKey) -> Option<NodeKey> {
+        self.sample.insert(self.rank(&peer), peer);
+        if self.sample.len() <= self.max_sample {
             return None;
         }
-        self.strangers.pop_last().map(|(_, peer)| peer)
+        self.sample.pop_last().map(|(_, peer)| peer)
     }
 
     pub(super) fn departed(&mut self, peer: &NodeKey) {
-        self.strangers.remove(&self.rank(peer));
+        self.sample.remove(&self.rank(peer));
         self.fed.remove(peer);
-        self.plain.remove(peer);
+        self.legacy.remove(peer);
     }
 
-    /// The program has put a peer in. `is_in` is false if its entry was refused.
+    /// Records that the program added `peer`. `is_in` is false if its entry was refused.
     pub(super) fn fed(&mut self, peer: NodeKey, is_in: bool) {
         if is_in {
             self.fed.insert(peer);
@@ -155,47 +159,47 @@ impl Crowd {
         }
     }
 
-    /// The next stranger to ask for its entry: one after the other, whatever becomes of them.
+    /// Returns the next sampled peer to refresh, in round-robin order of rank.
     fn next_to_ask(&mut self) -> Option<NodeKey> {
-        let mut later = self.strangers.range((Excluded(self.asked), Unbounded));
-        let next = later.next().or_else(|| self.strangers.first_key_value());
+        let mut later = self.sample.range((Excluded(self.asked), Unbounded));
+        let next = later.next().or_else(|| self.sample.first_key_value());
         let (rank, peer) = next?;
         self.asked = *rank;
         Some(*peer)
     }
 
-    /// Whether a peer compares what is shared, or did not answer such a comparison.
-    pub(super) fn set_plain(&mut self, peer: NodeKey, is_plain: bool) {
-        if !is_plain {
-            self.plain.remove(&peer);
-        } else if self.plain.len() < PLAIN {
-            self.plain.insert(peer);
+    /// Records whether `peer` lacks support for `CompareShared`.
+    pub(super) fn set_legacy(&mut self, peer: NodeKey, is_legacy: bool) {
+        if !is_legacy {
+            self.legacy.remove(&peer);
+        } else if self.legacy.len() < MAX_LEGACY_PEERS {
+            self.legacy.insert(peer);
         }
     }
 
-    /// Has this node tell everybody what it offers and seeks.
+    /// Schedules a broadcast of this node's topics.
     pub(super) fn call_at(&mut self, when: Instant) {
         self.must_call = true;
         self.next_call = self.next_call.min(when);
     }
 
-    /// When the next call may be made.
+    /// Returns the earliest time at which the rate limit allows another topic broadcast.
     fn may_call(&self) -> Instant {
         match self.calls.front() {
-            Some(first) if self.calls.len() >= CALLS => *first + CALLS_WITHIN,
+            Some(first) if self.calls.len() >= MAX_CALLS => *first + CALL_WINDOW,
             _ => Instant::ZERO,
         }
     }
 }
 
 impl<A: Authority> Catalog<A> {
-    /// Whether the network is so large that this node keeps only the entries of peers with which it
-    /// has something to do, and a few others.
+    /// Returns whether the network is so large that this node keeps only a partial view: the peers
+    /// that share a topic with it, and a few others.
     pub const fn is_in_crowd(&self) -> bool {
         self.crowd.is_on
     }
 
-    /// About how many nodes the network has.
+    /// Returns an estimate of the number of nodes in the network.
     pub fn network_size(&self) -> usize {
         self.store.network_size()
     }
@@ -210,87 +214,88 @@ impl<A: Authority> Catalog<A> {
         slot.map_or(&[], |slot| &slot.record.topics)
     }
 
-    fn is_kin(&self, topics: &[Topic]) -> bool {
+    fn is_topic_peer(&self, topics: &[Topic]) -> bool {
         share(self.own_topics(), topics)
     }
 
-    /// Whether the failure of a peer is this node's business.
-    pub(super) fn minds(&self, peer: &NodeKey) -> bool {
-        !self.crowd.is_on || self.is_kin(self.topics_of(peer))
+    /// Returns whether `peer` belongs on this node's failure detection rings.
+    pub(super) fn belongs_on_rings(&self, peer: &NodeKey) -> bool {
+        !self.crowd.is_on || self.is_topic_peer(self.topics_of(peer))
     }
 
-    /// Whether a crowd's node keeps an entry that it has.
+    /// Returns whether a stored entry still belongs in the partial view.
     fn keeps(&self, peer: &NodeKey, topics: &[Topic]) -> bool {
         *peer == self.config.me
-            || self.is_kin(topics)
+            || self.is_topic_peer(topics)
             || self.crowd.fed.contains(peer)
-            || self.crowd.strangers.contains_key(&self.crowd.rank(peer))
+            || self.crowd.sample.contains_key(&self.crowd.rank(peer))
             || landmark_position(peer) <= self.store.last_landmark()
     }
 
-    /// Whether an entry is to be kept that has come.
-    pub(super) fn welcomes(&self, record: &Record) -> bool {
+    /// Returns whether a received entry should be stored.
+    pub(super) fn should_store(&self, record: &Record) -> bool {
         let peer = &record.peer;
-        !self.crowd.is_on || self.crowd.has_room_for(peer) || self.keeps(peer, &record.topics)
+        !self.crowd.is_on || self.crowd.would_sample(peer) || self.keeps(peer, &record.topics)
     }
 
-    /// Whether an entry of which only the name is known may be one to keep, as far as it was shared
-    /// for being a landmark.
+    /// Returns whether an item from a comparison of `topics` is worth pulling. If this node has
+    /// none of the topics, only landmarks are.
     pub(super) fn may_keep(&self, topics: Option<&[Topic]>, item: &Item) -> bool {
-        topics.is_none_or(|topics| self.is_kin(topics))
+        topics.is_none_or(|topics| self.is_topic_peer(topics))
             || landmark_position(&item.peer) <= self.store.last_landmark()
     }
 
-    /// The peers that this node watches.
+    /// Returns the peers that this node monitors.
     pub(super) fn watched(&self) -> BTreeSet<NodeKey> {
         let (rings, me) = (&self.detector.rings, self.config.me);
         if self.crowd.is_on {
             let of = |peer: &NodeKey| self.topics_of(peer);
-            rings.monitored_in_each(me, &self.crowd.company, of, RINGS)
+            rings.monitored_in_each(me, &self.crowd.shared_topics, of, RINGS)
         } else {
             rings.monitored_by(me)
         }
     }
 
-    /// The peers that watch this node.
+    /// Returns the peers that monitor this node.
     pub(super) fn watchers(&self) -> BTreeSet<NodeKey> {
         let (rings, me) = (&self.detector.rings, self.config.me);
         if self.crowd.is_on {
             let of = |peer: &NodeKey| self.topics_of(peer);
-            rings.monitors_in_each(me, &self.crowd.company, of)
+            rings.monitors_in_each(me, &self.crowd.shared_topics, of)
         } else {
             rings.monitors_of(me)
         }
     }
 
-    /// Whether news about one peer are of interest to another, as far as this node can tell.
+    /// Returns whether gossip about peer `about` is relevant to peer `to`, going by their topics.
     pub(super) fn concerns(&self, about: &NodeKey, to: &NodeKey) -> bool {
         let about = self.topics_of(about);
         !self.crowd.is_on || about.is_empty() || share(about, self.topics_of(to))
     }
 
-    /// Somebody compares as in a crowd.
+    /// Handles a peer's implicit claim that the network is large.
     ///
-    /// If that is true, this node will hear of few others, and perhaps of too few to notice. It calls
-    /// as in a crowd, and its kin answers. If it is a lie, a few broadcasts are lost.
+    /// If the claim is true, this node may discover too few peers to notice by itself, so it
+    /// broadcasts its topics to find its topic peers. A false claim only wastes a few broadcasts.
     pub(super) fn crowd_claimed(&mut self, now: Instant, out: &mut Outputs) {
         if self.is_small() {
             self.crowd.is_claimed = true;
             self.plan_call(now);
         }
-        self.mind_size(now, out);
+        self.update_view_mode(now, out);
     }
 
-    /// Whether everybody gets to know everybody, as far as is known.
+    /// Returns whether this node keeps a full view and no peer has claimed that the network is
+    /// large.
     pub(super) const fn is_small(&self) -> bool {
         !self.crowd.is_on && !self.crowd.is_claimed
     }
 
-    /// Whether this is a crowd may have changed.
+    /// Switches between the full and the partial view according to the size of the network.
     ///
-    /// Whoever knows nearly everybody, as the landmarks tell, knows better than any peer that says
-    /// that this is one.
-    pub(super) fn mind_size(&mut self, now: Instant, out: &mut Outputs) {
+    /// A peer's claim that the network is large is ignored if the estimate from the landmarks shows
+    /// that this node already knows most nodes.
+    pub(super) fn update_view_mode(&mut self, now: Instant, out: &mut Outputs) {
         let (limit, known) = (self.config.limits.crowd_above, self.len());
         if self.crowd.is_on {
             if self.store.network_size() < limit / 2 {
@@ -315,22 +320,22 @@ impl<A: Authority> Catalog<A> {
         }
         let peers: Vec<_> = self.store.up().keys().copied().collect();
         for peer in peers {
-            self.place(peer);
+            self.offer_to_sample(peer);
         }
-        self.let_go(out);
-        self.mind_kin();
+        self.prune_view(out);
+        self.update_rings();
         self.syncs.hurry(now);
     }
 
-    /// Plans the first call of a node that has just learned that it is in a crowd.
+    /// Schedules the first topic broadcast after learning that the network is large.
     fn plan_call(&mut self, now: Instant) {
-        self.crowd.next_call = now + self.prng.jittered(CALL_AGAIN, 0.25);
+        self.crowd.next_call = now + self.prng.jittered(CALL_BACKOFF_MIN, 0.25);
         self.crowd.called = self.own_topics().iter().copied().collect();
         let fits = |own: &Slot| self.config.fits_gossip(own.record.bytes.len());
-        // What a newcomer has broadcast may have had nobody yet to hear it, and of a large entry
-        // everybody was told only that there is one.
+        // Broadcast again now if the last broadcast may have reached no neighbour, or if the entry
+        // was too large and only an announcement without topics went out.
         let last = self.last_broadcast;
-        let is_told = last.is_some_and(|last| now.since(last) > SETTLED);
+        let is_told = last.is_some_and(|last| now.since(last) > DELIVERED_AFTER);
         if self.broadcast_due.is_some() || !is_told || !self.own().is_none_or(fits) {
             self.crowd.call_at(now);
         }
@@ -339,19 +344,20 @@ impl<A: Authority> Catalog<A> {
     fn leave_crowd(&mut self, now: Instant) {
         self.crowd.is_on = false;
         self.crowd.is_claimed = false;
-        self.crowd.strangers.clear();
-        self.mind_kin();
+        self.crowd.sample.clear();
+        self.update_rings();
         self.syncs.hurry(now);
     }
 
-    /// Time between two questions to strangers: each is asked twice before its entry is too old.
+    /// Returns the interval between sample refreshes, so that each sampled entry is refreshed twice
+    /// per `purge_after`.
     fn round(&self) -> Duration {
-        self.config.purge_after / (2 * self.crowd.max_strangers as u32)
+        self.config.purge_after / (2 * self.crowd.max_sample as u32)
     }
 
-    /// A peer is new, or offers and seeks something else than before.
-    pub(super) fn mind_member(&mut self, peer: NodeKey) {
-        if self.minds(&peer) {
+    /// Adds `peer` to the rings or removes it, after it was discovered or its topics changed.
+    pub(super) fn update_ring_member(&mut self, peer: NodeKey) {
+        if self.belongs_on_rings(&peer) {
             self.detector.rings.insert(peer);
         } else {
             self.detector.rings.remove(peer);
@@ -359,50 +365,50 @@ impl<A: Authority> Catalog<A> {
         self.detector.members_changed = true;
     }
 
-    /// Who is kin may have changed for all.
-    pub(super) fn mind_kin(&mut self) {
+    /// Recomputes for every peer whether it belongs on the rings.
+    pub(super) fn update_rings(&mut self) {
         let me = self.config.me;
         let peers: Vec<_> = self.store.up().keys().copied().collect();
         for peer in peers {
-            self.mind_member(peer);
+            self.update_ring_member(peer);
         }
         self.detector.rings.insert(me);
     }
 
-    /// Notes which topics there is company for. Whom this node watches depends on it.
-    pub(super) fn mind_company(&mut self) {
+    /// Recomputes which of this node's topics a peer shares. They determine the peers to monitor.
+    pub(super) fn update_shared_topics(&mut self) {
         if !self.crowd.is_on {
             return;
         }
         let me = self.config.me;
         let own = self.own_topics();
-        let mut company = BTreeSet::new();
+        let mut shared_topics = BTreeSet::new();
         for (peer, slot) in self.store.up() {
-            if company.len() == own.len() {
+            if shared_topics.len() == own.len() {
                 break;
             }
             if *peer != me {
-                company.extend(common(own, &slot.record.topics));
+                shared_topics.extend(common(own, &slot.record.topics));
             }
         }
-        self.crowd.company = company.into_iter().collect();
+        self.crowd.shared_topics = shared_topics.into_iter().collect();
     }
 
-    /// Notes a peer that is kept though it is no kin. Who gives way for it, and may be kept for
-    /// another reason.
-    fn place(&mut self, peer: NodeKey) -> Option<NodeKey> {
+    /// Offers `peer` to the sample, unless it is a topic peer or a landmark. Returns the evicted
+    /// peer, whose entry may still be needed for another reason.
+    fn offer_to_sample(&mut self, peer: NodeKey) -> Option<NodeKey> {
         let is_other = peer == self.config.me
-            || self.is_kin(self.topics_of(&peer))
+            || self.is_topic_peer(self.topics_of(&peer))
             || landmark_position(&peer) <= self.store.last_landmark();
-        if is_other || !self.crowd.has_room_for(&peer) {
+        if is_other || !self.crowd.would_sample(&peer) {
             return None;
         }
-        self.crowd.take_in(peer)
+        self.crowd.add_to_sample(peer)
     }
 
-    /// A peer has entered the catalog of a crowd's node.
-    pub(super) fn settle_in(&mut self, peer: NodeKey, out: &mut Outputs) {
-        let displaced = self.place(peer);
+    /// Fits a newly discovered peer into the partial view and drops the entries that it displaces.
+    pub(super) fn add_to_view(&mut self, peer: NodeKey, out: &mut Outputs) {
+        let displaced = self.offer_to_sample(peer);
         for other in displaced.into_iter().chain(self.store.former_landmark()) {
             if !self.keeps(&other, self.topics_of(&other)) {
                 self.forget(&other, out);
@@ -416,8 +422,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Lets go of all who are no longer kept.
-    fn let_go(&mut self, out: &mut Outputs) {
+    /// Drops all entries that no longer belong in the partial view.
+    fn prune_view(&mut self, out: &mut Outputs) {
         let records = self.store.up().values().map(|slot| &slot.record);
         let others = records.filter(|record| !self.keeps(&record.peer, &record.topics));
         let others: Vec<_> = others.map(|record| record.peer).collect();
@@ -426,15 +432,15 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// An entry came that is not kept.
-    pub(super) fn pass_over(
+    /// Discards a received entry that is outside the partial view, and returns the reason.
+    pub(super) fn discard(
         &mut self,
         now: Instant,
         record: &Record,
         carried: &Carried,
         out: &mut Outputs,
     ) -> Refusal {
-        // It may have been kin until now.
+        // The peer may just have dropped the last shared topic: remove its outdated entry.
         let known = self.store.up().get(&record.peer);
         if known.is_some_and(|slot| slot.record.version < record.version) {
             self.forget(&record.peer, out);
@@ -443,46 +449,46 @@ impl<A: Authority> Catalog<A> {
             return reason;
         }
         if carried.entry.len() <= self.config.max_gossip_bytes() {
-            self.crowd.heard.retain(|(peer, _)| *peer != record.peer);
-            self.crowd.heard.push_back((record.peer, carried.clone()));
-            if self.crowd.heard.len() > HEARD {
-                self.crowd.heard.pop_front();
+            self.crowd.recent.retain(|(peer, _)| *peer != record.peer);
+            self.crowd.recent.push_back((record.peer, carried.clone()));
+            if self.crowd.recent.len() > MAX_RECENT {
+                self.crowd.recent.pop_front();
             }
         }
         Refusal::OfNoInterest
     }
 
-    /// A change of this node's entry is to be told: to everybody if there is something new to find
-    /// it by, else to its kin.
-    pub(super) fn tell_change(&mut self, now: Instant, out: &mut Outputs) {
+    /// Publishes a change of this node's entry: to the whole network if it has a new topic,
+    /// otherwise to topic peers only.
+    pub(super) fn publish_change(&mut self, now: Instant, out: &mut Outputs) {
         let Some(own) = self.own() else { return };
         let is_new = |topic| !self.crowd.called.contains(topic);
-        let finds = own.record.topics.iter().any(is_new);
+        let has_new_topic = own.record.topics.iter().any(is_new);
         let bytes = own.record.bytes.clone();
-        if finds && self.crowd.may_call() <= now {
+        if has_new_topic && self.crowd.may_call() <= now {
             return self.call(now, out);
         }
-        if finds {
+        if has_new_topic {
             self.crowd.call_at(self.crowd.may_call());
         }
         let gossip = if self.config.fits_gossip(bytes.len()) {
             Some(Gossip::Entry(bytes))
         } else {
-            self.announce(now, Says::Alive).map(Gossip::Announcement)
+            self.announce(now, Purpose::Alive).map(Gossip::Announcement)
         };
         if let Some(gossip) = gossip {
             self.flood(None, &self.config.me, &gossip, out);
         }
     }
 
-    /// Tells everybody what this node offers and seeks.
+    /// Broadcasts this node's entry or, if that is too large, an announcement with its topics.
     fn call(&mut self, now: Instant, out: &mut Outputs) {
         let Some(own) = self.own() else { return };
         let (bytes, topics) = (own.record.bytes.clone(), own.record.topics.clone());
         if self.config.fits_gossip(bytes.len()) {
             Self::broadcast(&Gossip::Entry(bytes), out);
-        } else if let Some(announcement) = self.announce(now, Says::Alive) {
-            let per_call = CALLED_TOPICS.min((self.config.max_gossip_bytes() - 384) / 5);
+        } else if let Some(announcement) = self.announce(now, Purpose::Alive) {
+            let per_call = MAX_CALL_TOPICS.min((self.config.max_gossip_bytes() - 384) / 5);
             for topics in topics.chunks(per_call) {
                 let topics = topics.to_vec();
                 let call = Gossip::Call {
@@ -495,33 +501,34 @@ impl<A: Authority> Catalog<A> {
         self.counters.calls += 1;
         self.crowd.must_call = false;
         self.crowd.called = topics.iter().copied().collect();
-        if self.crowd.calls.len() >= CALLS {
+        if self.crowd.calls.len() >= MAX_CALLS {
             self.crowd.calls.pop_front();
         }
         self.crowd.calls.push_back(now);
-        self.crowd.next_call = now + self.prng.jittered(CALL_AGAIN, 0.25);
+        self.crowd.next_call = now + self.prng.jittered(CALL_BACKOFF_MIN, 0.25);
     }
 
-    /// Whether a call names something that this node has to do with.
+    /// Returns whether this node has any of `topics`.
     pub(super) fn is_called(&self, topics: &[Topic]) -> bool {
         let own = self.own_topics();
         topics.iter().any(|topic| own.binary_search(topic).is_ok())
     }
 
-    /// New kin is answered with all that there is, by some of those who watch it from now on.
+    /// Starts a comparison with a new topic peer, if this node monitors it on one of the first
+    /// `ANSWERING_RINGS` rings.
     pub(super) fn answer_call(&mut self, now: Instant, caller: NodeKey, out: &mut Outputs) {
-        self.mind_company();
+        self.update_shared_topics();
         let of = |peer: &NodeKey| self.topics_of(peer);
-        let (rings, company) = (&self.detector.rings, &self.crowd.company);
-        let next = rings.monitored_in_each(self.config.me, company, of, ANSWERING);
+        let (rings, shared_topics) = (&self.detector.rings, &self.crowd.shared_topics);
+        let next = rings.monitored_in_each(self.config.me, shared_topics, of, ANSWERING_RINGS);
         if next.contains(&caller) {
             self.open_sync(now, caller, false, out);
         }
     }
 
-    /// The first of all who share a topic calls again now and then: the call may have been lost, or
-    /// a partition may have lasted until both sides had forgotten each other.
-    fn is_first_of_some(&self) -> bool {
+    /// Returns whether this node has the lowest key among the peers of one of its topics. That node
+    /// repeats its broadcast periodically, to recover from lost broadcasts and long partitions.
+    fn has_lowest_key_in_a_topic(&self) -> bool {
         let me = self.config.me;
         let mut topics: Vec<_> = self.own_topics().to_vec();
         let earlier = self.store.up().range(..me);
@@ -531,7 +538,7 @@ impl<A: Authority> Catalog<A> {
         !topics.is_empty()
     }
 
-    /// What is due in a crowd.
+    /// Runs the topic broadcasts and sample refreshes that are due.
     pub(super) fn run_crowd(&mut self, now: Instant, out: &mut Outputs) {
         if self.is_small() {
             return;
@@ -542,42 +549,42 @@ impl<A: Authority> Catalog<A> {
                 self.crowd.next_call = may_call;
             } else {
                 let is_again = !self.crowd.must_call;
-                if !is_again || (may_call <= now && self.is_first_of_some()) {
+                if !is_again || (may_call <= now && self.has_lowest_key_in_a_topic()) {
                     self.call(now, out);
                 }
-                self.crowd.pause = if is_again {
-                    (self.crowd.pause * 4).min(CALL_SELDOM)
+                self.crowd.backoff = if is_again {
+                    (self.crowd.backoff * 4).min(CALL_BACKOFF_MAX)
                 } else {
-                    CALL_AGAIN
+                    CALL_BACKOFF_MIN
                 };
-                self.crowd.next_call = now + self.prng.jittered(self.crowd.pause, 0.25);
+                self.crowd.next_call = now + self.prng.jittered(self.crowd.backoff, 0.25);
                 self.crowd.must_call = false;
             }
         }
         if self.crowd.is_on && self.crowd.next_round <= now {
             let round = self.round();
             self.crowd.next_round = now + self.prng.jittered(round, 0.25);
-            self.let_go(out);
-            self.ask_stranger(out);
-            self.mind_size(now, out);
+            self.prune_view(out);
+            self.refresh_sample(out);
+            self.update_view_mode(now, out);
         }
     }
 
-    /// Asks one of the strangers for its entry, and, where there are few, a peer for others.
-    fn ask_stranger(&mut self, out: &mut Outputs) {
+    /// Refreshes one sampled entry. If the sample is under half full, asks a random peer for more.
+    fn refresh_sample(&mut self, out: &mut Outputs) {
         let next = self.crowd.next_to_ask();
         if let Some(slot) = next.and_then(|peer| self.store.up().get(&peer)) {
             let (peer, version) = (slot.record.peer, slot.record.version);
             self.send(peer, &Message::Pull(vec![Request { peer, version }]), out);
         }
-        if self.crowd.strangers.len() >= self.crowd.max_strangers / 2 {
+        if self.crowd.sample.len() >= self.crowd.max_sample / 2 {
             return;
         }
         let others: Vec<_> = self.store.up().keys().copied().collect();
         let chosen = others[self.prng.below(others.len())];
         let session = self.prng.next() as u32;
         if let Some(own) = self.own().filter(|_| chosen != self.config.me) {
-            // As a newcomer would.
+            // Open a full comparison like a joining node; the peer replies with a sample.
             let content = RangeContent::Items(vec![own.item()]);
             let message = Message::Compare {
                 session,
@@ -589,7 +596,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Somebody compares everything: a newcomer, who cannot know better, or an older node.
+    /// Answers a request to compare whole catalogs while this node has only a partial view. The
+    /// sender has just joined or runs an older version.
     pub(super) fn answer_newcomer(
         &mut self,
         now: Instant,
@@ -603,31 +611,31 @@ impl<A: Authority> Catalog<A> {
             RangeContent::Fingerprint { count, .. } => *count as usize,
             RangeContent::Items(items) => items.len(),
         });
-        // With more it would know that this is a crowd, if it can.
+        // A sender with more entries can already tell that the network is large.
         if known.sum::<usize>() <= self.config.limits.crowd_above {
-            self.give_strangers(from, out);
+            self.send_sample(from, out);
         }
         let more = false;
         self.send(from, &Message::End { session, more }, out);
-        if !self.tell_plain(from, out) {
+        if !self.sync_legacy(from, out) {
             let topics = common(self.own_topics(), self.topics_of(&from));
             self.open_shared(now, from, topics, out);
         }
     }
 
-    fn give_strangers(&mut self, to: NodeKey, out: &mut Outputs) {
-        let kept = self.crowd.strangers.values();
+    fn send_sample(&mut self, to: NodeKey, out: &mut Outputs) {
+        let kept = self.crowd.sample.values();
         let kept = kept.filter_map(|peer| Some(self.store.up().get(peer)?.carried()));
         let mut entries: Vec<_> = kept.collect();
-        // Old ones are known to last, and new ones are others for each newcomer.
-        let heard = self.crowd.heard.iter().map(|(_, carried)| carried.clone());
-        entries.extend(heard);
+        // Mix long-lived sampled peers with recently seen ones, which vary between joining nodes.
+        let recent = self.crowd.recent.iter().map(|(_, carried)| carried.clone());
+        entries.extend(recent);
         let mut given = Vec::new();
         let mut bytes = 0;
-        while given.len() < GIVEN && !entries.is_empty() {
+        while given.len() < MAX_SEED_ENTRIES && !entries.is_empty() {
             let entry = entries.swap_remove(self.prng.below(entries.len()));
             bytes += entry.entry.len();
-            if bytes > GIVEN_BYTES {
+            if bytes > MAX_SEED_BYTES {
                 break;
             }
             given.push(entry);
@@ -637,22 +645,22 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// An older node is told of its kin, and asked for its own announcement, in messages that it
-    /// knows. Whether it is one.
-    pub(super) fn tell_plain(&mut self, peer: NodeKey, out: &mut Outputs) -> bool {
-        if !self.crowd.plain.contains(&peer) {
+    /// If `peer` runs an older version, offers it the entries of its topic peers and requests its
+    /// announcement, using only messages that it supports. Returns false for any other peer.
+    pub(super) fn sync_legacy(&mut self, peer: NodeKey, out: &mut Outputs) -> bool {
+        if !self.crowd.legacy.contains(&peer) {
             return false;
         }
         let Some(slot) = self.store.up().get(&peer) else {
             return true;
         };
         let (topics, prefix) = (&slot.record.topics, slot.prefix());
-        let kin = self.store.up().values();
-        let kin = kin.filter(|slot| slot.record.peer != peer && share(&slot.record.topics, topics));
-        let kin: Vec<_> = kin.collect();
-        // A part of them at a time, another each time.
-        let first = self.prng.below(kin.len().div_ceil(OFFERED).max(1)) * OFFERED;
-        let part = kin.into_iter().skip(first).take(OFFERED);
+        let topic_peers = self.store.up().values();
+        let topic_peers = topic_peers.filter(|slot| slot.record.peer != peer && share(&slot.record.topics, topics));
+        let topic_peers: Vec<_> = topic_peers.collect();
+        // Offer one randomly chosen page of entries each time.
+        let first = self.prng.below(topic_peers.len().div_ceil(MAX_LEGACY_OFFERS).max(1)) * MAX_LEGACY_OFFERS;
+        let part = topic_peers.into_iter().skip(first).take(MAX_LEGACY_OFFERS);
         let (items, fresh): (Vec<_>, Vec<_>) =
             part.map(|slot| (slot.item(), slot.compact())).unzip();
         let message = Message::Announcements {
@@ -664,25 +672,25 @@ impl<A: Authority> Catalog<A> {
         true
     }
 
-    /// A stranger that cannot be reached makes room for another.
-    pub(super) fn stranger_unreachable(&mut self, peer: &NodeKey, out: &mut Outputs) {
-        let is_stranger = self
+    /// Drops an unreachable peer from the sample, so that another can replace it.
+    pub(super) fn sample_unreachable(&mut self, peer: &NodeKey, out: &mut Outputs) {
+        let is_sampled = self
             .crowd
-            .strangers
+            .sample
             .values()
-            .any(|stranger| stranger == peer);
-        if self.crowd.is_on && is_stranger && !self.minds(peer) {
+            .any(|sampled| sampled == peer);
+        if self.crowd.is_on && is_sampled && !self.belongs_on_rings(peer) {
             self.forget(peer, out);
         }
     }
 
-    /// Strangers to compare landmarks with: always the same, so that links to them last.
-    pub(super) fn companions(&self) -> BTreeSet<NodeKey> {
-        let strangers = self.crowd.strangers.values();
-        strangers.take(COMPANIONS).copied().collect()
+    /// Returns the sampled peers to compare landmarks with. The set is stable, so links are reused.
+    pub(super) fn sample_partners(&self) -> BTreeSet<NodeKey> {
+        let sample = self.crowd.sample.values();
+        sample.take(SAMPLE_PARTNERS).copied().collect()
     }
 
-    /// What is compared with a peer.
+    /// Returns the topics to compare with `peer`: the shared ones, or all if the peer is unknown.
     pub(super) fn topics_with(&self, peer: &NodeKey) -> Vec<Topic> {
         let own = self.own_topics();
         match self.store.up().get(peer) {

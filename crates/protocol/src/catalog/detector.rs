@@ -1,9 +1,9 @@
-//! Failure detection: probes, silence, suspicions and their outcome. Signatures and messages are
-//! the catalog's business.
+//! Failure detection: schedules probes and tracks suspicions. The catalog signs and sends the
+//! messages.
 //!
-//! Times here are on a clock that stops while the node itself does not get to run: a node that
-//! was starved of CPU must not take its own absence for the absence of others (the aim of
-//! Lifeguard, Dadgar et al., DSN-W 2018, reached by other means).
+//! All times here use a clock that stops while this node is stalled, so that a node starved of CPU
+//! does not suspect healthy peers. Lifeguard (Dadgar et al., DSN-W 2018) solves the same problem
+//! differently.
 
 use {
     super::{
@@ -22,45 +22,45 @@ const REPEAT_MIN: Duration = Duration::from_millis(100);
 const REPEAT_MAX: Duration = Duration::from_millis(250);
 /// A probe without an answer after this long counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(2);
-/// Probes without an answer after which they are made as seldom as if there were answers.
-const PATIENCE: u32 = 32;
-/// A peer that refuted a suspicion, but does not answer here, is not suspected again for so long.
-const TRUST: Duration = Duration::from_secs(5);
-/// Probes remembered per peer.
-const OUTSTANDING: usize = 32;
-/// Unanswered probes, before the latest one, that make silence, at least and at most.
+/// After this many unanswered probes, probing slows to the regular interval.
+const MAX_FAST_PROBES: u32 = 32;
+/// Extra delay before suspecting a peer again that refuted a suspicion but still ignores our
+/// probes.
+const REFUTATION_GRACE: Duration = Duration::from_secs(5);
+/// Maximum number of unanswered probes tracked per peer.
+const MAX_OUTSTANDING: usize = 32;
+/// Bounds on the consecutive unanswered probes, excluding the latest, needed to suspect a peer.
 const MISSES: core::ops::RangeInclusive<u32> = 4..=16;
-/// The chance of that many losses in a row, by which their number is chosen.
+/// Target probability that packet loss alone causes a suspicion. See `misses_needed`.
 const FALSE_ALARM: f64 = 1e-6;
 /// Reporters remembered per suspicion.
-const REPORTERS: usize = 4;
+const MAX_REPORTERS: usize = 4;
 /// Networks above this size probe half as often.
-const LARGE: usize = 128;
-/// A suspect is watched this long by those who do not watch it anyway.
-const LOOK_AFTER: Duration = Duration::from_secs(3);
-/// A probe that takes a new link waits this long after its target was chosen, and up to so much
-/// longer for each node, to the given bound. While a network grows, nearly every newcomer takes
-/// the place of another on somebody's rings: who is watched for good is known when it has grown,
-/// and many who begin at once should not all dial at once.
+const LARGE_NETWORK_NODES: usize = 128;
+/// How long a peer that this node does not normally monitor is probed after a sign of failure.
+const TEMPORARY_WATCH: Duration = Duration::from_secs(3);
+/// Delay before a first probe that needs a new connection, plus jitter of `SETTLE_PER_NODE` per
+/// node up to `SETTLE_MAX`. Ring neighbours change often while a network grows, so waiting avoids
+/// short-lived connections. The jitter keeps nodes that start together from dialing together.
 const SETTLE: Duration = Duration::from_secs(1);
 const SETTLE_PER_NODE: Duration = Duration::from_millis(20);
 const SETTLE_MAX: Duration = Duration::from_secs(5);
-/// As long as others keep coming it waits again, but no longer than this in all. On a busy machine a
-/// network takes long to grow, and each link to somebody who is watched for a moment makes it busier.
+/// Each membership change postpones the first probe again, up to this total. A network on a busy
+/// machine grows slowly, and short-lived connections would add to the load.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Watch {
     chosen: Instant,
     next_probe: Instant,
-    /// When the first probe was sent of those since the last sign of life.
+    /// When the first probe was sent after the peer was last heard from.
     silent_since: Option<Instant>,
     misses: u32,
     outstanding: VecDeque<(u64, Instant)>,
-    /// Smoothed share of probes that are never answered.
+    /// Moving average of the fraction of probes that are lost.
     loss: f64,
     heard: Option<Instant>,
-    /// Whether this silence has been reported.
+    /// Whether this node has already reported the peer as unresponsive.
     reported: bool,
     until: Option<Instant>,
 }
@@ -71,8 +71,8 @@ struct Suspect {
     report: Suspicion,
     reporters: Vec<NodeKey>,
     started: Instant,
-    /// Whether the suspect has been told, so that it can refute.
-    told: bool,
+    /// Whether the suspicion was sent to the suspect, so that it can refute it.
+    notified: bool,
 }
 
 #[derive(Debug)]
@@ -80,7 +80,7 @@ pub(super) struct Detector {
     probe_interval: Duration,
     suspect_after: Duration,
     refute_within: Duration,
-    /// Granted to everyone, because this node itself is late.
+    /// Extra time added to the timeouts while this node itself is lagging.
     pub(super) grace: Duration,
     pub(super) rings: Rings,
     watches: BTreeMap<NodeKey, Watch>,
@@ -116,7 +116,7 @@ impl Detector {
         }
     }
 
-    /// The peer is of no interest any more.
+    /// Drops the round-trip time, suspicion and probe state of `peer`.
     pub(super) fn forget(&mut self, peer: &NodeKey) {
         self.rtts.remove(peer);
         self.suspects.remove(peer);
@@ -138,7 +138,7 @@ impl Detector {
         })
     }
 
-    /// Watches exactly `targets`, and the suspects being looked after.
+    /// Sets the monitored peers to `targets`. Temporary watches continue until they expire.
     pub(super) fn retarget(
         &mut self,
         now: Instant,
@@ -168,18 +168,18 @@ impl Detector {
         }
     }
 
-    /// Probes this peer soon, watched or not; unwatched ones for a few seconds.
-    pub(super) fn look_after(&mut self, now: Instant, peer: NodeKey) {
+    /// Makes a probe of `peer` due now. An unmonitored peer is then watched for a few seconds.
+    pub(super) fn probe_now(&mut self, now: Instant, peer: NodeKey) {
         let is_new = !self.watches.contains_key(&peer);
         let watch = self.watch(now, peer, now);
         watch.next_probe = now;
         if is_new {
-            watch.until = Some(now + LOOK_AFTER);
+            watch.until = Some(now + TEMPORARY_WATCH);
         }
     }
 
     fn interval(&self) -> Duration {
-        let large = self.rings.len() > LARGE;
+        let large = self.rings.len() > LARGE_NETWORK_NODES;
         if large {
             self.probe_interval * 2
         } else {
@@ -187,7 +187,7 @@ impl Detector {
         }
     }
 
-    /// The probes that are due.
+    /// Returns the peer and nonce of each probe that is due, and records the probes as sent.
     pub(super) fn probe(&mut self, now: Instant, prng: &mut Prng) -> Vec<(NodeKey, u64)> {
         let interval = self.interval();
         let rtts = &self.rtts;
@@ -206,28 +206,28 @@ impl Detector {
                 .outstanding
                 .front()
                 .is_some_and(|(_, sent)| *sent + LOST_AFTER <= now)
-                || watch.outstanding.len() >= OUTSTANDING
+                || watch.outstanding.len() >= MAX_OUTSTANDING
             {
                 watch.outstanding.pop_front();
                 watch.loss += (1.0 - watch.loss) / 32.0;
             }
             watch.outstanding.push_back((nonce, now));
             let rtt = rtts.get(peer).copied().unwrap_or_default();
-            let patience = if watch.misses > PATIENCE {
+            let retry_after = if watch.misses > MAX_FAST_PROBES {
                 interval
             } else if watch.reported {
                 REPEAT_MAX
             } else {
                 rtt.timeout(REPEAT_MIN, REPEAT_MAX)
             };
-            watch.next_probe = now + patience;
+            watch.next_probe = now + retry_after;
             probes.push((*peer, nonce));
             true
         });
         probes
     }
 
-    /// An answer to a probe.
+    /// Handles the acknowledgement of a probe.
     pub(super) fn ack(&mut self, now: Instant, peer: NodeKey, nonce: u64, prng: &mut Prng) {
         let Some(watch) = self.watches.get_mut(&peer) else {
             return;
@@ -244,7 +244,7 @@ impl Detector {
         self.heard(now, peer, prng);
     }
 
-    /// A sign of life.
+    /// Records that `peer` is alive and postpones its next probe.
     pub(super) fn heard(&mut self, now: Instant, peer: NodeKey, prng: &mut Prng) {
         let interval = prng.jittered(self.interval(), 0.1);
         if let Some(watch) = self.watches.get_mut(&peer) {
@@ -256,7 +256,7 @@ impl Detector {
         }
     }
 
-    /// Whether this peer has been heard within the last `within`.
+    /// Returns whether the monitored `peer` was heard from at most `within` ago.
     pub(super) fn heard_within(&self, now: Instant, peer: &NodeKey, within: Duration) -> bool {
         let heard = self.watches.get(peer).and_then(|watch| watch.heard);
         heard.is_some_and(|heard| now.since(heard) <= within)
@@ -273,7 +273,7 @@ impl Detector {
             + self.grace
     }
 
-    /// The watched peers whose silence has lasted long enough and was not reported yet.
+    /// Returns the monitored peers that have newly timed out, and marks them as reported.
     pub(super) fn silent(&mut self, now: Instant) -> Vec<NodeKey> {
         let mut silent = Vec::new();
         for (peer, watch) in &self.watches {
@@ -295,47 +295,49 @@ impl Detector {
         silent
     }
 
-    /// Takes a report into account. Whether it changes when the suspect is given up.
+    /// Records a suspicion. Returns true for the first two reporters, which determine when the
+    /// suspect is declared down.
     pub(super) fn suspect(&mut self, now: Instant, suspicion: &Suspicion) -> bool {
         let suspect = self.suspects.entry(suspicion.peer).or_insert(Suspect {
             report: *suspicion,
             reporters: Vec::new(),
             started: now,
-            told: false,
+            notified: false,
         });
         let rank = |report: &Suspicion| (report.version, report.incarnation);
         if rank(suspicion) > rank(&suspect.report) {
-            // The earlier reports are refuted by what this reporter knows.
+            // A newer version or incarnation refutes the earlier reports, so start over.
             suspect.report = *suspicion;
             suspect.reporters.clear();
             suspect.started = now;
-            suspect.told = false;
+            suspect.notified = false;
         }
         let is_new = !suspect.reporters.contains(&suspicion.reporter);
-        if is_new && suspect.reporters.len() < REPORTERS {
+        if is_new && suspect.reporters.len() < MAX_REPORTERS {
             suspect.reporters.push(suspicion.reporter);
         }
         is_new && suspect.reporters.len() <= 2
     }
 
-    /// The report that a suspect who lives should be told of, once.
-    pub(super) fn untold(&mut self, peer: &NodeKey) -> Option<Suspicion> {
+    /// Returns the suspicion to send to `peer`, unless it has been sent already.
+    pub(super) fn take_notification(&mut self, peer: &NodeKey) -> Option<Suspicion> {
         let suspect = self
             .suspects
             .get_mut(peer)
-            .filter(|suspect| !suspect.told)?;
-        suspect.told = true;
+            .filter(|suspect| !suspect.notified)?;
+        suspect.notified = true;
         Some(suspect.report)
     }
 
-    /// How many reporters a suspicion has, if the peer is suspected.
+    /// Returns the number of nodes that have reported `peer`, or zero if it is not suspected.
     pub(super) fn reporters(&self, peer: &NodeKey) -> usize {
         self.suspects
             .get(peer)
             .map_or(0, |suspect| suspect.reporters.len())
     }
 
-    /// This is the newest known of the peer. Whether it answers a suspicion.
+    /// Handles the latest version and incarnation of `peer`. Returns whether they refute a
+    /// suspicion.
     pub(super) fn announced(
         &mut self,
         now: Instant,
@@ -350,7 +352,7 @@ impl Detector {
             self.suspects.remove(peer);
             if let Some(watch) = self.watches.get_mut(peer).filter(|watch| watch.reported) {
                 watch.reported = false;
-                watch.silent_since = Some(now + TRUST);
+                watch.silent_since = Some(now + REFUTATION_GRACE);
             }
         }
         refuted
@@ -368,7 +370,7 @@ impl Detector {
         suspect.started + wait + self.grace
     }
 
-    /// The suspects whose time is up and of whom nothing was heard.
+    /// Removes expired suspicions and returns the suspects that were not heard from meanwhile.
     pub(super) fn decided(&mut self, now: Instant) -> Vec<NodeKey> {
         let due: Vec<_> = self
             .suspects
@@ -387,7 +389,7 @@ impl Detector {
         down
     }
 
-    /// When something here is due next.
+    /// Returns when the next probe or timeout is due.
     pub(super) fn next_deadline(&self) -> Instant {
         let probes = self.watches.values().map(|watch| watch.next_probe);
         let silences = self
@@ -413,7 +415,7 @@ impl Detector {
     }
 }
 
-/// How many probes in a row must stay unanswered where each is lost with probability `loss`.
+/// Returns how many consecutive probes must be lost to suspect a peer, given the `loss` rate.
 fn misses_needed(loss: f64) -> u32 {
     if loss <= 0.0 {
         return *MISSES.start();

@@ -1,7 +1,7 @@
 //! Fingerprints of sets of entries: equal sets have equal fingerprints.
 //!
-//! The hashes of the items are added lane by lane, so that an item is put in or taken out in
-//! constant time, and the sum is hashed again together with the count.
+//! Item hashes are summed as four 64-bit lanes, so adding or removing an item takes constant time.
+//! The fingerprint is the hash of that sum and the item count.
 
 use {
     super::types::{NodeKey, Version},
@@ -28,7 +28,7 @@ impl ItemHash {
     }
 }
 
-/// The sum over a set.
+/// The sum and the number of the item hashes in a set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sum {
     lanes: [u64; 4],

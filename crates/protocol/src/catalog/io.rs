@@ -22,8 +22,10 @@ pub struct Config {
     pub epoch: UnixMillis,
     /// Limits on entries, the catalog and gossip messages.
     pub limits: Limits,
-    /// By this the strangers are chosen whom a node of a crowd keeps. Whoever guessed it could make
-    /// them be its own. Default: a hash of `seed`, which is good enough for simulations only.
+    /// The key that selects this node's random sample of peers in a large network.
+    ///
+    /// An attacker who knows it can fill the sample with its own nodes. Default: a hash of `seed`,
+    /// which is good enough for simulations only.
     pub secret: Digest,
     /// Time between two announcements, before jitter. In networks of more than about 650 nodes it
     /// becomes longer, up to a quarter of `purge_after`, so that all nodes together make about 14
@@ -85,7 +87,7 @@ impl Config {
     }
 
     pub(super) fn fits_gossip(&self, entry_bytes: usize) -> bool {
-        // Version, variant and length in front of the entry.
+        // Leave space for the version, variant and length that precede the entry.
         entry_bytes + 16 <= self.max_gossip_bytes()
     }
 
@@ -93,7 +95,7 @@ impl Config {
         self.limits.entry_bytes + (256 << 10)
     }
 
-    /// Checks that the configuration can work.
+    /// Checks that all values are within their allowed ranges.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let durations = [
             ("announce_interval", self.announce_interval),
@@ -125,7 +127,7 @@ impl Config {
     }
 }
 
-/// Why a configuration cannot work.
+/// An invalid value in a [`Config`].
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
@@ -140,7 +142,7 @@ pub enum ConfigError {
     Jitter(f32),
 }
 
-/// What the driver tells the catalog.
+/// An event that the driver passes to the catalog.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Input {
@@ -154,7 +156,7 @@ pub enum Input {
     /// This node leaves the network. The catalog broadcasts a farewell and sends it to the peers
     /// that monitor this node.
     Leave,
-    /// A signed entry that the program received in another way.
+    /// A signed entry that the program obtained out of band.
     Feed(Bytes),
     /// The program removes a peer from the catalog. The peer returns with its next announcement.
     Remove(NodeKey),
@@ -195,9 +197,9 @@ pub enum Input {
         /// The nonce of the probe.
         nonce: u64,
     },
-    /// Something else has just arrived from this peer, so it is alive. Optional.
+    /// Traffic of another protocol has arrived from this peer, so it is alive. Optional.
     Heard(NodeKey),
-    /// The driver has measured a round trip in another way.
+    /// The driver has measured a round trip without a probe.
     RttSample {
         /// The peer.
         peer: NodeKey,
@@ -215,7 +217,7 @@ pub enum LinkLoss {
     Lost,
 }
 
-/// What the catalog asks the driver to do.
+/// An action or notification that the catalog passes to the driver.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Output {
@@ -233,7 +235,7 @@ pub enum Output {
     Probe {
         /// The peer.
         peer: NodeKey,
-        /// Repeated in the answer.
+        /// A value that the peer echoes in its acknowledgement.
         nonce: u64,
     },
     /// The visible catalog has changed.
@@ -243,7 +245,7 @@ pub enum Output {
     Synced(NodeKey),
     /// The peer is unreachable, or did not answer the comparison in time.
     SyncFailed(NodeKey),
-    /// Something was refused, and counted.
+    /// A message, entry or statement was refused. The refusal is also counted in [`Counters`].
     Refused {
         /// The peer that sent it, if any.
         from: Option<NodeKey>,
@@ -254,19 +256,19 @@ pub enum Output {
     /// new as its current entry. Publish a version above this one, with the current date. Never
     /// caused by anything without this node's signature.
     Superseded(Version),
-    /// The clocks of this node and of a peer differ, so that they refuse what the other says. Given
-    /// once for each peer, by both sides. Either clock may be wrong.
+    /// The clocks of this node and a peer differ so much that timestamps are refused. Both sides
+    /// report this once per peer. Either clock may be wrong.
     ClockDiffers {
         /// The peer.
         peer: NodeKey,
-        /// What the peer's clock shows, according to the peer.
+        /// The wall-clock time that the peer reported.
         theirs: UnixMillis,
-        /// What this node's clock shows.
+        /// This node's wall-clock time.
         ours: UnixMillis,
     },
 }
 
-/// The queue to which `Catalog::handle` appends. The driver carries out its items in order.
+/// The queue to which `Catalog::handle` appends. The driver executes its items in order.
 pub type Outputs = VecDeque<Output>;
 
 /// A change in the visible catalog.
@@ -300,7 +302,8 @@ pub enum Departure {
     Silent,
     /// The program removed it.
     Removed,
-    /// It may well be there, but the network is a crowd, and this node has nothing to do with it.
+    /// The peer was dropped from this node's partial view of a large network. It may still be
+    /// alive.
     Stranger,
 }
 
@@ -308,21 +311,21 @@ pub enum Departure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EntryFault {
-    /// They do not encode an entry.
+    /// The bytes cannot be decoded as an entry.
     #[error("malformed entry")]
     Malformed,
-    /// The peer did not make the signature.
+    /// The signature does not match the peer's key.
     #[error("signature is invalid")]
     Signature,
     /// The entry belongs to another network.
     #[error("entry of another network")]
     DifferentNetwork,
-    /// The driver does not let the peer in, or not yet.
+    /// The driver has not admitted the peer, though it may do so later.
     #[error("the peer is not admitted")]
     NotAdmitted,
 }
 
-/// Why something was refused. A refusal never changes the catalog.
+/// Why a message, entry or statement was refused. Refused data is never added to the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
@@ -335,16 +338,16 @@ pub enum Refusal {
     /// The [`Authority`](super::Authority) refused the entry.
     #[error(transparent)]
     Entry(#[from] EntryFault),
-    /// The author of the statement did not make its signature.
+    /// The statement's signature does not match its author's key.
     #[error("signature of a statement is invalid")]
     Signature,
     /// The date is further in the future than `max_time_drift`.
     #[error("dated in the future")]
     FutureDated,
-    /// It is older than `purge_after`.
+    /// The timestamp is older than `purge_after`.
     #[error("older than the purge time")]
     Stale,
-    /// It is not newer than what is already known: a replay, or a duplicate from gossip.
+    /// The data is not newer than the stored data: a replay, or a duplicate from gossip.
     #[error("not newer than what is known")]
     Superseded,
     /// The peer has departed with this version or a newer one.
@@ -354,17 +357,17 @@ pub enum Refusal {
     #[error("the catalog is full")]
     CatalogFull,
     /// The reporter or the suspect of a suspicion is not in the catalog.
-    #[error("a suspicion among strangers")]
+    #[error("suspicion names an unknown peer")]
     Stranger,
     /// A suspicion refers to a version or incarnation that its suspect is not known to have
     /// announced.
-    #[error("a suspicion of what was never announced")]
+    #[error("suspicion names an unannounced version or incarnation")]
     Unannounced,
     /// The entry to publish is not this node's, or not newer than the last one.
     #[error("not a newer entry of this node")]
     NotMine,
-    /// The network is a crowd, and this node has nothing to do with the peer.
-    #[error("an entry of no interest in a large network")]
+    /// The peer is outside this node's partial view of a large network.
+    #[error("entry is outside this node's partial view")]
     OfNoInterest,
 }
 
@@ -397,22 +400,22 @@ pub struct Counters {
     pub refutations: u64,
     /// Tombstones that were dropped to stay within their limit.
     pub tombstones_dropped: u64,
-    /// Peers that count as down, and whose entries were dropped to make room.
+    /// Entries of down peers that were evicted because the catalog was full.
     pub evicted: u64,
     /// Malformed or oversized messages.
     pub refused_messages: u64,
-    /// Entries or statements with an invalid signature or format or of another network, and
-    /// suspicions that nothing known supports.
+    /// Entries or statements that are malformed, wrongly signed or from another network, and
+    /// suspicions that name an unknown peer or version.
     pub refused_invalid: u64,
     /// Entries or statements that are too old or dated too far in the future.
     pub refused_time: u64,
-    /// Entries that are too large, or for which there was no room.
+    /// Entries refused because they were too large or the catalog was full.
     pub refused_room: u64,
     /// Replays, duplicates from gossip, and entries of departed peers.
     pub refused_old: u64,
-    /// Entries of peers with which this node has nothing to do, in a crowd.
+    /// Entries discarded because they are outside this node's partial view of a large network.
     pub passed_over: u64,
-    /// Times that this node has told the whole of a crowd what it offers and seeks.
+    /// Times that this node has broadcast its topics to a large network.
     pub calls: u64,
 }
 

@@ -1,4 +1,4 @@
-//! [`Catalog`]: dispatch of inputs, and everything that happens because time passes.
+//! The [`Catalog`] state machine: input dispatch and timers.
 
 use {
     super::{
@@ -29,35 +29,35 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Own changes are broadcast at most this often; a burst of them becomes one broadcast.
+/// Minimum interval between broadcasts of this node's entry. Changes in between are coalesced.
 const BROADCAST_EVERY: Duration = Duration::from_millis(100);
 /// Suspicions are refuted at most this often.
 const REFUTE_EVERY: Duration = Duration::from_millis(200);
-/// Being called this much after the deadline is not a sign that the node was starved.
-const PUNCTUAL: Duration = Duration::from_millis(50);
-/// Announcements a second that the whole network makes at most, by stretching the interval.
+/// A tick may be this late before the node counts as stalled.
+const STALL_THRESHOLD: Duration = Duration::from_millis(50);
+/// Target rate of announcements for the whole network. Large networks lengthen the interval.
 const ANNOUNCEMENTS_PER_S: f64 = 14.0;
-/// Nodes of a network so small that each may broadcast its announcements.
-const FEW: usize = 64;
-/// Peers that are told of a farewell directly.
-const FAREWELLS: usize = 16;
-/// Peers that are sent a refutation directly, besides the broadcast.
-const REFUTATIONS: usize = 8;
+/// Periodic announcements are broadcast in networks of up to this many nodes.
+const SMALL_NETWORK_NODES: usize = 64;
+/// Maximum number of peers that are sent the leave message directly.
+const MAX_DIRECT_LEAVES: usize = 16;
+/// Maximum number of peers that get a refutation as a direct reply, besides the broadcast.
+const MAX_DIRECT_REFUTATIONS: usize = 8;
 
-/// An answer to suspicions of this node that is to be made.
+/// A pending refutation of suspicions about this node.
 #[derive(Debug)]
 struct Refutation {
     due: Instant,
-    /// Who told this node in person, and may be out of reach of the broadcast.
+    /// Peers that sent the suspicion directly. The broadcast may not reach them.
     to: BTreeSet<NodeKey>,
 }
 
-/// What an own announcement is made for.
+/// The purpose of an announcement by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Says {
-    /// This node is still there.
+pub(super) enum Purpose {
+    /// Confirms that this node is alive.
     Alive,
-    /// What was suspected of it is not so.
+    /// Refutes a suspicion by incrementing the incarnation.
     Refuted,
 }
 
@@ -77,7 +77,7 @@ pub struct Catalog<A> {
     pub(super) links: BTreeSet<NodeKey>,
     pub(super) crowd: Crowd,
     epoch: UnixMillis,
-    /// Time during which this node did not get to run.
+    /// Total time for which this node was stalled, for example by CPU starvation.
     stalled: Duration,
     lag: Lag,
     planned: Instant,
@@ -90,7 +90,7 @@ pub struct Catalog<A> {
 }
 
 impl<A: Authority> Catalog<A> {
-    /// An empty catalog. The node itself is in it from its first [`Input::Publish`] on.
+    /// Creates an empty catalog. The first [`Input::Publish`] adds this node's own entry.
     pub fn new(now: Instant, config: Config, authority: A) -> Result<Self, ConfigError> {
         config.validate()?;
         let mut prng = Prng::new(config.seed);
@@ -120,9 +120,9 @@ impl<A: Authority> Catalog<A> {
         })
     }
 
-    /// Takes one input into account, and everything that has become due by `now`.
+    /// Handles one input, then runs all timers that are due at `now`.
     ///
-    /// `now` must not go back.
+    /// `now` must never decrease between calls.
     pub fn handle(&mut self, now: Instant, input: Input, out: &mut Outputs) {
         self.account_for_stall(now);
         match input {
@@ -150,7 +150,7 @@ impl<A: Authority> Catalog<A> {
             Input::Unreachable(peer) => {
                 self.pulls.unreachable(self.running(now), &peer);
                 self.sync_unreachable(&peer, out);
-                self.stranger_unreachable(&peer, out);
+                self.sample_unreachable(&peer, out);
             }
             Input::LinkUp(peer) => self.link_up(now, peer, out),
             Input::LinkDown { peer, loss } => {
@@ -158,7 +158,7 @@ impl<A: Authority> Catalog<A> {
                 if !self.store.up().contains_key(&peer) {
                     self.detector.forget(&peer);
                 } else if loss == LinkLoss::Lost {
-                    self.detector.look_after(self.running(now), peer);
+                    self.detector.probe_now(self.running(now), peer);
                 }
             }
             Input::ProbeAck { peer, nonce } => {
@@ -173,42 +173,42 @@ impl<A: Authority> Catalog<A> {
         self.planned = self.plan(now);
     }
 
-    /// When the catalog wants [`Input::Tick`] next, unless another input comes before.
+    /// Returns when the next [`Input::Tick`] is due. Any input can change this deadline.
     pub const fn next_deadline(&self) -> Instant {
         self.planned
     }
 
-    /// The entry of a peer in the visible catalog, or of this node.
+    /// Returns the entry of a visible peer or of this node.
     pub fn get(&self, peer: &NodeKey) -> Option<&Record> {
         self.store.up().get(peer).map(|slot| &slot.record)
     }
 
-    /// The visible catalog, in key order, this node included.
+    /// Iterates over the visible entries in key order, including this node's.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Record> {
         self.store.up().values().map(|slot| &slot.record)
     }
 
-    /// How many entries are visible, this node's included.
+    /// Returns the number of visible entries, including this node's.
     pub fn len(&self) -> usize {
         self.store.up().len()
     }
 
-    /// Whether not even this node's entry is here.
+    /// Returns whether the catalog has no visible entries, not even this node's.
     pub fn is_empty(&self) -> bool {
         self.store.up().is_empty()
     }
 
-    /// The date of a visible peer's newest announcement, by its own clock.
+    /// Returns the timestamp of a visible peer's latest announcement, by that peer's clock.
     pub fn last_announced(&self, peer: &NodeKey) -> Option<UnixMillis> {
         self.store.up().get(peer).map(|slot| slot.latest.issued)
     }
 
-    /// The round-trip time to a peer, if it was ever measured.
+    /// Returns the round-trip time to a peer, if it has been measured.
     pub fn rtt(&self, peer: &NodeKey) -> Option<Rtt> {
         self.detector.rtt(peer)
     }
 
-    /// What happened since the catalog was created.
+    /// Returns the counters accumulated since the catalog was created.
     pub fn counters(&self) -> Counters {
         Counters {
             pulls: self.pulls.asked,
@@ -219,7 +219,7 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// No [`Output::Send`] is larger, and a larger [`Input::Message`] is refused.
+    /// Returns the maximum size of an [`Output::Send`]. A larger [`Input::Message`] is refused.
     pub fn max_message_bytes(&self) -> usize {
         self.config.max_message_bytes()
     }
@@ -234,7 +234,7 @@ impl<A: Authority> Catalog<A> {
         }
         self.epoch = UnixMillis(wall.0 - now.as_millis().min(wall.0));
         self.clocks.clear();
-        // What others said was refused for its date until now.
+        // Sync soon, to fetch entries whose timestamps were refused under the old clock.
         self.syncs.hurry(now);
     }
 
@@ -242,7 +242,7 @@ impl<A: Authority> Catalog<A> {
         self.left
     }
 
-    /// The clock that stops while this node does not get to run.
+    /// Returns `now` minus the total time for which this node was stalled.
     pub(super) fn running(&self, now: Instant) -> Instant {
         Instant::ZERO + now.since(Instant::ZERO).saturating_sub(self.stalled)
     }
@@ -252,18 +252,18 @@ impl<A: Authority> Catalog<A> {
             self.lag.woke(self.planned, now);
         }
         self.detector.grace = self.lag.grace(now);
-        if now > self.planned + PUNCTUAL {
-            self.stalled += now.since(self.planned + PUNCTUAL);
+        if now > self.planned + STALL_THRESHOLD {
+            self.stalled += now.since(self.planned + STALL_THRESHOLD);
         }
     }
 
-    /// A sign of life: whatever is believed to the contrary, the peer is told of.
+    /// Records that `peer` is alive. If it is suspected or down, notifies it so that it can refute.
     fn heard(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
         let running = self.running(now);
         self.detector.heard(running, peer, &mut self.prng);
         if !self.left {
-            self.tell_suspect(peer, out);
-            self.tell_down_peer(now, peer, out);
+            self.notify_suspect(peer, out);
+            self.notify_down_peer(now, peer, out);
         }
     }
 
@@ -273,7 +273,7 @@ impl<A: Authority> Catalog<A> {
 
     pub(super) fn refuse(&mut self, from: Option<NodeKey>, reason: Refusal, out: &mut Outputs) {
         self.counters.count(reason);
-        // Echoes and old news are how gossip works, not an offence.
+        // Duplicate, outdated and irrelevant gossip is normal, so count it without reporting it.
         let is_usual = matches!(
             reason,
             Refusal::Superseded | Refusal::Departed | Refusal::OfNoInterest
@@ -292,7 +292,7 @@ impl<A: Authority> Catalog<A> {
         out.push_back(Output::Send { peer, bytes });
     }
 
-    /// Tells everybody, unless they are so many that most have nothing to do with it.
+    /// Broadcasts `gossip`, except in a large network, where it is irrelevant to most nodes.
     fn spread(&self, gossip: &Gossip, out: &mut Outputs) {
         if !self.crowd.is_on {
             Self::broadcast(gossip, out);
@@ -305,10 +305,10 @@ impl<A: Authority> Catalog<A> {
         ));
     }
 
-    /// Hands a statement about a failure to the neighbours on the rings.
+    /// Sends `gossip` about a peer directly to this node's ring neighbours.
     ///
-    /// Whoever learns something from it hands it on, so it reaches everyone over the rings too:
-    /// the broadcast takes long to notice that one of its own links leads to the dead.
+    /// Receivers forward gossip that is new to them, so it spreads along the rings. This
+    /// complements the broadcast overlay, which is slow to route around dead nodes.
     pub(super) fn flood(
         &self,
         from: Option<NodeKey>,
@@ -346,7 +346,7 @@ impl<A: Authority> Catalog<A> {
             Ok(_) => {
                 self.left = false;
                 if self.crowd.is_on {
-                    self.mind_kin();
+                    self.update_rings();
                 }
                 if first {
                     self.detector.rings.insert(self.config.me);
@@ -365,7 +365,8 @@ impl<A: Authority> Catalog<A> {
     fn leave(&mut self, now: Instant, out: &mut Outputs) {
         let Some(own) = self.own() else { return };
         let (peer, version) = (self.config.me, own.record.version);
-        // Dated like what it ends: where that is refused for its date, this is too.
+        // Never predate the last announcement, so that a peer that refused the announcement as
+        // future-dated refuses the leave message too.
         let issued = self.wall(now).max(own.latest.issued);
         let text = Farewell::statement(&self.config.network, &peer, version, issued);
         let signature = self.authority.sign(&text);
@@ -376,9 +377,9 @@ impl<A: Authority> Catalog<A> {
             signature,
         });
         self.spread(&farewell, out);
-        let mut told = self.watchers();
-        told.extend(self.links.iter().copied().take(FAREWELLS));
-        for peer in told.into_iter().take(FAREWELLS) {
+        let mut recipients = self.watchers();
+        recipients.extend(self.links.iter().copied().take(MAX_DIRECT_LEAVES));
+        for peer in recipients.into_iter().take(MAX_DIRECT_LEAVES) {
             self.send(peer, &Message::Direct(farewell.clone()), out);
         }
         self.left = true;
@@ -397,17 +398,17 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// A new announcement of this node's entry, dated now, of its next incarnation where it is to
-    /// refute suspicions of the last.
-    pub(super) fn announce(&mut self, now: Instant, says: Says) -> Option<Announcement> {
+    /// Signs and stores a new announcement of this node's entry. A refutation increments the
+    /// incarnation.
+    pub(super) fn announce(&mut self, now: Instant, purpose: Purpose) -> Option<Announcement> {
         let wall = self.wall(now);
         let own = self.own()?;
         let (peer, version, digest) = (own.record.peer, own.record.version, own.record.digest);
         let issued = UnixMillis(wall.0.max(own.latest.issued.0 + 1));
-        let incarnation = match says {
-            Says::Alive => own.latest.incarnation,
-            // It counts this node's own refutations, a few a second, and nothing that others say.
-            Says::Refuted => own.latest.incarnation + 1,
+        let incarnation = match purpose {
+            Purpose::Alive => own.latest.incarnation,
+            // Cannot overflow: only this node's own rate-limited refutations increment it.
+            Purpose::Refuted => own.latest.incarnation + 1,
         };
         let network = &self.config.network;
         let text = Announcement::statement(network, &peer, version, &digest, issued, incarnation);
@@ -429,12 +430,13 @@ impl<A: Authority> Catalog<A> {
         Some(announcement)
     }
 
-    /// Announces that this node is still there. Comparisons spread that at no cost, within a few
-    /// seconds; but whoever has purged this node since its last announcement is to have it back with
-    /// this one. Others may purge sooner than this node does, so in a small network all are told.
+    /// Makes the periodic announcement, which comparisons spread within a few seconds.
+    ///
+    /// It is also broadcast if peers may have purged this node since the last one. In a small
+    /// network it is always broadcast, because peers may have a shorter `purge_after`.
     fn announce_alive(&mut self, now: Instant, out: &mut Outputs) {
         let before = self.own().map(|own| own.latest.issued);
-        let Some(announcement) = self.announce(now, Says::Alive) else {
+        let Some(announcement) = self.announce(now, Purpose::Alive) else {
             return;
         };
         let silence = before.map_or(0, |before| announcement.issued.0.saturating_sub(before.0));
@@ -443,7 +445,7 @@ impl<A: Authority> Catalog<A> {
             if may_be_purged {
                 self.crowd.call_at(now);
             }
-        } else if may_be_purged || self.len() <= FEW {
+        } else if may_be_purged || self.len() <= SMALL_NETWORK_NODES {
             Self::broadcast(&Gossip::Announcement(announcement), out);
         }
     }
@@ -456,24 +458,24 @@ impl<A: Authority> Catalog<A> {
         self.next_announcement = now + self.prng.jittered(interval, jitter);
     }
 
-    /// Broadcasts this node's entry, or its announcement where the entry does not fit.
+    /// Broadcasts this node's entry, or an announcement if the entry is too large for gossip.
     fn broadcast_own(&mut self, now: Instant, out: &mut Outputs) {
         if self.crowd.is_on {
-            return self.tell_change(now, out);
+            return self.publish_change(now, out);
         }
         let Some(own) = self.own() else { return };
         let entry = Gossip::Entry(own.record.bytes.clone());
         let gossip = if self.config.fits_gossip(own.record.bytes.len()) {
             Some(entry)
         } else {
-            self.announce(now, Says::Alive).map(Gossip::Announcement)
+            self.announce(now, Purpose::Alive).map(Gossip::Announcement)
         };
         if let Some(gossip) = gossip {
             Self::broadcast(&gossip, out);
         }
     }
 
-    /// This node is suspected: it says that it is here, though not more often than allowed.
+    /// Schedules a rate-limited refutation of a suspicion about this node.
     pub(super) fn refute(&mut self, now: Instant, from: Option<NodeKey>) {
         if self.left {
             return;
@@ -483,14 +485,14 @@ impl<A: Authority> Catalog<A> {
             due: earliest.max(now),
             to: BTreeSet::new(),
         });
-        if refutation.to.len() < REFUTATIONS {
+        if refutation.to.len() < MAX_DIRECT_REFUTATIONS {
             refutation.to.extend(from);
         }
     }
 
-    /// A suspect that just gave a sign of life is told what is said of it.
-    pub(super) fn tell_suspect(&mut self, peer: NodeKey, out: &mut Outputs) {
-        if let Some(report) = self.detector.untold(&peer) {
+    /// Sends `peer` the pending suspicion about it, if any, so that it can refute it.
+    pub(super) fn notify_suspect(&mut self, peer: NodeKey, out: &mut Outputs) {
+        if let Some(report) = self.detector.take_notification(&peer) {
             self.send(peer, &Message::Direct(Gossip::Suspicion(report)), out);
         }
     }
@@ -548,7 +550,7 @@ impl<A: Authority> Catalog<A> {
         if let Some(refutation) = self.refutation.take_if(|refutation| refutation.due <= now) {
             self.last_refutation = Some(now);
             self.counters.refutations += 1;
-            if let Some(announcement) = self.announce(now, Says::Refuted) {
+            if let Some(announcement) = self.announce(now, Purpose::Refuted) {
                 let gossip = Gossip::Announcement(announcement);
                 self.spread(&gossip, out);
                 self.flood(None, &self.config.me, &gossip, out);
@@ -563,7 +565,8 @@ impl<A: Authority> Catalog<A> {
         }
         while let Some((peer, visible)) = self.store.purge_one(self.wall(now)) {
             if let Some(version) = visible {
-                // Nobody tells a crowd that a stranger lives.
+                // In a partial view, a peer off the rings can expire although it is alive, because
+                // its announcements are not forwarded to this node.
                 let departure = if self.crowd.is_on && !self.detector.rings.contains(&peer) {
                     Departure::Stranger
                 } else {
@@ -588,7 +591,7 @@ impl<A: Authority> Catalog<A> {
     fn run_detector(&mut self, now: Instant, out: &mut Outputs) {
         let running = self.running(now);
         if self.detector.members_changed {
-            self.mind_company();
+            self.update_shared_topics();
             let targets = self.watched();
             self.detector
                 .retarget(running, &targets, &self.links, &mut self.prng);
@@ -610,7 +613,7 @@ impl<A: Authority> Catalog<A> {
                 self.send(peer, &Message::Direct(Gossip::Suspicion(suspicion)), out);
             }
         }
-        // One that goes down may leave too few to wait for a second report about another.
+        // Repeat, because removing a peer can lower the number of reports needed for another.
         loop {
             let decided = self.detector.decided(running);
             if decided.is_empty() {
@@ -631,7 +634,7 @@ impl<A: Authority> Catalog<A> {
             Instant::FAR_FUTURE
         } else {
             let detection = self.detector.next_deadline();
-            // The detector's clock is behind by the time this node was stalled, as the pulls' is.
+            // Detector and pull deadlines exclude stalled time, so add it back.
             let others = self.syncs.next_deadline().min(self.crowd.next_deadline());
             (detection + self.stalled).min(others)
         };

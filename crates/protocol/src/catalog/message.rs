@@ -18,13 +18,12 @@ pub enum Gossip {
     Farewell(Farewell),
     /// A peer does not answer.
     Suspicion(Suspicion),
-    /// A new entry that is too large to broadcast to a crowd, most of which has nothing to do with it.
-    /// Older nodes refuse it.
+    /// Announces an entry that is too large to broadcast, with its topics, so that only interested
+    /// nodes of a large network pull it. Older versions refuse this message.
     Call {
-        /// As in `Announcement`.
+        /// Identifies the new entry.
         announcement: Announcement,
-        /// Some of what the peer offers and seeks: a hint whether to ask for the entry. In ascending
-        /// order.
+        /// Some or all of the entry's topics, in ascending order. Only a hint for whether to pull.
         topics: Vec<Topic>,
     },
 }
@@ -72,17 +71,17 @@ pub enum Message {
     Pull(Vec<Request>),
     /// Requested entries that the sender does not have.
     Lacking(Vec<NodeKey>),
-    /// What the sender's clock shows. Sent to a peer whose own statement was refused for its date.
+    /// The sender's wall-clock time. Sent to a peer whose timestamp was refused, to detect skew.
     Clock {
         /// The sender's wall clock.
         wall: UnixMillis,
-        /// Whether the receiver should answer with its own.
+        /// Whether the receiver should reply with its own time.
         asks: bool,
     },
-    /// As `Compare`, but only of the entries that two nodes of a crowd should both have: those with
-    /// one of these topics, and the landmarks. Older nodes refuse it and do not answer.
+    /// Like `Compare`, but limited to the landmarks and the entries with one of `topics`. Used in
+    /// large networks. Older versions refuse this message and do not reply.
     CompareShared {
-        /// In ascending order. The same in all messages of a comparison.
+        /// The topics to compare, in ascending order. The same in all messages of a comparison.
         topics: Vec<Topic>,
         /// As in `Compare`.
         session: u32,
@@ -104,16 +103,16 @@ impl Versioned for Message {
 pub struct Carried {
     /// The signed entry.
     pub entry: Bytes,
-    /// What the [`Announcement`] says in addition to the entry.
+    /// The fields of the latest [`Announcement`] that cannot be derived from the entry.
     pub latest: Option<Dated>,
 }
 
 /// The part of an [`Announcement`] that does not follow from its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dated {
-    /// When it was signed.
+    /// When the announcement was signed.
     pub issued: UnixMillis,
-    /// The incarnation.
+    /// See [`Announcement::incarnation`].
     pub incarnation: u64,
     /// The signature of the complete statement.
     pub signature: Signature,
@@ -153,7 +152,7 @@ pub struct Range {
 /// What a sender has in a range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RangeContent {
-    /// The sender says nothing about this range.
+    /// The range needs no further comparison in this round.
     Skip,
     /// The number of entries and their common fingerprint.
     Fingerprint {
@@ -179,7 +178,7 @@ pub struct AgeWindow {
     pub ages: Bytes,
 }
 
-/// The first bytes of a key. If several keys match, the signature decides.
+/// The first bytes of a key. If several keys match, the receiver tries the signature against them.
 pub type KeyPrefix = [u8; 4];
 
 /// An [`Announcement`] for a receiver that already has the entry.
@@ -187,9 +186,9 @@ pub type KeyPrefix = [u8; 4];
 pub struct CompactAnnouncement {
     /// Identifies the peer that announces itself.
     pub prefix: KeyPrefix,
-    /// When it was signed.
+    /// When the announcement was signed.
     pub issued: UnixMillis,
-    /// The incarnation.
+    /// See [`Announcement::incarnation`].
     pub incarnation: u64,
     /// The signature of the complete statement.
     pub signature: Signature,

@@ -1,7 +1,7 @@
 //! The discovery catalog: which peers are in the network, and the latest entry of each.
 //!
 //! [`Catalog`] is a pure state machine. A driver turns sockets, clocks and the program's calls into
-//! [`Input`]s and carries out the [`Output`]s. [`Authority`] hides keys and the format of entries.
+//! [`Input`]s and executes the [`Output`]s. [`Authority`] hides keys and the format of entries.
 //!
 //! How it works:
 //! - **Entries** are signed bytes with a [`Version`]. The newest version wins, and replays have no
@@ -18,11 +18,10 @@
 //! - **Failure detection**: every node probes its successor on each of three hash rings (the
 //!   expander graph of Rapid, USENIX ATC 2018). If a peer does not answer, the node signs a
 //!   [`Suspicion`]. A newer announcement of the suspect refutes it (SWIM, DSN 2002); otherwise the
-//!   peer counts as departed. A suspicion is valid only for what its suspect has announced; a
-//!   report about anything newer waits until that is proven.
-//! - **Crowds**: in a network of more than `Limits::crowd_above` nodes, all this happens only among
-//!   peers that have something to do with each other, which is described in `crowd`.
-//!
+//!   peer counts as departed. A suspicion that names a newer version or incarnation than is known
+//!   is held until the suspect's own signed statement confirms that it exists.
+//! - **Partial views**: in a network of more than `Limits::crowd_above` nodes, these mechanisms run
+//!   among peers that share a [`Topic`]. See the `crowd` module.
 //! - **Versions and dates are separate.** A version only orders the entries of one peer. It may be
 //!   ahead of every clock, because a peer whose clock was set back goes on from the highest version
 //!   that it has signed. Only the date decides whether something is too old or from the future.

@@ -1,10 +1,10 @@
-//! Entries that are known to exist and are not here yet: whom to ask for them, and when.
+//! Schedules requests for entries that were offered or announced but are missing locally.
 //!
-//! That somebody has an entry is said without proof. So each source has a share of the room and
-//! of what is asked for at one time, sources take turns, and whoever does not deliver what it
-//! offered has offered nothing: no source's word keeps out what another offers.
+//! Offers are unverified, so one source must not be able to starve the others. Each source has a
+//! quota of queued and in-flight requests, and sources are served round-robin. If a source misses a
+//! deadline, all its offers are dropped.
 //!
-//! Times here are on the clock that stops while this node does not get to run, as the detector's.
+//! As in the failure detector, times use a clock that stops while this node is stalled.
 
 use {
     super::{
@@ -16,25 +16,25 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Asked for at one time.
+/// Maximum number of requests in flight.
 const IN_FLIGHT: usize = 64;
-/// Of these, on the word of one source.
+/// Maximum number of requests in flight from one source's queue.
 const IN_FLIGHT_PER_SOURCE: usize = IN_FLIGHT / 2;
-/// One source takes one of so many parts of the room.
-const PARTS: usize = 4;
-/// Times an entry is asked for before it is given up; anti-entropy finds it again.
-const ATTEMPTS: u8 = 8;
-/// How long a source has to answer, or to go on answering.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A source that lacks the entry is probably pulling it itself.
+/// One source's queue may use at most the total capacity divided by this number.
+const QUOTA_DIVISOR: usize = 4;
+/// Maximum number of requests for an entry. After that, anti-entropy has to find it again.
+const MAX_ATTEMPTS: u8 = 8;
+/// How long a source has to deliver a requested entry. Each delivery restarts the timeout.
+const PULL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Retry delay when a source lacks the entry, probably because it is still pulling it too.
 const RETRY_AFTER: Duration = Duration::from_millis(150);
 
-/// What a source has said about an entry.
+/// How this node learned of an entry from a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Word {
-    /// That it holds it.
+pub(super) enum Claim {
+    /// The source claims to hold the entry.
     Offered,
-    /// What the entry's peer has signed. The source handed that on, and may be pulling it too.
+    /// The source forwarded the author's signed announcement, and may not hold the entry yet.
     Announced,
 }
 
@@ -48,10 +48,11 @@ struct Pull {
 }
 
 impl Pull {
-    /// The source; of what `peer` announced, every third time the peer itself.
-    const fn next_asked(&self, peer: NodeKey, (source, word): Account) -> NodeKey {
-        match word {
-            Word::Announced if self.attempts % 3 == 2 => peer,
+    /// Returns the node to ask next: the source or, on every third attempt for an announced entry,
+    /// its author `peer`.
+    const fn next_asked(&self, peer: NodeKey, (source, claim): Account) -> NodeKey {
+        match claim {
+            Claim::Announced if self.attempts % 3 == 2 => peer,
             _ => source,
         }
     }
@@ -61,30 +62,30 @@ impl Pull {
     }
 }
 
-type Account = (NodeKey, Word);
+type Account = (NodeKey, Claim);
 
-/// What is pulled on one source's word; never empty.
+/// The pending pulls for one source and kind of claim. Never empty.
 #[derive(Debug)]
-struct Share {
+struct Queue {
     pulls: BTreeMap<NodeKey, Pull>,
-    /// Whose turn it is: the lowest.
+    /// The turn in which this queue was last served. The queue with the lowest value is next.
     served: u64,
 }
 
-impl Share {
+impl Queue {
     fn in_flight(&self) -> impl Iterator<Item = (NodeKey, Version)> {
         let asked = self.pulls.iter().filter(|(_, pull)| pull.asked.is_some());
         asked.map(|(peer, pull)| (*peer, pull.version))
     }
 
-    /// One to ask for that nobody else is asked for at this time.
+    /// Returns a due entry that is not already being requested from any source.
     fn next(&self, now: Instant, asked: &BTreeSet<(NodeKey, Version)>) -> Option<NodeKey> {
         let mut due = self.pulls.iter().filter(|(_, pull)| pull.due <= now);
         let next = due.find(|(peer, pull)| !asked.contains(&(**peer, pull.version)));
         next.map(|(peer, _)| *peer)
     }
 
-    /// Removes one that is best missed.
+    /// Drops one pull, preferably one that is not in flight.
     fn give_up_one(&mut self) {
         let waiting = self
             .pulls
@@ -101,7 +102,7 @@ impl Share {
 #[derive(Debug)]
 pub(super) struct Pulls {
     max: usize,
-    shares: BTreeMap<Account, Share>,
+    queues: BTreeMap<Account, Queue>,
     turns: u64,
     pub(super) asked: u64,
     pub(super) dropped: u64,
@@ -111,32 +112,32 @@ impl Pulls {
     pub(super) const fn new(max: usize) -> Self {
         Self {
             max,
-            shares: BTreeMap::new(),
+            queues: BTreeMap::new(),
             turns: 0,
             asked: 0,
             dropped: 0,
         }
     }
 
-    /// Notes that `source` knows of an entry. False if there is no room to note it.
+    /// Queues a pull of an entry from `source`. Returns false if there is no capacity.
     pub(super) fn add(
         &mut self,
         now: Instant,
         peer: NodeKey,
         version: Version,
         source: NodeKey,
-        word: Word,
+        claim: Claim,
     ) -> bool {
-        let account = (source, word);
-        let known = self.shares.get(&account).and_then(|s| s.pulls.get(&peer));
+        let account = (source, claim);
+        let known = self.queues.get(&account).and_then(|s| s.pulls.get(&peer));
         if known.is_some_and(|pull| pull.version >= version) {
             return true;
         }
-        if known.is_none() && !self.make_room(&account) {
+        if known.is_none() && !self.reserve(&account) {
             self.dropped += 1;
             return false;
         }
-        let share = self.shares.entry(account).or_insert_with(|| Share {
+        let queue = self.queues.entry(account).or_insert_with(|| Queue {
             pulls: BTreeMap::new(),
             served: self.turns,
         });
@@ -146,23 +147,24 @@ impl Pulls {
             due: now,
             attempts: 0,
         };
-        share.pulls.insert(peer, pull);
+        queue.pulls.insert(peer, pull);
         true
     }
 
-    /// Room for one more on this word, where need be at the cost of whoever takes more.
-    fn make_room(&mut self, account: &Account) -> bool {
-        let mine = self.shares.get(account).map_or(0, |s| s.pulls.len());
-        if mine >= self.max.div_ceil(PARTS) {
+    /// Returns whether `account` may queue another pull. If the total capacity is used up, tries to
+    /// evict a pull from the longest queue.
+    fn reserve(&mut self, account: &Account) -> bool {
+        let mine = self.queues.get(account).map_or(0, |s| s.pulls.len());
+        if mine >= self.max.div_ceil(QUOTA_DIVISOR) {
             return false;
         }
-        let taken: usize = self.shares.values().map(|share| share.pulls.len()).sum();
+        let taken: usize = self.queues.values().map(|queue| queue.pulls.len()).sum();
         if taken < self.max {
             return true;
         }
-        let shares = self.shares.values_mut();
-        let largest = shares.max_by_key(|share| share.pulls.len());
-        let Some(largest) = largest.filter(|share| share.pulls.len() > mine + 1) else {
+        let queues = self.queues.values_mut();
+        let largest = queues.max_by_key(|queue| queue.pulls.len());
+        let Some(largest) = largest.filter(|queue| queue.pulls.len() > mine + 1) else {
             return false;
         };
         largest.give_up_one();
@@ -170,7 +172,7 @@ impl Pulls {
         true
     }
 
-    /// The entry, or a newer one, has arrived, or is not wanted any more.
+    /// Removes the pulls for `peer` up to `version`, because the entry arrived or became obsolete.
     pub(super) fn done(
         &mut self,
         now: Instant,
@@ -178,36 +180,36 @@ impl Pulls {
         version: Version,
         from: Option<NodeKey>,
     ) {
-        self.shares.retain(|_, share| {
-            if share
+        self.queues.retain(|_, queue| {
+            if queue
                 .pulls
                 .get(peer)
                 .is_none_or(|pull| pull.version > version)
             {
                 return true;
             }
-            let asked = share.pulls.remove(peer).and_then(|pull| pull.asked);
+            let asked = queue.pulls.remove(peer).and_then(|pull| pull.asked);
             if let Some(source) = asked.filter(|_| asked == from) {
-                // It delivers, if slowly.
-                let pulls = share.pulls.values_mut();
+                // The source is making progress, so extend its other deadlines.
+                let pulls = queue.pulls.values_mut();
                 for pull in pulls.filter(|pull| pull.asked == Some(source)) {
-                    pull.due = now + ANSWER_WITHIN;
+                    pull.due = now + PULL_TIMEOUT;
                 }
             }
-            !share.pulls.is_empty()
+            !queue.pulls.is_empty()
         });
     }
 
     pub(super) fn is_waiting_for(&self, peer: &NodeKey) -> bool {
-        self.shares
+        self.queues
             .values()
-            .any(|share| share.pulls.contains_key(peer))
+            .any(|queue| queue.pulls.contains_key(peer))
     }
 
-    /// The source does not have it (yet).
+    /// Schedules a retry after `source` replied that it lacks the entry of `peer`.
     pub(super) fn lacking(&mut self, now: Instant, source: &NodeKey, peer: &NodeKey) {
         let pulls = self
-            .shares
+            .queues
             .values_mut()
             .filter_map(|s| s.pulls.get_mut(peer));
         for pull in pulls.filter(|pull| pull.asked.as_ref() == Some(source)) {
@@ -216,50 +218,50 @@ impl Pulls {
         }
     }
 
-    /// Nothing can be had from this source now.
+    /// Drops the offers of an unreachable source and reschedules the other requests sent to it.
     pub(super) fn unreachable(&mut self, now: Instant, source: &NodeKey) {
-        if let Some(share) = self.shares.remove(&(*source, Word::Offered)) {
-            self.dropped += share.pulls.len() as u64;
+        if let Some(queue) = self.queues.remove(&(*source, Claim::Offered)) {
+            self.dropped += queue.pulls.len() as u64;
         }
-        let pulls = self.shares.values_mut().flat_map(|s| s.pulls.values_mut());
+        let pulls = self.queues.values_mut().flat_map(|s| s.pulls.values_mut());
         for pull in pulls.filter(|pull| pull.asked.as_ref() == Some(source)) {
             pull.asked = None;
             pull.due = now + RETRY_AFTER;
         }
     }
 
-    /// What to ask of whom now.
+    /// Returns the requests to send now, by recipient, and marks them as in flight.
     pub(super) fn ready(&mut self, now: Instant) -> BTreeMap<NodeKey, Vec<Request>> {
         self.give_up(now);
-        let mut asked: BTreeSet<_> = self.shares.values().flat_map(Share::in_flight).collect();
-        let mut in_flight: usize = self.shares.values().map(|s| s.in_flight().count()).sum();
-        let served = |(account, share): (&Account, &Share)| (share.served, *account);
-        let mut line: BTreeSet<_> = self.shares.iter().map(served).collect();
+        let mut asked: BTreeSet<_> = self.queues.values().flat_map(Queue::in_flight).collect();
+        let mut in_flight: usize = self.queues.values().map(|s| s.in_flight().count()).sum();
+        let served = |(account, queue): (&Account, &Queue)| (queue.served, *account);
+        let mut line: BTreeSet<_> = self.queues.iter().map(served).collect();
         let mut requests: BTreeMap<NodeKey, Vec<Request>> = BTreeMap::new();
         while in_flight < IN_FLIGHT
             && let Some((_, account)) = line.pop_first()
-            && let Some(share) = self.shares.get_mut(&account)
+            && let Some(queue) = self.queues.get_mut(&account)
         {
-            if share.in_flight().count() >= IN_FLIGHT_PER_SOURCE {
+            if queue.in_flight().count() >= IN_FLIGHT_PER_SOURCE {
                 continue;
             }
-            let Some(peer) = share.next(now, &asked) else {
+            let Some(peer) = queue.next(now, &asked) else {
                 continue;
             };
-            let Some(pull) = share.pulls.get_mut(&peer) else {
+            let Some(pull) = queue.pulls.get_mut(&peer) else {
                 continue;
             };
             let whom = pull.next_asked(peer, account);
             pull.attempts += 1;
             pull.asked = Some(whom);
-            pull.due = now + ANSWER_WITHIN;
+            pull.due = now + PULL_TIMEOUT;
             let version = pull.version;
             asked.insert((peer, version));
             in_flight += 1;
             self.asked += 1;
             self.turns += 1;
-            share.served = self.turns;
-            line.insert((share.served, account));
+            queue.served = self.turns;
+            line.insert((queue.served, account));
             requests
                 .entry(whom)
                 .or_default()
@@ -268,31 +270,30 @@ impl Pulls {
         requests
     }
 
-    /// Lets go of what was asked for too often, and of all that is offered by whoever did not
-    /// deliver some of it.
+    /// Drops pulls that have no attempts left, and all offers of a source that missed a deadline.
     fn give_up(&mut self, now: Instant) {
         let dropped = &mut self.dropped;
-        self.shares.retain(|(_, word), share| {
-            let before = share.pulls.len();
-            let broken = share.pulls.values().any(|pull| pull.is_overdue(now));
-            if broken && *word == Word::Offered {
-                share.pulls.clear();
+        self.queues.retain(|(_, claim), queue| {
+            let before = queue.pulls.len();
+            let broken = queue.pulls.values().any(|pull| pull.is_overdue(now));
+            if broken && *claim == Claim::Offered {
+                queue.pulls.clear();
             }
-            share.pulls.retain(|_, pull| {
+            queue.pulls.retain(|_, pull| {
                 if pull.is_overdue(now) {
                     pull.asked = None;
                 }
-                pull.due > now || pull.attempts < ATTEMPTS
+                pull.due > now || pull.attempts < MAX_ATTEMPTS
             });
-            *dropped += (before - share.pulls.len()) as u64;
-            !share.pulls.is_empty()
+            *dropped += (before - queue.pulls.len()) as u64;
+            !queue.pulls.is_empty()
         });
     }
 
-    /// When [`Pulls::ready`], which has just been called, has something to do next: what it could
-    /// not ask for waits for something that it has asked for.
+    /// Returns when to call [`Pulls::ready`] again; valid right after a call to it. Pulls that are
+    /// already due are ignored, because they are blocked by a request in flight.
     pub(super) fn next_deadline(&self, now: Instant) -> Instant {
-        let pulls = self.shares.values().flat_map(|share| share.pulls.values());
+        let pulls = self.queues.values().flat_map(|queue| queue.pulls.values());
         let due = pulls.map(|pull| pull.due).filter(|due| *due > now);
         due.min().unwrap_or(Instant::FAR_FUTURE)
     }
@@ -311,9 +312,9 @@ mod tests {
         NodeKey(key)
     }
 
-    /// How many of these peers `source` may offer.
+    /// Offers the entries of `peers` from `source` and returns how many were queued.
     fn offer(pulls: &mut Pulls, now: Instant, source: u64, peers: core::ops::Range<u64>) -> usize {
-        let added = peers.filter(|n| pulls.add(now, key(*n), VERSION, key(source), Word::Offered));
+        let added = peers.filter(|n| pulls.add(now, key(*n), VERSION, key(source), Claim::Offered));
         added.count()
     }
 
@@ -325,7 +326,7 @@ mod tests {
     fn who_handed_on_an_announcement_and_its_peer_are_asked_until_it_is_given_up() {
         let mut pulls = Pulls::new(MAX);
         let mut now = Instant::ZERO;
-        assert!(pulls.add(now, key(9), VERSION, key(1), Word::Announced));
+        assert!(pulls.add(now, key(9), VERSION, key(1), Claim::Announced));
         let mut asked = Vec::new();
         while pulls.is_waiting_for(&key(9)) {
             asked.extend(pulls.ready(now).into_keys());
@@ -341,16 +342,16 @@ mod tests {
     #[test]
     fn one_source_takes_a_bounded_part_of_bounded_room() {
         let mut pulls = Pulls::new(MAX);
-        let part = MAX / PARTS;
+        let part = MAX / QUOTA_DIVISOR;
         for source in 0..4 {
             assert_eq!(offer(&mut pulls, Instant::ZERO, source, 0..1_000), part);
         }
-        // The room is full, and still has as much for a fifth as for the others.
+        // At capacity, a fifth source still gets an equal quota.
         let fifth = offer(&mut pulls, Instant::ZERO, 4, 0..1_000);
         assert_eq!(fifth, MAX / 5);
-        let taken: usize = pulls.shares.values().map(|share| share.pulls.len()).sum();
+        let taken: usize = pulls.queues.values().map(|queue| queue.pulls.len()).sum();
         assert_eq!(taken, MAX);
-        assert!(pulls.add(Instant::ZERO, key(0), VERSION, key(4), Word::Offered));
+        assert!(pulls.add(Instant::ZERO, key(0), VERSION, key(4), Claim::Offered));
     }
 
     #[test]
@@ -361,7 +362,7 @@ mod tests {
         assert_eq!(asked(&pulls.ready(now), 1), IN_FLIGHT_PER_SOURCE);
         offer(&mut pulls, now, 2, 1_000..1_100);
         assert_eq!(asked(&pulls.ready(now), 2), IN_FLIGHT_PER_SOURCE);
-        // Nobody else fits now; as soon as something does, a third is next.
+        // The in-flight limit is reached. The third source gets a turn once requests complete.
         offer(&mut pulls, now, 3, 2_000..2_100);
         assert!(pulls.ready(now).is_empty());
         pulls.done(now, &key(1_000), VERSION, Some(key(2)));
@@ -378,7 +379,7 @@ mod tests {
         offer(&mut pulls, now, 2, 1_000..1_100);
         for n in 0..8 {
             pulls.ready(now);
-            now += ANSWER_WITHIN / 4;
+            now += PULL_TIMEOUT / 4;
             pulls.done(now, &key(1_000 + n), VERSION, Some(key(2)));
         }
         assert!(!pulls.is_waiting_for(&key(99)), "it delivered nothing");
@@ -394,12 +395,12 @@ mod tests {
         offer(&mut pulls, now, 2, 7..8);
         assert_eq!(pulls.ready(now).len(), 1);
         let invented = Version { start: 9, seq: 9 };
-        assert!(pulls.add(now, key(8), invented, key(1), Word::Offered));
+        assert!(pulls.add(now, key(8), invented, key(1), Claim::Offered));
         offer(&mut pulls, now, 2, 8..9);
         assert_eq!(pulls.ready(now).len(), 2);
         pulls.done(now, &key(8), VERSION, Some(key(2)));
-        // The first delivers neither, so the second is asked for the other as well.
-        let next = pulls.ready(now + ANSWER_WITHIN);
+        // Source 1 times out, so entry 7 is requested from source 2.
+        let next = pulls.ready(now + PULL_TIMEOUT);
         assert_eq!((asked(&next, 2), next.len()), (1, 1));
         assert!(!pulls.is_waiting_for(&key(8)));
     }

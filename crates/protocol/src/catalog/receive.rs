@@ -1,12 +1,12 @@
-//! News: entries, announcements, farewells and suspicions, wherever they come from.
+//! Handles incoming entries, announcements, leave messages and suspicions.
 
 use {
     super::{
         io::{Departure, Event, Output, Outputs, Refusal},
         machine::Catalog,
         message::{Carried, Dated, Gossip, Message, Request},
-        pulls::Word,
-        store::{Latest, Merged, News, Slot},
+        pulls::Claim,
+        store::{Latest, Merged, EntryStatus, Slot},
         types::{Announcement, Authority, Farewell, NodeKey, Record, Suspicion, Version},
         unproven::Kept,
     },
@@ -15,15 +15,15 @@ use {
     mosaik_primitives::{Digest, time::Instant},
 };
 
-/// A peer heard so recently need not be suspected; it is told that it is.
+/// A suspect heard from this recently is probably alive, and is sent the suspicion to refute.
 const ALIVE_WITHIN: Duration = Duration::from_millis(700);
 
-/// How a piece of news came here.
+/// How an entry or statement reached this node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Route {
-    /// Who handed it on.
+    /// The immediate sender, or `None` if the program supplied the data.
     pub(super) from: Option<NodeKey>,
-    /// Everyone else gets it as well.
+    /// Whether the data arrived by broadcast rather than in a direct message.
     pub(super) broadcast: bool,
 }
 
@@ -52,7 +52,7 @@ impl<A: Authority> Catalog<A> {
         out: &mut Outputs,
     ) {
         let outcome = match gossip {
-            Gossip::Entry(entry) => self.take_told_entry(now, route, entry, out),
+            Gossip::Entry(entry) => self.take_unsolicited_entry(now, route, entry, out),
             Gossip::Call {
                 announcement,
                 topics,
@@ -85,8 +85,8 @@ impl<A: Authority> Catalog<A> {
             || *peer == self.config.me
     }
 
-    /// An entry that was not asked for.
-    fn take_told_entry(
+    /// Handles an unsolicited entry, and forwards it if a large network requires that.
+    fn take_unsolicited_entry(
         &mut self,
         now: Instant,
         route: Route,
@@ -99,21 +99,21 @@ impl<A: Authority> Catalog<A> {
         };
         let outcome = self.take_entry(now, route, &carried, out);
         let outcome = outcome.map(|(_, merged)| merged);
-        let is_news = matches!(
+        let is_new = matches!(
             outcome,
             Ok(Merged::Discovered | Merged::Updated) | Err(Refusal::OfNoInterest)
         );
         let fits = self.config.fits_gossip(carried.entry.len());
-        if !self.crowd.is_on || route.broadcast || !is_news || !fits {
+        if !self.crowd.is_on || route.broadcast || !is_new || !fits {
             return outcome.map(drop);
         }
         let peer = self.authority.inspect(&carried.entry)?.peer;
         let gossip = Gossip::Entry(carried.entry);
         if route.from == Some(peer) && outcome != Ok(Merged::Updated) {
-            // A newcomer that has nobody yet to tell everybody.
+            // Broadcast on behalf of a joining node, which has no gossip neighbours yet.
             Self::broadcast(&gossip, out);
         } else if outcome.is_ok() {
-            // Kin tells each other, from one to the next.
+            // Changes spread among topic peers along the rings.
             self.flood(route.from, &peer, &gossip, out);
         }
         outcome.map(drop)
@@ -142,7 +142,7 @@ impl<A: Authority> Catalog<A> {
         self.crowd.fed(peer, self.store.up().contains_key(&peer));
     }
 
-    /// Merges an entry. Whose it is and what it was, if it was news.
+    /// Verifies and merges an entry. Returns its peer and the effect on the catalog.
     pub(super) fn take_entry(
         &mut self,
         now: Instant,
@@ -157,7 +157,7 @@ impl<A: Authority> Catalog<A> {
         let mut record = Record::new(head, carried.entry.clone());
         let (peer, version) = (record.peer, record.version);
         if peer == self.config.me {
-            self.mind_own((version, record.digest), out);
+            self.check_superseded((version, record.digest), out);
             return Err(Refusal::Superseded);
         }
         let mut had = &[][..];
@@ -170,7 +170,7 @@ impl<A: Authority> Catalog<A> {
                 record = record.about(self.authority.topics(&carried.entry));
             }
         }
-        let finds = record.topics.iter().any(|t| had.binary_search(t).is_err());
+        let has_new_topic = record.topics.iter().any(|t| had.binary_search(t).is_err());
         let mut latest = Latest::of_entry(head.issued);
         if let Some(dated) = carried.latest.filter(|dated| dated.issued > head.issued) {
             let Dated {
@@ -192,13 +192,13 @@ impl<A: Authority> Catalog<A> {
             }
             latest = Latest::of(&announcement);
         }
-        let merged = if self.welcomes(&record) {
+        let merged = if self.should_store(&record) {
             self.store.admit(self.wall(now), record, latest)
         } else {
-            Err(self.pass_over(now, &record, carried, out))
+            Err(self.discard(now, &record, carried, out))
         };
         if let Err(reason) = merged {
-            self.mind_refused_date(now, route, peer, reason, out);
+            self.check_clock_skew(now, route, peer, reason, out);
         }
         let running = self.running(now);
         self.pulls.done(running, &peer, version, route.from);
@@ -211,13 +211,13 @@ impl<A: Authority> Catalog<A> {
         }
         let merged = merged?;
         self.merged(now, &peer, merged, route, out);
-        if finds && merged != Merged::Refreshed && self.crowd.is_on && self.minds(&peer) {
+        if has_new_topic && merged != Merged::Refreshed && self.crowd.is_on && self.belongs_on_rings(&peer) {
             self.answer_call(now, peer, out);
         }
         Ok((peer, merged))
     }
 
-    /// Tells of what changed, and lets go of what the news answers.
+    /// Follows up on a merge: emits events, forwards the change and resolves related suspicions.
     fn merged(
         &mut self,
         now: Instant,
@@ -226,7 +226,7 @@ impl<A: Authority> Catalog<A> {
         route: Route,
         out: &mut Outputs,
     ) {
-        // A peer that is down stays so until it says something new.
+        // The peer is still down if the announcement predates its failure.
         let Some(slot) = self.store.up().get(peer) else {
             return;
         };
@@ -238,8 +238,8 @@ impl<A: Authority> Catalog<A> {
         if let Some(announcement) = announcement.filter(|_| refuted) {
             self.flood(route.from, peer, &Gossip::Announcement(announcement), out);
         }
-        // Whoever hears of a change from the changed itself hands it on: its own broadcast may have
-        // been made before it had anybody to broadcast to.
+        // Rebroadcast a change received directly from its author, which may have had no gossip
+        // neighbours when it broadcast the change itself.
         let firsthand = !route.broadcast && route.from == Some(*peer);
         let tells = firsthand && self.is_small();
         if tells && matches!(merged, Merged::Discovered | Merged::Updated) {
@@ -253,17 +253,17 @@ impl<A: Authority> Catalog<A> {
         match merged {
             Merged::Discovered => {
                 self.counters.discovered += 1;
-                self.mind_member(*peer);
+                self.update_ring_member(*peer);
                 out.push_back(Output::Event(Event::Discovered(record)));
                 if self.crowd.is_on {
-                    self.settle_in(*peer, out);
+                    self.add_to_view(*peer, out);
                 } else {
-                    self.mind_size(now, out);
+                    self.update_view_mode(now, out);
                 }
             }
             Merged::Updated => {
                 if self.crowd.is_on {
-                    self.mind_member(*peer);
+                    self.update_ring_member(*peer);
                 }
                 self.counters.updated += 1;
                 out.push_back(Output::Event(Event::Updated(record)));
@@ -277,35 +277,35 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Has an entry asked for, soon. Whether there is room to note that.
+    /// Queues a pull of an entry. Returns false if there is no capacity.
     pub(super) fn pull(
         &mut self,
         now: Instant,
         peer: NodeKey,
         version: Version,
         source: NodeKey,
-        word: Word,
+        claim: Claim,
     ) -> bool {
         let running = self.running(now);
-        self.pulls.add(running, peer, version, source, word)
+        self.pulls.add(running, peer, version, source, claim)
     }
 
-    /// Somebody claims to hold a newer entry of this node than its own, without proof: it is asked
-    /// for the entry, and only what is signed counts.
+    /// Requests this node's own entry from a peer that claims to hold a newer version. The claim is
+    /// not trusted until the signed entry arrives.
     pub(super) fn pull_own(&self, from: NodeKey, version: Version, out: &mut Outputs) {
         let peer = self.config.me;
         self.send(from, &Message::Pull(vec![Request { peer, version }]), out);
     }
 
-    /// This node has signed something that the network still knows: it has to say something newer
-    /// than that, whatever its clock showed at the time.
-    fn mind_own(&self, rank: (Version, Digest), out: &mut Outputs) {
+    /// Asks the driver to republish if a statement signed by this node outranks its current entry,
+    /// for example after a restart with the clock set back.
+    fn check_superseded(&self, rank: (Version, Digest), out: &mut Outputs) {
         if self.is_newer_than_own(rank) {
             out.push_back(Output::Superseded(rank.0));
         }
     }
 
-    /// Whether an entry of this node with this version and digest would replace the present one.
+    /// Returns whether an entry with this version and digest would replace this node's current one.
     pub(super) fn is_newer_than_own(&self, rank: (Version, Digest)) -> bool {
         let is_newer = |own: &Slot| (own.record.version, own.record.digest) < rank;
         self.own().is_none_or(is_newer)
@@ -323,28 +323,28 @@ impl<A: Authority> Catalog<A> {
             if !announcement.verify(&self.config.network, &self.authority) {
                 return Ok(());
             }
-            self.mind_own((announcement.version, announcement.digest), out);
+            self.check_superseded((announcement.version, announcement.digest), out);
             return Ok(());
         }
-        let news = self.store.classify(self.wall(now), announcement);
-        if let Err(reason) = news {
-            self.mind_refused_date(now, route, peer, reason, out);
+        let status = self.store.classify(self.wall(now), announcement);
+        if let Err(reason) = status {
+            self.check_clock_skew(now, route, peer, reason, out);
         }
-        let news = news?;
+        let status = status?;
         if !announcement.verify(&self.config.network, &self.authority) {
             return Err(Refusal::Signature);
         }
-        match news {
-            News::Missing => {
+        match status {
+            EntryStatus::Missing => {
                 let source = route.from.unwrap_or(peer);
-                // Kin tells each other of large entries too.
+                // Forward the announcement so that topic peers also learn of large entries.
                 if self.crowd.is_on && !route.broadcast && !self.pulls.is_waiting_for(&peer) {
                     let gossip = Gossip::Announcement(*announcement);
                     self.flood(route.from, &peer, &gossip, out);
                 }
-                self.pull(now, peer, announcement.version, source, Word::Announced);
+                self.pull(now, peer, announcement.version, source, Claim::Announced);
             }
-            News::Known => {
+            EntryStatus::Known => {
                 let merged = self.store.refresh(&peer, Latest::of(announcement))?;
                 self.merged(now, &peer, merged, route, out);
             }
@@ -361,15 +361,15 @@ impl<A: Authority> Catalog<A> {
     ) -> Result<(), Refusal> {
         let peer = farewell.peer;
         if peer != self.config.me {
-            self.store.is_news(self.wall(now), &farewell)?;
+            self.store.check_farewell(self.wall(now), &farewell)?;
         }
         if !farewell.verify(&self.config.network, &self.authority) {
             return Err(Refusal::Signature);
         }
         if peer == self.config.me {
-            // It ends every entry of its version.
+            // A leave message outranks every entry of its version, so use the highest digest.
             let rank = (farewell.version, Digest::from_bytes([0xff; 32]));
-            self.mind_own(rank, out);
+            self.check_superseded(rank, out);
             return Ok(());
         }
         let running = self.running(now);
@@ -403,7 +403,7 @@ impl<A: Authority> Catalog<A> {
         let refutation = slot.announcement();
         let named = (suspicion.version, suspicion.incarnation);
         if named < known {
-            // Whoever still believes it in person is told better; a broadcast is not answered.
+            // The suspicion is outdated. Reply with the refutation, but only to a direct message.
             if let Some(from) = route.from.filter(|_| !route.broadcast)
                 && let Some(announcement) = refutation
             {
@@ -412,7 +412,7 @@ impl<A: Authority> Catalog<A> {
             }
             return Err(Refusal::Superseded);
         }
-        // A node that holds this one down, and is down here, must be able to say so.
+        // Accept down reporters too, so that two nodes that marked each other down can recover.
         let reporter_known = self.store.up().contains_key(&suspicion.reporter)
             || self.store.down().contains_key(&suspicion.reporter);
         if !reporter_known {
@@ -423,8 +423,8 @@ impl<A: Authority> Catalog<A> {
         }
         if peer == self.config.me {
             let from = route.from.filter(|_| !route.broadcast);
-            // Nobody else could have announced more of this node than it has itself, except in an
-            // earlier run, when its clock was ahead. Whoever remembers that has the proof.
+            // A version newer than ours can only be genuine if it stems from an earlier run whose
+            // clock was ahead. Ask the sender for the signed entry as proof.
             if named > known {
                 if let Some(from) = from.filter(|_| suspicion.version > known.0) {
                     self.pull_own(from, suspicion.version, out);
@@ -442,17 +442,17 @@ impl<A: Authority> Catalog<A> {
             self.flood(route.from, &peer, &Gossip::Suspicion(*suspicion), out);
         }
         if self.detector.heard_within(running, &peer, ALIVE_WITHIN) {
-            self.tell_suspect(peer, out);
+            self.notify_suspect(peer, out);
         }
         if self.detector.is_watched(&peer) || self.links.contains(&peer) {
-            self.detector.look_after(running, peer);
+            self.detector.probe_now(running, peer);
         }
         Ok(())
     }
 
-    /// A report about a newer state of its suspect than is known here. It may be a lie about a
-    /// state that there never was, which the suspect could not refute: it counts once the suspect's
-    /// own statement is here, which whoever handed it on is asked for.
+    /// Holds a suspicion that names a newer version or incarnation than is known, and asks the
+    /// sender for the suspect's signed statement. Without this proof, a reporter could invent a
+    /// version that the suspect cannot refute.
     fn await_proof(
         &mut self,
         now: Instant,
@@ -479,10 +479,10 @@ impl<A: Authority> Catalog<A> {
             };
             self.send(from, &question, out);
         }
-        // Whoever knows the proof may be down itself by now. Who is dead is silent here too.
+        // The nodes that hold the proof may be down too, so also probe the suspect directly.
         let near = self.detector.is_watched(&peer) || self.links.contains(&peer);
         if kept == Kept::New && (near || !route.broadcast) {
-            self.detector.look_after(self.running(now), peer);
+            self.detector.probe_now(self.running(now), peer);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Who monitors whom: each node its successor on each of three rings.
+//! Assigns monitors: each node probes its successor on each of three hash rings.
 //!
 //! A ring orders all nodes by a hash of their keys with the ring's number, so everyone computes
 //! the same rings from the same catalog, every node has three monitors, and the union of the
@@ -19,8 +19,8 @@ use {
 
 /// Number of rings.
 pub(super) const RINGS: usize = 3;
-/// Up to so many others, everyone monitors everyone.
-const ALL: usize = 2 * RINGS;
+/// With at most this many peers, a node monitors all of them.
+const FULL_MESH_PEERS: usize = 2 * RINGS;
 
 type Ring = BTreeSet<(u64, NodeKey)>;
 type Around<'a> = Box<dyn Iterator<Item = &'a (u64, NodeKey)> + 'a>;
@@ -63,7 +63,7 @@ impl Rings {
         }
     }
 
-    /// Whom `me` monitors: ascending, without `me` and without duplicates.
+    /// Returns the peers that `me` monitors.
     pub(super) fn monitored_by(&self, me: NodeKey) -> BTreeSet<NodeKey> {
         self.beside(me, |ring, at| {
             ring.range((Excluded(at), Unbounded))
@@ -73,7 +73,7 @@ impl Rings {
         })
     }
 
-    /// Who monitors `me`.
+    /// Returns the peers that monitor `me`.
     pub(super) fn monitors_of(&self, me: NodeKey) -> BTreeSet<NodeKey> {
         self.beside(me, |ring, at| {
             ring.range(..at)
@@ -83,8 +83,8 @@ impl Rings {
         })
     }
 
-    /// Whom `me` monitors where only those see each other who have a topic in common: for each of
-    /// these topics the next on the ring that has it. On the first `rings` rings only.
+    /// Returns the peers that `me` monitors in a partial view: on each of the first `rings` rings,
+    /// the nearest successor for each of `topics`. `of` looks up a peer's topics.
     pub(super) fn monitored_in_each<'a>(
         &self,
         me: NodeKey,
@@ -98,7 +98,7 @@ impl Rings {
         })
     }
 
-    /// Who monitors `me`, as in [`Rings::monitored_in_each`].
+    /// Returns the peers that monitor `me` in a partial view. See [`Rings::monitored_in_each`].
     pub(super) fn monitors_in_each<'a>(
         &self,
         me: NodeKey,
@@ -119,7 +119,7 @@ impl Rings {
         rings: usize,
         around: impl Fn(&Ring, (u64, NodeKey)) -> Around<'_>,
     ) -> BTreeSet<NodeKey> {
-        if self.rings[0].len() <= ALL + 1 {
+        if self.rings[0].len() <= FULL_MESH_PEERS + 1 {
             return self.all_but(me);
         }
         let mut found = BTreeSet::new();
@@ -149,7 +149,7 @@ impl Rings {
         me: NodeKey,
         next: impl Fn(&BTreeSet<(u64, NodeKey)>, (u64, NodeKey)) -> Option<(u64, NodeKey)>,
     ) -> BTreeSet<NodeKey> {
-        if self.rings[0].len() <= ALL + 1 {
+        if self.rings[0].len() <= FULL_MESH_PEERS + 1 {
             return self.all_but(me);
         }
         let neighbours = self.rings.iter().zip(0..).filter_map(|(ring, index)| {

@@ -23,23 +23,23 @@ impl Rtt {
         self.samples = self.samples.saturating_add(1);
     }
 
-    /// SRTT, once there is a sample.
+    /// Returns the smoothed round-trip time (SRTT), or `None` before the first sample.
     pub fn smoothed(&self) -> Option<Duration> {
         (self.samples > 0).then_some(self.smoothed)
     }
 
-    /// RTTVAR.
+    /// Returns the round-trip time variation (RTTVAR).
     pub const fn variation(&self) -> Duration {
         self.variation
     }
 
-    /// How many round trips were measured.
+    /// Returns the number of measured round trips.
     pub const fn samples(&self) -> u64 {
         self.samples
     }
 
-    /// How long to wait for an answer before asking again: SRTT + 4 RTTVAR, within the bounds;
-    /// the upper bound while there is no sample.
+    /// Returns the retry timeout: SRTT + 4 RTTVAR, clamped to `min..=max`, or `max` before the
+    /// first sample.
     pub fn timeout(&self, min: Duration, max: Duration) -> Duration {
         if self.samples == 0 {
             return max;

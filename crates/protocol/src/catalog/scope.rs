@@ -1,17 +1,17 @@
-//! [`Scope`]: of which entries two catalogs are compared.
+//! Selects the entries that a catalog comparison covers.
 //!
-//! In a crowd no two nodes have the same entries. What both of two nodes should have are the
-//! entries with a topic that they have in common, and the *landmarks*: the few peers whose hashed
-//! keys are the lowest of all. Everybody keeps those, and their density tells everybody the size
-//! of the network, with signed entries as the proof.
+//! In a large network each node has a different partial view. Two nodes therefore compare only the
+//! entries with a topic that both share, and the *landmarks*: the few peers with the lowest hashed
+//! keys. Every node keeps the landmarks and estimates the network's size from their density, so the
+//! estimate rests on signed entries.
 
 use {
     super::types::{NodeKey, Topic},
     mosaik_primitives::Digest,
 };
 
-/// Number of landmarks where a crowd begins with so many nodes. All nodes of a network have to agree
-/// on it. The size of the network follows from 64 to about an eighth.
+/// Returns the number of landmarks, on which all nodes of a network must agree. With 64 landmarks,
+/// the size estimate is accurate to about an eighth.
 pub(super) fn landmarks(crowd_above: usize) -> usize {
     (crowd_above / 16).clamp(8, 64)
 }
@@ -21,7 +21,7 @@ pub(super) enum Scope {
     /// All entries.
     All,
     Shared {
-        /// Ascending.
+        /// The topics to compare, in ascending order.
         topics: Box<[Topic]>,
         /// The position of the last landmark.
         landmarks: u64,
@@ -29,7 +29,7 @@ pub(super) enum Scope {
 }
 
 impl Scope {
-    /// Whether an entry belongs to it.
+    /// Returns whether the scope covers an entry with this landmark position and the topics `of`.
     pub(super) fn holds(&self, position: u64, of: &[Topic]) -> bool {
         match self {
             Self::All => true,
@@ -38,14 +38,14 @@ impl Scope {
     }
 }
 
-/// Where a peer is in the order in which peers are landmarks.
+/// Hashes a peer's key to a position. The peers with the lowest positions are the landmarks.
 pub(super) fn landmark_position(peer: &NodeKey) -> u64 {
     let hash = Digest::from_parts(&[b"mosaik/catalog/landmark/1".as_slice(), &peer.0]);
     let bytes = hash.as_bytes().first_chunk();
     u64::from_le_bytes(*bytes.expect("a digest has 32 bytes"))
 }
 
-/// Whether two ascending lists have a topic in common.
+/// Returns whether two sorted lists have a topic in common.
 pub(super) fn share(one: &[Topic], other: &[Topic]) -> bool {
     let (few, many) = if one.len() < other.len() {
         (one, other)
@@ -55,7 +55,7 @@ pub(super) fn share(one: &[Topic], other: &[Topic]) -> bool {
     few.iter().any(|topic| many.binary_search(topic).is_ok())
 }
 
-/// The topics that two ascending lists have in common, ascending.
+/// Returns the sorted intersection of two sorted lists.
 pub(super) fn common(one: &[Topic], other: &[Topic]) -> Vec<Topic> {
     let both = one
         .iter()

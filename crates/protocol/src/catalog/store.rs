@@ -1,9 +1,9 @@
-//! What is known of each peer, and the rules by which two pieces of news become one.
+//! Stores the latest state of each peer and defines how updates are merged.
 //!
-//! Three sets of disjoint keys: entries that are up (the visible catalog), entries of peers that
-//! are down (kept until the purge, so that a returning peer needs no transfer), and farewells of
-//! peers that left. Within its bounds the outcome does not depend on the order of the news.
-//! Signatures are checked by the caller.
+//! A peer is in at most one of three sets: up (the visible catalog), down (kept until purged, so
+//! that a returning peer's entry need not be transferred again), or left (its leave message is kept
+//! as a tombstone). Within the size limits, the order of updates does not affect the result. The
+//! caller verifies signatures.
 
 use {
     super::{
@@ -21,7 +21,7 @@ use {
     },
 };
 
-/// The newest announcement known of a peer. Without a signature it is the entry's own date.
+/// A peer's latest known announcement. If there is none, the entry's timestamp without a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Latest {
     pub(super) issued: UnixMillis,
@@ -53,7 +53,7 @@ pub(super) struct Slot {
     pub(super) latest: Latest,
     hash: ItemHash,
     pub(super) position: u64,
-    /// When it went down, by this node's clock.
+    /// When the peer was marked down, by this node's clock.
     down_at: UnixMillis,
 }
 
@@ -71,7 +71,7 @@ impl Slot {
         }
     }
 
-    /// The newest announcement, if it was more than the entry itself.
+    /// Returns the latest announcement, or `None` if only the entry itself is known.
     pub(super) fn announcement(&self) -> Option<Announcement> {
         self.latest.signature.map(|signature| Announcement {
             peer: self.record.peer,
@@ -127,10 +127,10 @@ impl Slot {
     }
 }
 
-/// What became of an entry or an announcement that was news.
+/// The effect of merging an entry or an announcement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Merged {
-    /// The peer is in the visible catalog and was not.
+    /// The peer entered the visible catalog.
     Discovered,
     /// The peer's entry was replaced.
     Updated,
@@ -138,12 +138,12 @@ pub(super) enum Merged {
     Refreshed,
 }
 
-/// What an announcement is to the store, before its signature is checked.
+/// Whether the store has the entry that an announcement refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum News {
-    /// About the entry that is here.
+pub(super) enum EntryStatus {
+    /// The announced entry is stored.
     Known,
-    /// About an entry that is not here.
+    /// The announced entry has to be pulled.
     Missing,
 }
 
@@ -160,13 +160,13 @@ pub(super) struct Store {
     up: BTreeMap<NodeKey, Slot>,
     down: BTreeMap<NodeKey, Slot>,
     farewells: BTreeMap<NodeKey, Farewell>,
-    /// Every slot and every farewell, by the date of the newest announcement.
+    /// All up and down peers, ordered by the timestamp of their latest announcement.
     by_age: BTreeSet<(UnixMillis, NodeKey)>,
     farewells_by_age: BTreeSet<(UnixMillis, NodeKey)>,
-    /// What is visible, in the order in which peers are landmarks.
+    /// The visible peers, ordered by landmark position.
     positions: BTreeSet<(u64, NodeKey)>,
-    /// When this node's clock was set back last, by the clock as it was then set. What is dated too
-    /// far ahead of it was taken before.
+    /// The time to which the local clock was last set back. Entries accepted before that may now be
+    /// future-dated.
     set_back_at: Option<UnixMillis>,
     sum: Sum,
     bytes: usize,
@@ -219,13 +219,13 @@ impl Store {
         &self.sum
     }
 
-    /// The visible entries with `first <= key < end`.
+    /// Returns the visible entries with `first <= key < end`.
     pub(super) fn range(
         &self,
         first: NodeKey,
         end: Option<NodeKey>,
     ) -> impl Iterator<Item = &Slot> {
-        // An empty or reversed range of a hostile peer must not reach `BTreeMap::range`.
+        // A hostile peer can send an empty or reversed range, on which `BTreeMap::range` may panic.
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(first)));
         let first = match end {
             Bound::Excluded(end) if end == first => Bound::Excluded(first),
@@ -239,7 +239,7 @@ impl Store {
             .map(|(_, slot)| slot)
     }
 
-    /// Those of [`Store::range`] that belong to a comparison.
+    /// Like [`Store::range`], but returns only the entries in `scope`.
     pub(super) fn part<'a>(
         &'a self,
         scope: &'a Scope,
@@ -258,7 +258,7 @@ impl Store {
         sum
     }
 
-    /// What two nodes of a crowd should both have that have these topics in common.
+    /// Returns the scope that covers the landmarks and the entries with one of `topics`.
     pub(super) fn shared(&self, topics: &[Topic]) -> Scope {
         Scope::Shared {
             topics: topics.into(),
@@ -266,31 +266,31 @@ impl Store {
         }
     }
 
-    /// The position up to which peers are landmarks.
+    /// Returns the highest position at which a peer is a landmark.
     pub(super) fn last_landmark(&self) -> u64 {
         let last = self.positions.iter().nth(self.landmarks - 1);
         last.map_or(u64::MAX, |(position, _)| *position)
     }
 
-    /// The first who is no landmark any more, for lack of room.
+    /// Returns the peer just after the last landmark, which a new landmark may have displaced.
     pub(super) fn former_landmark(&self) -> Option<NodeKey> {
         let next = self.positions.iter().nth(self.landmarks);
         next.map(|(_, peer)| *peer)
     }
 
-    /// How many nodes the network has: exactly where all are known, else as the landmarks tell.
+    /// Estimates the number of nodes from the landmarks. Never less than the visible entries.
     pub(super) fn network_size(&self) -> usize {
         let known = self.up.len();
         if known <= self.landmarks {
             return known;
         }
-        // Positions are as good as random, so the share of them that lies below the last of the
-        // landmarks is the share of the nodes that are landmarks.
+        // Positions are uniformly distributed, so the fraction of the position space below the last
+        // landmark approximates the fraction of nodes that are landmarks.
         let share = (self.last_landmark() as f64 / u64::MAX as f64).max(f64::MIN_POSITIVE);
         known.max(((self.landmarks - 1) as f64 / share) as usize)
     }
 
-    /// The visible entries whose keys begin with `prefix`.
+    /// Returns the visible entries whose keys begin with `prefix`.
     pub(super) fn with_prefix(&self, prefix: KeyPrefix) -> impl Iterator<Item = &Slot> {
         let mut first = [0; 32];
         first[..4].copy_from_slice(&prefix);
@@ -301,8 +301,8 @@ impl Store {
             .map(|(_, slot)| slot)
     }
 
-    /// What is dated too far ahead now would otherwise be kept until that date. Its peers have as
-    /// long as any other to say something new.
+    /// Schedules a purge, `purge_after` from now, of the entries that the clock change made
+    /// future-dated. They would otherwise stay until the clock caught up with them.
     pub(super) const fn clock_was_set_back(&mut self, wall: UnixMillis) {
         self.set_back_at = Some(wall);
     }
@@ -311,7 +311,7 @@ impl Store {
         issued.0 > later(wall, self.max_time_drift).0
     }
 
-    /// Whether something dated `issued` may be merged at `wall`.
+    /// Checks that the timestamp `issued` is neither too far ahead of `wall` nor too old.
     pub(super) fn check_time(&self, wall: UnixMillis, issued: UnixMillis) -> Result<(), Refusal> {
         if self.is_ahead(wall, issued) {
             return Err(Refusal::FutureDated);
@@ -329,7 +329,7 @@ impl Store {
         }
     }
 
-    /// Whether an entry of this name would be merged as news, as far as its name tells.
+    /// Returns whether `item` describes an acceptable entry that is missing or outdated here.
     pub(super) fn lacks(&self, wall: UnixMillis, item: &Item) -> bool {
         if self.check_time(wall, item.issued).is_err()
             || self.check_departed(&item.peer, item.version).is_err()
@@ -370,7 +370,7 @@ impl Store {
                 return self.refresh(&peer, latest);
             }
         }
-        self.make_room(&peer, record.bytes.len())?;
+        self.reserve(&peer, record.bytes.len())?;
         let was_up = self.up.contains_key(&peer);
         self.take(&peer);
         if let Some(farewell) = self.farewells.remove(&peer) {
@@ -391,29 +391,29 @@ impl Store {
         })
     }
 
-    /// What an announcement would be, if its signature holds.
+    /// Checks that an announcement is new and whether its entry is stored. Ignores the signature.
     pub(super) fn classify(
         &self,
         wall: UnixMillis,
         announcement: &Announcement,
-    ) -> Result<News, Refusal> {
+    ) -> Result<EntryStatus, Refusal> {
         self.check_time(wall, announcement.issued)?;
         self.check_departed(&announcement.peer, announcement.version)?;
         let peer = &announcement.peer;
         let Some(slot) = self.up.get(peer).or_else(|| self.down.get(peer)) else {
-            return Ok(News::Missing);
+            return Ok(EntryStatus::Missing);
         };
         let rank = (announcement.version, announcement.digest);
         if rank > slot.rank() {
-            return Ok(News::Missing);
+            return Ok(EntryStatus::Missing);
         }
         if rank < slot.rank() || announcement.issued <= slot.latest.issued {
             return Err(Refusal::Superseded);
         }
-        Ok(News::Known)
+        Ok(EntryStatus::Known)
     }
 
-    /// Merges the time of an announcement about the entry that is here.
+    /// Merges a newer announcement of a stored entry, which may bring a down peer back up.
     pub(super) fn refresh(&mut self, peer: &NodeKey, latest: Latest) -> Result<Merged, Refusal> {
         let slot = self.up.get_mut(peer).or_else(|| self.down.get_mut(peer));
         let slot = slot.ok_or(Refusal::Superseded)?;
@@ -421,7 +421,7 @@ impl Store {
             return Err(Refusal::Superseded);
         }
         self.by_age.remove(&(slot.latest.issued, *peer));
-        // What a peer said before it went down may still be on its way and proves nothing.
+        // A delayed announcement from before the failure does not prove that the peer is alive.
         let speaks = latest.incarnation > slot.latest.incarnation || latest.issued > slot.down_at;
         slot.latest = latest;
         self.by_age.insert((latest.issued, *peer));
@@ -437,8 +437,8 @@ impl Store {
         }
     }
 
-    /// Whether a farewell is news, before its signature is checked.
-    pub(super) fn is_news(&self, wall: UnixMillis, farewell: &Farewell) -> Result<(), Refusal> {
+    /// Checks that a leave message is timely and not superseded. Ignores the signature.
+    pub(super) fn check_farewell(&self, wall: UnixMillis, farewell: &Farewell) -> Result<(), Refusal> {
         self.check_time(wall, farewell.issued)?;
         let newer_entry = |slot: &Slot| slot.record.version > farewell.version;
         let peer = &farewell.peer;
@@ -458,7 +458,7 @@ impl Store {
         }
     }
 
-    /// Merges a farewell that is news. The version that left the visible catalog, if one did.
+    /// Replaces a peer's entry with a tombstone. Returns the entry's version if it was visible.
     pub(super) fn depart(&mut self, farewell: Farewell) -> Option<Version> {
         let peer = farewell.peer;
         let version = self.up.get(&peer).map(|slot| slot.record.version);
@@ -478,7 +478,7 @@ impl Store {
         version
     }
 
-    /// Takes an entry out of the visible catalog until its peer is heard of again.
+    /// Marks a visible peer as down until it announces itself again. Returns its entry's version.
     pub(super) fn set_down(&mut self, wall: UnixMillis, peer: &NodeKey) -> Option<Version> {
         let mut slot = self.up.remove(peer)?;
         slot.down_at = wall;
@@ -489,18 +489,17 @@ impl Store {
         Some(version)
     }
 
-    /// Removes an entry as if it had never come. The version that left the visible catalog, if one
-    /// did.
+    /// Removes an entry without leaving a tombstone. Returns its version if it was visible.
     pub(super) fn forget(&mut self, peer: &NodeKey) -> Option<Version> {
         let version = self.up.get(peer).map(|slot| slot.record.version);
         self.take(peer);
         version
     }
 
-    /// Removes one entry whose last announcement is too old; what was visible is reported.
+    /// Removes one expired entry. Returns its peer and, if the entry was visible, its version.
     pub(super) fn purge_one(&mut self, wall: UnixMillis) -> Option<(NodeKey, Option<Version>)> {
         while let Some((issued, peer)) = self.farewells_by_age.first().copied() {
-            // Entries this old are refused for their age; the tombstone has nothing left to do.
+            // Keep a tombstone until the entries that it blocks would be refused as stale anyway.
             if later(later(issued, self.purge_after), self.max_time_drift) >= wall {
                 break;
             }
@@ -518,7 +517,7 @@ impl Store {
         Some((peer, visible))
     }
 
-    /// An entry that is dated too far ahead since the clock was set back, once it is time.
+    /// Finds an entry that is still future-dated `purge_after` after the clock was set back.
     fn purge_ahead(&mut self, wall: UnixMillis) -> Option<(UnixMillis, NodeKey)> {
         self.set_back_at.filter(|at| self.is_purged(wall, *at))?;
         let newest = self.by_age.iter().rev();
@@ -534,7 +533,7 @@ impl Store {
         later(issued, self.purge_after) < wall
     }
 
-    /// When [`Store::purge_one`] has something to remove next.
+    /// Returns when [`Store::purge_one`] is next due.
     pub(super) fn next_purge(&self) -> Option<UnixMillis> {
         let mut ages = self.by_age.iter().filter(|(_, peer)| *peer != self.me);
         let oldest = ages.next().map(|(issued, _)| *issued);
@@ -570,8 +569,8 @@ impl Store {
         self.by_age.remove(&(slot.latest.issued, *peer));
     }
 
-    /// Room for an entry of `peer` of `len` bytes, at the cost of peers that are down.
-    fn make_room(&mut self, peer: &NodeKey, len: usize) -> Result<(), Refusal> {
+    /// Evicts down peers, oldest first, until an entry of `len` bytes for `peer` fits.
+    fn reserve(&mut self, peer: &NodeKey, len: usize) -> Result<(), Refusal> {
         let replaced = self.up.get(peer).or_else(|| self.down.get(peer));
         let (old_entries, old_bytes) = replaced.map_or((0, 0), |slot| (1, slot.record.bytes.len()));
         loop {

@@ -1,4 +1,4 @@
-//! Random news in random order against a model of what must come out.
+//! Tests the store against a model, with random updates in random order.
 
 use {
     super::*,
@@ -56,9 +56,9 @@ fn version(seq: u8) -> Version {
     }
 }
 
-/// Entries of one version and different lengths are different entries (a peer that equivocates).
+/// Builds an entry. Varying `len` for the same `seq` simulates a peer that equivocates.
 fn record(peer: u8, seq: u8, len: u8) -> Record {
-    // The date of an entry is part of what was signed, so it follows from the entry.
+    // The timestamp is signed, so the same entry must always get the same timestamp.
     let issued = UnixMillis(WALL.0 - 1_000 + u64::from(seq));
     let bytes = Bytes::from(vec![seq; usize::from(len)]);
     Record::new(
@@ -110,7 +110,7 @@ fn apply(store: &mut Store, op: Op, wall: UnixMillis) {
             issued,
         } => {
             let record = record(peer, version, len);
-            // The outcome is the store's state, which the caller looks at.
+            // Refusals are expected; the caller checks the resulting state.
             let _ = store.admit(wall, record, dated(issued));
         }
         Op::Announce {
@@ -133,7 +133,7 @@ fn apply(store: &mut Store, op: Op, wall: UnixMillis) {
                 incarnation,
                 signature: Signature::from_bytes([0; 64]),
             };
-            if store.classify(wall, &announcement) == Ok(News::Known) {
+            if store.classify(wall, &announcement) == Ok(EntryStatus::Known) {
                 assert!(store.refresh(&key(peer), Latest::of(&announcement)).is_ok());
             }
         }
@@ -144,7 +144,7 @@ fn apply(store: &mut Store, op: Op, wall: UnixMillis) {
                 issued: WALL,
                 signature: Signature::from_bytes([0; 64]),
             };
-            if store.is_news(wall, &farewell).is_ok() {
+            if store.check_farewell(wall, &farewell).is_ok() {
                 store.depart(farewell);
             }
         }
@@ -158,7 +158,7 @@ fn apply(store: &mut Store, op: Op, wall: UnixMillis) {
     }
 }
 
-/// What two stores must agree on to be equal: entries, and farewells.
+/// The entries and tombstones of a store, for comparing two stores.
 type Summary = (Vec<(Item, Bytes)>, Vec<(NodeKey, Version)>);
 
 fn summary(store: &Store) -> Summary {
@@ -191,14 +191,14 @@ fn any_op() -> impl Strategy<Value = Op> {
 }
 
 proptest! {
-    /// Any order, any repetition: the same catalog, and the one the model names.
+    /// Reordered and repeated updates yield the same catalog, which matches the model.
     #[test]
     fn merging_is_commutative_and_idempotent(
         (ops, shuffled) in vec(news(), 0..40).prop_flat_map(|ops| (Just(ops.clone()), Just(ops).prop_shuffle())),
     ) {
         let mut one = Store::new(&config(100, 10_000, 100));
         let mut two = Store::new(&config(100, 10_000, 100));
-        // Announcements of entries that are not here yet are not kept, so news travels twice.
+        // An announcement that precedes its entry is dropped, so apply the updates at least twice.
         ops.iter().chain(&ops).for_each(|op| apply(&mut one, *op, WALL));
         shuffled.iter().chain(&shuffled).chain(&shuffled).for_each(|op| apply(&mut two, *op, WALL));
         prop_assert_eq!(summary(&one), summary(&two));
@@ -222,7 +222,7 @@ proptest! {
         }
     }
 
-    /// Versions and announcements never go back, but by leaving the catalog.
+    /// A peer's version and announcement time never regress while it stays in the catalog.
     #[test]
     fn nothing_regresses(ops in vec(any_op(), 0..80)) {
         let mut store = Store::new(&config(100, 10_000, 100));
@@ -238,7 +238,7 @@ proptest! {
         }
     }
 
-    /// Whatever comes, the bounds hold.
+    /// No sequence of operations exceeds the size limits.
     #[test]
     fn the_store_is_bounded(ops in vec(any_op(), 0..120)) {
         let mut store = Store::new(&config(3, 6, 2));
@@ -248,7 +248,7 @@ proptest! {
         }
     }
 
-    /// Ranges of a hostile peer, reversed or empty, do no harm.
+    /// Reversed or empty ranges from a hostile peer do not cause a panic.
     #[test]
     fn any_range_can_be_asked_for(first: [u8; 32], end in any::<Option<[u8; 32]>>()) {
         let mut store = Store::new(&config(100, 10_000, 100));

@@ -1,17 +1,17 @@
-//! Anti-entropy: comparisons with linked peers, range by range.
+//! Anti-entropy: schedules and tracks catalog comparisons with peers.
 //!
-//! The opener sends a fingerprint of everything. A range whose fingerprints differ comes back
-//! split in parts, or item by item when it is small; entries that one side lacks are sent at once
-//! when small, else offered. Both sides keep no state about each other but the opener's session,
-//! which exists to know when a comparison has ended.
+//! The opener sends a fingerprint of all its entries. If the fingerprints of a range differ, the
+//! receiver replies with subranges or, for a small range, with a list of items. Missing entries are
+//! pushed if they are small and offered otherwise. Only the opener keeps state: a session that
+//! tracks when the comparison is complete.
 
 use {
     super::{
-        compare::{ITEMS, comparison},
+        compare::{MAX_ITEMS, comparison},
         io::{Output, Outputs},
         machine::Catalog,
         message::{AgeWindow, Gossip, Item, Message, Range, RangeContent},
-        pulls::Word,
+        pulls::Claim,
         receive::Route,
         scope::Scope,
         transfer::age,
@@ -23,19 +23,19 @@ use {
     std::collections::{BTreeMap, BTreeSet, VecDeque},
 };
 
-/// Announcements compared in one comparison, and so sent in one message.
+/// Maximum number of announcements covered by one comparison or sent in one message.
 pub(super) const WINDOW: usize = 2_048;
-/// Time between comparisons while they still bring news.
+/// Interval between comparisons while they keep finding new entries.
 const PACE_MIN: Duration = Duration::from_millis(250);
-/// One of so many comparisons is with a linked peer that may not be on the rings.
+/// One in this many comparisons picks any connected peer instead of a ring neighbour.
 const LINKED_EVERY: usize = 8;
 /// How long a partner has to answer.
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// Comparisons that the program asked for, running and waiting.
-const REQUESTED: usize = 8;
-const WAITING: usize = 1_024;
-/// Times a comparison with one partner is repeated because there was more.
-const REPEATS: u16 = 256;
+pub(super) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// Limits on the running and the queued comparisons requested with `Input::SyncWith`.
+const MAX_REQUESTED: usize = 8;
+const MAX_WAITING: usize = 1_024;
+/// Maximum number of times that a comparison restarts because the reply was truncated.
+const MAX_REPEATS: u16 = 256;
 
 pub(super) const LOWEST: NodeKey = NodeKey([0; 32]);
 
@@ -43,17 +43,17 @@ pub(super) const LOWEST: NodeKey = NodeKey([0; 32]);
 pub(super) struct Session {
     pub(super) peer: NodeKey,
     pub(super) deadline: Instant,
-    /// What is compared, if not everything.
+    /// The topics being compared, or `None` for the whole catalog.
     topics: Option<Vec<Topic>>,
-    /// The partner has said something.
+    /// Whether the partner has replied at least once.
     pub(super) answered: bool,
-    /// The program asked for it and is told of its end.
+    /// Whether the program requested this comparison and must be notified of the result.
     requested: bool,
-    /// The partner has nothing more to say.
+    /// Whether the exchange of ranges is finished. Pulls may still be pending.
     pub(super) ended: bool,
-    /// Entries asked of the partner.
+    /// Entries requested from the partner that have not arrived yet.
     pub(super) awaiting: BTreeSet<NodeKey>,
-    /// It is repeated when it has ended, as if it had been opened now.
+    /// Whether to restart the comparison when it completes.
     again: bool,
     repeats: u16,
 }
@@ -86,7 +86,7 @@ impl Syncs {
             .expect("there is a next comparison")
     }
 
-    /// News came by a comparison, so there may be more.
+    /// Resets the interval between comparisons to its minimum, because more changes are likely.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.pace = PACE_MIN;
         self.next = self.next.min(now + PACE_MIN);
@@ -104,13 +104,13 @@ impl<A: Authority> Catalog<A> {
     pub(super) fn request_sync(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
         let running = self.syncs.sessions.values_mut();
         if let Some(session) = running.into_iter().find(|session| session.peer == peer) {
-            // Two comparisons at once would bring the same things twice. What the partner has
-            // learned since this one began is found by repeating it.
+            // A concurrent comparison would transfer the same entries twice. Repeat the running one
+            // instead, to pick up entries that the partner received after it began.
             session.requested = true;
             session.again = true;
-        } else if peer == self.config.me || self.syncs.waiting.len() >= WAITING {
+        } else if peer == self.config.me || self.syncs.waiting.len() >= MAX_WAITING {
             out.push_back(Output::SyncFailed(peer));
-        } else if self.syncs.requested() < REQUESTED {
+        } else if self.syncs.requested() < MAX_REQUESTED {
             self.open_sync(now, peer, true, out);
         } else {
             self.syncs.waiting.push_back(peer);
@@ -124,14 +124,14 @@ impl<A: Authority> Catalog<A> {
         requested: bool,
         out: &mut Outputs,
     ) {
-        if self.crowd.is_on && !requested && self.tell_plain(peer, out) {
+        if self.crowd.is_on && !requested && self.sync_legacy(peer, out) {
             return;
         }
         let topics = self.crowd.is_on.then(|| self.topics_with(&peer));
         self.open(now, peer, requested, topics, out);
     }
 
-    /// Opens a comparison of the landmarks and what belongs to these topics.
+    /// Opens a comparison of the landmarks and the entries with one of `topics`.
     pub(super) fn open_shared(
         &mut self,
         now: Instant,
@@ -155,7 +155,7 @@ impl<A: Authority> Catalog<A> {
             topics,
             answered: false,
             peer,
-            deadline: now + ANSWER_WITHIN,
+            deadline: now + SYNC_TIMEOUT,
             requested,
             ended: false,
             awaiting: BTreeSet::new(),
@@ -163,7 +163,7 @@ impl<A: Authority> Catalog<A> {
             repeats: 0,
         };
         if self.syncs.sessions.contains_key(&id)
-            || self.syncs.sessions.len() >= 2 * REQUESTED + usize::from(requested)
+            || self.syncs.sessions.len() >= 2 * MAX_REQUESTED + usize::from(requested)
         {
             if requested {
                 out.push_back(Output::SyncFailed(peer));
@@ -185,7 +185,7 @@ impl<A: Authority> Catalog<A> {
             self.store.part_sum(&scope, LOWEST, None)
         };
         let content = if sum.count() <= 1 {
-            // A newcomer: saying what it has saves a round.
+            // A joining node has at most one entry; listing it saves a round trip.
             RangeContent::Items(
                 self.store
                     .part(&scope, LOWEST, None)
@@ -234,10 +234,10 @@ impl<A: Authority> Catalog<A> {
             live
         });
         for peer in silent {
-            self.crowd.set_plain(peer, true);
-            self.tell_plain(peer, out);
+            self.crowd.set_legacy(peer, true);
+            self.sync_legacy(peer, out);
         }
-        while self.syncs.requested() < REQUESTED
+        while self.syncs.requested() < MAX_REQUESTED
             && let Some(peer) = self.syncs.waiting.pop_front()
         {
             self.open_sync(now, peer, true, out);
@@ -251,7 +251,7 @@ impl<A: Authority> Catalog<A> {
                 session.requested && other
             });
             if !is_free {
-                // That there was no time to look says nothing about whether there is news.
+                // Another comparison is still running. Retry soon, without backing off.
                 self.syncs.next = now + self.prng.jittered(PACE_MIN, 0.25);
                 return;
             }
@@ -263,9 +263,11 @@ impl<A: Authority> Catalog<A> {
         self.syncs.pace = (self.syncs.pace * 2).min(self.config.sync_interval);
     }
 
-    /// A neighbour on the rings, where everyone has equally many; now and then, or without such
-    /// neighbours, any linked peer. While there is news, linked peers only: the rings still
-    /// change, and whoever is met over a link that exists costs no handshake.
+    /// Picks the partner for the next comparison.
+    ///
+    /// This is usually a ring neighbour, which spreads the load evenly, and occasionally any
+    /// connected peer. While new entries keep arriving, connected peers are preferred, because the
+    /// rings are still changing and an existing connection needs no handshake.
     fn choose_partner(&mut self) -> Option<NodeKey> {
         let growing = self.syncs.pace < self.config.sync_interval;
         let mut partners = self.watched();
@@ -284,15 +286,16 @@ impl<A: Authority> Catalog<A> {
         partners.into_iter().nth(chosen)
     }
 
-    /// Half of the time kin, half of the time a stranger; kin while there is news.
-    fn choose_in_crowd(&mut self, kin: BTreeSet<NodeKey>, growing: bool) -> Option<NodeKey> {
-        let mut others = self.companions();
+    /// Picks a topic peer or a sampled peer with equal probability. Prefers topic peers while new
+    /// entries keep arriving.
+    fn choose_in_crowd(&mut self, topic_peers: BTreeSet<NodeKey>, growing: bool) -> Option<NodeKey> {
+        let mut others = self.sample_partners();
         if others.is_empty() {
             others.clone_from(&self.links);
         }
-        let is_kin = !kin.is_empty() && (growing || self.prng.below(2) == 0);
-        let is_kin = is_kin || others.is_empty();
-        let partners = if is_kin { kin } else { others };
+        let is_topic_peer = !topic_peers.is_empty() && (growing || self.prng.below(2) == 0);
+        let is_topic_peer = is_topic_peer || others.is_empty();
+        let partners = if is_topic_peer { topic_peers } else { others };
         if partners.is_empty() {
             return None;
         }
@@ -300,8 +303,8 @@ impl<A: Authority> Catalog<A> {
         partners.into_iter().nth(chosen)
     }
 
-    /// Probes one of the peers that are down: it may only have been out of reach. The chance is
-    /// such that the whole network does so about once an interval for each of them.
+    /// Occasionally probes a down peer, in case it was only partitioned. The probability is chosen
+    /// so that the whole network probes each down peer about once per interval.
     fn look_for_down_peer(&mut self, out: &mut Outputs) {
         let (down, up) = (self.store.down().len(), self.store.up().len().max(1));
         if down > 0 && self.prng.below(up) < down {
@@ -319,9 +322,9 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Somebody who is down here gave a sign of life: it is told, so that it can refute that. Not
-    /// again while the comparison opened with it goes on.
-    pub(super) fn tell_down_peer(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
+    /// If `peer` is marked down, sends it a suspicion to refute and opens a comparison. Does
+    /// nothing while a comparison with it is running.
+    pub(super) fn notify_down_peer(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
         let Some(slot) = self.store.down().get(&peer) else {
             return;
         };
@@ -368,7 +371,7 @@ impl<A: Authority> Catalog<A> {
                 ranges,
                 ages,
             } => {
-                self.crowd.set_plain(from, false);
+                self.crowd.set_legacy(from, false);
                 self.crowd_claimed(now, out);
                 topics.sort_unstable();
                 self.compare(now, from, Some(topics), session, opener, ranges, ages, out);
@@ -394,12 +397,12 @@ impl<A: Authority> Catalog<A> {
     fn take_offer(&mut self, now: Instant, from: NodeKey, items: &[Item], out: &mut Outputs) {
         let wall = self.wall(now);
         let mut own = None;
-        for item in items.iter().take(ITEMS) {
+        for item in items.iter().take(MAX_ITEMS) {
             if item.peer == self.config.me {
                 let newer = self.is_newer_than_own((item.version, item.digest));
                 own = own.max(newer.then_some(item.version));
             } else if self.store.lacks(wall, item) {
-                self.pull(now, item.peer, item.version, from, Word::Offered);
+                self.pull(now, item.peer, item.version, from, Claim::Offered);
             }
         }
         if let Some(version) = own {
@@ -407,8 +410,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// What is pulled no more has come, whoever brought it: no comparison waits for it to come from its
-    /// partner. In a network that is forming most of it comes by broadcasts first.
+    /// Stops all comparisons from waiting for the entry of `peer` once no pull for it is pending.
+    /// While a network forms, most entries arrive by broadcast before the partner sends them.
     pub(super) fn awaited_no_more(&mut self, peer: &NodeKey, out: &mut Outputs) {
         if self.pulls.is_waiting_for(peer) {
             return;
@@ -440,9 +443,9 @@ impl<A: Authority> Catalog<A> {
         if session.peer != from {
             return;
         }
-        session.deadline = now + ANSWER_WITHIN;
+        session.deadline = now + SYNC_TIMEOUT;
         session.answered = true;
-        if more && session.repeats < REPEATS {
+        if more && session.repeats < MAX_REPEATS {
             session.repeats += 1;
             self.send_opening(id, from, out);
         } else {

@@ -1,48 +1,49 @@
-//! What comparisons move: entries, and announcements of entries that both sides hold.
+//! Transfers the entries and announcements that a comparison found to differ.
 
 use {
     super::{
-        compare::ITEMS,
+        compare::MAX_ITEMS,
         io::{Outputs, Refusal},
         machine::Catalog,
         message::{AgeWindow, Carried, CompactAnnouncement, KeyPrefix, Message, Request},
         receive::Route,
         scope::Scope,
         store::Merged,
-        sync::{ANSWER_WITHIN, LOWEST, WINDOW},
+        sync::{SYNC_TIMEOUT, LOWEST, WINDOW},
         types::{Announcement, Authority, NodeKey},
     },
     mosaik_primitives::time::{Instant, UnixMillis},
 };
 
-/// Entries up to this size are sent unasked to a peer that lacks them, bytes.
-const PUSH_ENTRY: usize = 8 << 10;
-/// Entries sent in answer to one message at most, bytes.
+/// Entries up to this size are pushed to a peer that lacks them. Larger ones are offered.
+const MAX_PUSH_BYTES: usize = 8 << 10;
+/// Maximum total size of the entries sent in reply to one message.
 const ANSWER_BYTES: usize = 4 << 20;
-/// A message of entries is closed when it is larger than this, bytes.
+/// Target size of one `Message::Entries`.
 const PIECE_BYTES: usize = 32 << 10;
-/// Resolution of the comparison of announcements, milliseconds.
+/// Resolution at which announcement timestamps are compared.
 const AGE_UNIT_MS: u64 = 4_000;
 
-/// The time of an announcement, in a byte.
+/// Compresses an announcement's timestamp into one wrapping byte.
 pub(super) const fn age(issued: UnixMillis) -> u8 {
     (issued.0 / AGE_UNIT_MS % 256) as u8
 }
 
 impl<A: Authority> Catalog<A> {
-    /// Sends the small ones of these entries and offers the others. Whether some were left out.
+    /// Sends the entries of `peers`, or offers them if they are large. Returns whether any were
+    /// omitted because of the size limits.
     pub(super) fn push_entries(&self, to: NodeKey, peers: &[NodeKey], out: &mut Outputs) -> bool {
         let mut offers = Vec::new();
         let mut pieces = Pieces::default();
         for slot in peers.iter().filter_map(|peer| self.store.up().get(peer)) {
-            if slot.record.bytes.len() > PUSH_ENTRY {
+            if slot.record.bytes.len() > MAX_PUSH_BYTES {
                 offers.push(slot.item());
             } else {
                 pieces.add(slot.carried());
             }
         }
-        let more = pieces.overflown || offers.len() > ITEMS;
-        offers.truncate(ITEMS);
+        let more = pieces.overflown || offers.len() > MAX_ITEMS;
+        offers.truncate(MAX_ITEMS);
         if !offers.is_empty() {
             self.send(to, &Message::Offer(offers), out);
         }
@@ -64,14 +65,14 @@ impl<A: Authority> Catalog<A> {
     pub(super) fn answer_pull(&self, from: NodeKey, requests: &[Request], out: &mut Outputs) {
         let mut pieces = Pieces::default();
         let mut lacking = Vec::new();
-        for request in requests.iter().take(ITEMS) {
-            // A peer that counts as down here may have started again with a lower version, because
-            // its clock was set back: it is the one who needs its old entry, to go beyond it.
+        for request in requests.iter().take(MAX_ITEMS) {
+            // Serve a down peer its own entry. It may have restarted with a lower version after its
+            // clock was set back, and needs the old entry to publish a higher one.
             let down = self.store.down().get(&request.peer);
             let down = down.filter(|_| request.peer == from);
             match self.store.up().get(&request.peer).or(down) {
                 Some(slot) if slot.record.version >= request.version => {
-                    // What is too much for one answer is asked for again.
+                    // Report entries that do not fit as lacking, so that the peer retries.
                     if !pieces.add(slot.carried()) {
                         lacking.push(request.peer);
                     }
@@ -95,8 +96,9 @@ impl<A: Authority> Catalog<A> {
         for carried in entries {
             match self.take_entry(now, Route::direct(from), carried, out) {
                 Ok((_, Merged::Refreshed)) => {}
-                // Of strangers there are always others.
-                Ok((peer, _)) if self.minds(&peer) => self.syncs.hurry(now),
+                // Only topic peers speed up syncing: a large network never runs out of other
+                // entries.
+                Ok((peer, _)) if self.belongs_on_rings(&peer) => self.syncs.hurry(now),
                 Ok(_) => {}
                 Err(reason) => self.refuse(Some(from), reason, out),
             }
@@ -118,11 +120,12 @@ impl<A: Authority> Catalog<A> {
             .values_mut()
             .filter(|session| session.peer == from)
         {
-            session.deadline = now + ANSWER_WITHIN;
+            session.deadline = now + SYNC_TIMEOUT;
         }
     }
 
-    /// Both hold the same entries: whose announcement is newer here, whose there?
+    /// Compares announcement timestamps with a peer that has the same entries. Sends the
+    /// announcements that are newer here and requests those that are newer there.
     pub(super) fn compare_ages(
         &self,
         from: NodeKey,
@@ -199,7 +202,8 @@ impl<A: Authority> Catalog<A> {
                 signature: compact.signature,
             })
             .collect();
-        // A signature that fits none is about an entry that has changed here meanwhile.
+        // If the signature matches no candidate, the entry has probably changed since the
+        // comparison, so the refusal is only counted.
         let mut outcome = Err(Refusal::Superseded);
         for announcement in &candidates {
             outcome = self.take_announcement(now, Route::direct(from), announcement, out);
@@ -213,7 +217,7 @@ impl<A: Authority> Catalog<A> {
     }
 }
 
-/// Entries in messages of bearable size.
+/// Splits the entries of one reply into messages of about `PIECE_BYTES`.
 #[derive(Default)]
 struct Pieces {
     closed: Vec<Vec<Carried>>,
@@ -224,9 +228,9 @@ struct Pieces {
 }
 
 impl Pieces {
-    /// Whether there was room.
+    /// Adds an entry. Returns false if the reply is full.
     fn add(&mut self, carried: Carried) -> bool {
-        // One entry always goes, whatever its size.
+        // Always accept the first entry, whatever its size.
         if self.bytes > 0 && self.bytes + carried.entry.len() > ANSWER_BYTES {
             self.overflown = true;
             return false;

@@ -25,7 +25,7 @@ impl fmt::Debug for NodeKey {
 pub struct Signature([u8; 32], [u8; 32]);
 
 impl Signature {
-    /// Takes the 64 bytes as they are.
+    /// Creates a signature from its 64 bytes, without validating them.
     pub fn from_bytes(bytes: [u8; 64]) -> Self {
         let mut halves = ([0; 32], [0; 32]);
         halves.0.copy_from_slice(&bytes[..32]);
@@ -33,7 +33,7 @@ impl Signature {
         Self(halves.0, halves.1)
     }
 
-    /// The 64 bytes.
+    /// Returns the signature's 64 bytes.
     pub fn to_bytes(self) -> [u8; 64] {
         let mut bytes = [0; 64];
         bytes[..32].copy_from_slice(&self.0);
@@ -53,14 +53,14 @@ impl fmt::Debug for Signature {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Version {
-    /// Higher than that of all earlier starts. By convention the time of the start, in milliseconds
-    /// since the Unix epoch, but it can be ahead of every clock.
+    /// Identifies a run of the node, and increases with every restart. By convention the start time
+    /// in milliseconds since the Unix epoch, but it may lie in the future.
     pub start: u64,
     /// Increases with every change of the entry.
     pub seq: u64,
 }
 
-/// What [`Authority::inspect`] reads from the signed bytes of an entry.
+/// The header fields that [`Authority::inspect`] reads from a signed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     /// The peer that signed the entry.
@@ -71,8 +71,9 @@ pub struct Head {
     pub issued: UnixMillis,
 }
 
-/// Something that a peer offers or seeks: the first bytes of the id of a stream, function, group or
-/// tag. Two ids that share them cost a few entries that nobody needed.
+/// The first four bytes of the id of a stream, function, group or tag that a peer offers or seeks.
+///
+/// A collision only makes nodes keep a few unneeded entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Topic(pub [u8; 4]);
 
@@ -95,7 +96,7 @@ pub struct Record {
     pub issued: UnixMillis,
     /// The signed entry, as it is sent.
     pub bytes: Bytes,
-    /// What the peer offers and seeks, in ascending order.
+    /// The peer's topics, in ascending order.
     pub topics: Box<[Topic]>,
 }
 
@@ -117,7 +118,7 @@ impl Record {
         }
     }
 
-    /// The record with what the peer offers and seeks.
+    /// Sets the record's topics, sorting and deduplicating them.
     #[must_use]
     pub fn about(mut self, mut topics: Vec<Topic>) -> Self {
         topics.sort_unstable();
@@ -127,22 +128,22 @@ impl Record {
     }
 }
 
-/// Keys and the format of entries, which the catalog does not know. The driver implements this.
+/// Signs, verifies and decodes on behalf of the catalog. The driver implements this trait.
 ///
-/// The result of each method must depend only on its arguments and on the value itself, not on a
-/// clock or on randomness. (Ed25519 signatures are deterministic.)
+/// The result of each method must depend only on its arguments and on `self`, not on a clock or on
+/// randomness. (Ed25519 signatures are deterministic.)
 pub trait Authority {
     /// Signs `statement` with this node's key.
     fn sign(&self, statement: &[u8]) -> Signature;
 
-    /// Whether `signature` is the signature of `peer` for `statement`.
+    /// Returns whether `signature` is a valid signature of `statement` by `peer`.
     fn verify(&self, peer: &NodeKey, statement: &[u8], signature: &Signature) -> bool;
 
     /// Decodes an entry received from a peer and checks its signature and network. Called with at
     /// most `Limits::entry_bytes`. Must not panic, whatever the bytes are.
     fn inspect(&self, entry: &[u8]) -> Result<Head, EntryFault>;
 
-    /// What the peer of an entry offers and seeks, in any order. Called only with entries that
+    /// Returns the topics of an entry, in any order. Called only with entries that
     /// [`Authority::inspect`] has accepted.
     fn topics(&self, _entry: &[u8]) -> Vec<Topic> {
         Vec::new()
@@ -166,7 +167,7 @@ pub struct Announcement {
     pub signature: Signature,
 }
 
-/// A peer announces that it leaves. Its entries of this version and earlier ones are obsolete.
+/// A peer's leave message. Its entries of this version and earlier ones are obsolete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Farewell {
     /// The peer that leaves.
@@ -179,7 +180,7 @@ pub struct Farewell {
     pub signature: Signature,
 }
 
-/// `reporter` receives no answers from `peer`.
+/// A signed report that `peer` does not answer the probes of `reporter`.
 ///
 /// The peer counts as departed after a while, and sooner if a second peer reports it, unless it
 /// refutes the suspicion with an announcement of a newer version or incarnation (SWIM, section
@@ -198,7 +199,7 @@ pub struct Suspicion {
     pub signature: Signature,
 }
 
-/// Joins a context and the parts of a statement. Each part has a fixed length.
+/// Concatenates a domain separator, the network id and the fixed-length parts of a statement.
 fn statement(context: &[u8], network: &Digest, parts: &[&[u8]]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(192);
     bytes.extend_from_slice(context);
@@ -210,7 +211,7 @@ fn statement(context: &[u8], network: &Digest, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 impl Announcement {
-    /// The bytes to sign.
+    /// Returns the bytes to sign.
     pub fn statement(
         network: &Digest,
         peer: &NodeKey,
@@ -233,7 +234,7 @@ impl Announcement {
         )
     }
 
-    /// Whether the signature was made by the peer that announces itself.
+    /// Returns whether `peer` signed this announcement.
     pub fn verify(&self, network: &Digest, authority: &impl Authority) -> bool {
         let Self {
             peer,
@@ -249,7 +250,7 @@ impl Announcement {
 }
 
 impl Farewell {
-    /// The bytes to sign.
+    /// Returns the bytes to sign.
     pub fn statement(
         network: &Digest,
         peer: &NodeKey,
@@ -268,7 +269,7 @@ impl Farewell {
         )
     }
 
-    /// Whether the signature was made by the peer that leaves.
+    /// Returns whether `peer` signed this leave message.
     pub fn verify(&self, network: &Digest, authority: &impl Authority) -> bool {
         let text = Self::statement(network, &self.peer, self.version, self.issued);
         authority.verify(&self.peer, &text, &self.signature)
@@ -276,7 +277,7 @@ impl Farewell {
 }
 
 impl Suspicion {
-    /// The bytes to sign.
+    /// Returns the bytes to sign.
     pub fn statement(
         network: &Digest,
         peer: &NodeKey,
@@ -297,7 +298,7 @@ impl Suspicion {
         )
     }
 
-    /// Whether the signature was made by the reporter.
+    /// Returns whether `reporter` signed this suspicion.
     pub fn verify(&self, network: &Digest, authority: &impl Authority) -> bool {
         let Self {
             peer,

@@ -1,8 +1,8 @@
-//! Reports about a state of their suspect that this node does not know of (yet).
+//! Holds suspicions that name a version or incarnation that this node has not seen yet.
 //!
-//! A report counts only against what is known here: a state that nobody has proven may be one
-//! that the suspect never announced, and so never could refute. Reporters who are really ahead
-//! exist, so what they say waits a little for the suspect's own statement.
+//! A reporter could invent a version that the suspect never announced and so cannot refute. An
+//! honest reporter may also just be better informed, so such a report waits briefly for the
+//! suspect's own signed statement.
 
 use {
     super::{
@@ -14,14 +14,14 @@ use {
     std::collections::BTreeMap,
 };
 
-/// Reports that wait at one time.
-const MAX: usize = 1_024;
-/// Of these, reports by one reporter.
+/// Maximum number of pending reports.
+const MAX_REPORTS: usize = 1_024;
+/// Maximum number of pending reports from one reporter.
 const PER_REPORTER: usize = 16;
-/// How long one waits: as long as a suspect that is reported once has to refute, about.
-const WAIT: Duration = Duration::from_secs(3);
-/// Peers that handed one on and are asked for the proof.
-const SOURCES: usize = 4;
+/// How long a report waits for proof: about as long as a suspect has to refute a single report.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of senders that are asked for the proof of one report.
+const MAX_SOURCES: usize = 4;
 
 #[derive(Debug)]
 struct Waiting {
@@ -31,20 +31,20 @@ struct Waiting {
     asked: Vec<NodeKey>,
 }
 
-/// By reporter and suspect.
+/// The pending reports, keyed by reporter and suspect.
 #[derive(Debug, Default)]
 pub(super) struct Unproven(BTreeMap<(NodeKey, NodeKey), Waiting>);
 
-/// What became of a report that was to wait.
+/// The result of [`Unproven::keep`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kept {
-    /// It waits, and was not here before.
+    /// The report is new and was stored.
     New,
-    /// It waited already, and came from somebody else than before or names a newer state.
+    /// A report was already pending, but this one has a new sender or names a newer state.
     Again,
-    /// It waits, and there is nobody new to ask.
+    /// The report was already pending, and no further sender should be asked for proof.
     Known,
-    /// There is no room.
+    /// The report was dropped because a limit was reached.
     Full,
 }
 
@@ -57,7 +57,7 @@ impl Unproven {
         {
             let new = route.from.filter(|from| !waiting.asked.contains(from));
             return match new {
-                Some(from) if waiting.asked.len() < SOURCES => {
+                Some(from) if waiting.asked.len() < MAX_SOURCES => {
                     waiting.asked.push(from);
                     Kept::Again
                 }
@@ -67,12 +67,12 @@ impl Unproven {
         let first = (suspicion.reporter, NodeKey([0; 32]));
         let last = (suspicion.reporter, NodeKey([0xff; 32]));
         let replaces = self.0.contains_key(&key);
-        if !replaces && (self.0.len() >= MAX || self.0.range(first..=last).count() >= PER_REPORTER)
+        if !replaces && (self.0.len() >= MAX_REPORTS || self.0.range(first..=last).count() >= PER_REPORTER)
         {
             return Kept::Full;
         }
-        // A reporter that names ever newer states does not gain time by it.
-        let until = self.0.get(&key).map_or(now + WAIT, |waiting| waiting.until);
+        // Keep the original deadline, so that a reporter cannot extend it by naming newer states.
+        let until = self.0.get(&key).map_or(now + PROOF_TIMEOUT, |waiting| waiting.until);
         let waiting = Waiting {
             suspicion: *suspicion,
             route,
@@ -83,8 +83,8 @@ impl Unproven {
         if replaces { Kept::Again } else { Kept::New }
     }
 
-    /// Takes the reports about `peer` that the state now known of it proves, and drops those
-    /// that it refutes.
+    /// Removes and returns the reports about `peer` that name exactly the `known` version and
+    /// incarnation. Drops the reports that name an older one.
     pub(super) fn proven(
         &mut self,
         peer: &NodeKey,
@@ -103,7 +103,7 @@ impl Unproven {
         proven
     }
 
-    /// Takes the reports that nothing has proven in time; who handed each on.
+    /// Removes the reports that were not proven in time, and returns the sender of each.
     pub(super) fn expired(&mut self, now: Instant) -> Vec<Option<NodeKey>> {
         let mut expired = Vec::new();
         self.0.retain(|_, waiting| {
@@ -115,7 +115,7 @@ impl Unproven {
         expired
     }
 
-    /// When [`Unproven::expired`] has something to take next.
+    /// Returns when the next report expires.
     pub(super) fn next_deadline(&self) -> Instant {
         let deadlines = self.0.values().map(|waiting| waiting.until);
         deadlines.min().unwrap_or(Instant::FAR_FUTURE)
@@ -159,7 +159,7 @@ mod tests {
         let taken = (0..200u8)
             .flat_map(|reporter| (0..PER_REPORTER as u8).map(move |peer| (reporter, peer)))
             .filter(|(reporter, peer)| keep(*reporter, *peer) == Kept::New);
-        assert_eq!(taken.count(), MAX - PER_REPORTER);
+        assert_eq!(taken.count(), MAX_REPORTS - PER_REPORTER);
     }
 
     #[test]
@@ -170,8 +170,8 @@ mod tests {
             let now = Instant::from_millis(step * 500);
             unproven.keep(now, route, &report(1, 2, step));
         }
-        assert_eq!(unproven.next_deadline(), Instant::ZERO + WAIT);
-        assert_eq!(unproven.expired(Instant::ZERO + WAIT), [Some(key(1))]);
+        assert_eq!(unproven.next_deadline(), Instant::ZERO + PROOF_TIMEOUT);
+        assert_eq!(unproven.expired(Instant::ZERO + PROOF_TIMEOUT), [Some(key(1))]);
         assert_eq!(unproven.next_deadline(), Instant::FAR_FUTURE);
     }
 }

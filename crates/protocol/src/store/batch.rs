@@ -1,15 +1,15 @@
-//! [`WriteBatch`]: everything that one step of a group wants on disk, as one atomic change.
+//! [`WriteBatch`]: an atomic set of changes to one group's stored state.
 
 use {
     super::{Entry, GroupId, Incarnation, SnapshotMeta},
     bytes::Bytes,
 };
 
-/// A piece of snapshot data that waits in the group's staging area.
+/// A piece of snapshot data, which is staged until the snapshot is installed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// Place in the snapshot. Number 0 clears the staging area first; any other number must be
-    /// the count of chunks already staged.
+    /// The chunk's index in the snapshot. Number 0 clears the staging area first; any other number
+    /// must equal the count of chunks already staged.
     pub number: u32,
     /// Content, opaque to the store.
     pub data: Bytes,
@@ -24,34 +24,36 @@ pub struct Chunk {
 pub struct WriteBatch {
     /// The group that changes.
     pub group: GroupId,
-    /// Forgets the group: log, hard state, snapshot, incarnation. No error when it is unknown.
-    /// Together with `create` it starts the group over in one step.
+    /// Deletes the group's log, hard state, snapshot and incarnation, if the group exists. Together
+    /// with `create`, this resets the group atomically.
     pub remove: bool,
-    /// Creates the group, which must not exist. All that follows needs a group that exists.
+    /// Creates the group, which must not exist yet. The fields below require an existing group.
     pub create: Option<Incarnation>,
     /// Replaces the hard state.
     pub hard_state: Option<Bytes>,
     /// Adds chunks to the staging area, so that a large snapshot needs no large batch.
     pub stage: Vec<Chunk>,
-    /// Makes the staged chunks the group's snapshot in place of the one before, whose position
-    /// must not be higher. Where the log holds an entry at exactly the snapshot's position, the
-    /// log is kept (compaction is a separate wish); else the log is emptied and starts behind
-    /// the snapshot.
+    /// Installs the staged chunks as the group's snapshot. It must not precede the current
+    /// snapshot.
+    ///
+    /// If the log has an entry with the snapshot's index and term, the log is kept; use
+    /// `compact_through` to shorten it. Otherwise the log is emptied and restarts after the
+    /// snapshot.
     pub install: Option<SnapshotMeta>,
     /// Drops the entries from this index on, which must be above [`GroupState::base`].
     /// Nothing happens when it is above the last entry.
     ///
     /// [`GroupState::base`]: super::GroupState::base
     pub truncate_from: Option<u64>,
-    /// Adds entries right behind the last one, indices without gaps, terms not decreasing.
+    /// Appends entries to the log. Indices must be consecutive, and terms must not decrease.
     pub append: Vec<Entry>,
-    /// Drops the entries up to and including this index, which must exist or be dropped already.
-    /// The store does not ask for a snapshot that covers them.
+    /// Drops the entries up to and including this index, which must not exceed the last index. The
+    /// store does not check that a snapshot covers them.
     pub compact_through: Option<u64>,
 }
 
 impl WriteBatch {
-    /// A batch that changes nothing yet.
+    /// Creates an empty batch for `group`.
     pub const fn new(group: GroupId) -> Self {
         Self {
             group,
@@ -117,8 +119,8 @@ impl WriteBatch {
         self
     }
 
-    /// What the batch counts against [`StoreLimits`](super::StoreLimits), bytes: its payloads
-    /// plus a fixed share for each part.
+    /// Returns the size that counts towards [`StoreLimits`](super::StoreLimits): the payloads plus
+    /// a fixed overhead per part.
     pub fn size_bytes(&self) -> usize {
         const PART_BYTES: usize = 64;
         let entries = self

@@ -1,4 +1,4 @@
-//! What can go wrong with a store, and what the caller may conclude from it.
+//! Store errors, and their consequences for the failed batch and its group.
 
 use {
     super::{GroupId, WriteBatch},
@@ -18,39 +18,39 @@ use {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The disk failed. After a failed fsync nobody knows what is on disk, and a second fsync
-    /// would report success without it being true: the file is not used again before reopening.
+    /// A disk operation failed. The file is not used again until the store is reopened: after a
+    /// failed fsync its content is unknown, and a second fsync could falsely report success.
     #[error("{file}: {operation} failed: {detail}")]
     Io {
-        /// File or directory concerned.
+        /// The affected file or directory.
         file: String,
-        /// What was tried, as a verb: "write", "fsync".
+        /// The operation that failed, such as "write" or "fsync".
         operation: &'static str,
         /// Kind of the operating system's error.
         kind: io::ErrorKind,
         /// Text of the operating system's error.
         detail: String,
     },
-    /// The disk is full, and nothing of the batch was applied. It may be tried again.
+    /// The disk is full. The batch was not applied and can be retried.
     #[error("{file}: no space left for the batch")]
     NoSpace {
-        /// File concerned.
+        /// The affected file.
         file: String,
     },
-    /// What is stored is not what was written. Nothing was repaired or reset.
+    /// Stored data is corrupt. The store has not repaired or reset it.
     #[error("{file}: damaged at {position}: {what}")]
     Corrupt {
-        /// File concerned.
+        /// The affected file.
         file: String,
         /// Where in the file: byte offset, or table and key.
         position: String,
-        /// What does not fit.
+        /// A description of the damage.
         what: String,
     },
     /// The group stopped after an earlier fatal error.
     #[error("group stopped after an earlier error: {reason}")]
     Stopped {
-        /// Text of the error that stopped it.
+        /// The message of the earlier error.
         reason: String,
     },
     /// The batch breaks a rule of [`WriteBatch`], or the read names an unknown group.
@@ -58,7 +58,7 @@ pub enum StoreError {
     Invalid {
         /// Group of the batch or read.
         group: GroupId,
-        /// The rule.
+        /// The rule that was broken.
         reason: Invalid,
     },
     /// The batch is larger than [`StoreLimits::batch_bytes`](super::StoreLimits::batch_bytes).
@@ -72,7 +72,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Whether the group takes nothing more until the store is opened again.
+    /// Returns whether the group is unusable until the store is reopened.
     pub const fn is_fatal(&self) -> bool {
         matches!(
             self,
@@ -80,12 +80,12 @@ impl StoreError {
         )
     }
 
-    /// Whether the batch that got this error may be on disk nevertheless.
+    /// Returns whether the failed batch may have reached the disk anyway.
     pub const fn may_be_applied(&self) -> bool {
         matches!(self, Self::Io { .. })
     }
 
-    /// The error that everything after this one gets.
+    /// Returns the error to report for the group's later operations after this fatal error.
     #[must_use]
     pub fn stopped(&self) -> Self {
         match self {
@@ -108,14 +108,14 @@ pub enum Invalid {
     #[error("the group exists already")]
     GroupExists,
     /// A chunk's number is neither 0 nor the next.
-    #[error("snapshot chunk {number} staged where {expected} was due")]
+    #[error("snapshot chunk {number} staged out of order, expected {expected}")]
     ChunkOutOfOrder {
         /// The chunk's number.
         number: u32,
         /// The number of chunks staged.
         expected: u32,
     },
-    /// `install` names another number of chunks than are staged.
+    /// The chunk count in `install` differs from the number of staged chunks.
     #[error("snapshot of {named} chunks installed with {staged} staged")]
     ChunksMissing {
         /// [`SnapshotMeta::chunks`](super::SnapshotMeta::chunks).
@@ -123,7 +123,7 @@ pub enum Invalid {
         /// Chunks in the staging area.
         staged: u32,
     },
-    /// `install` goes back behind the snapshot or the compacted prefix that exists.
+    /// The snapshot in `install` is older than the current snapshot or the start of the log.
     #[error("snapshot at index {index} is behind index {existing}")]
     SnapshotRegressed {
         /// Index of the new snapshot.
@@ -132,7 +132,7 @@ pub enum Invalid {
         existing: u64,
     },
     /// `truncate_from` reaches into the compacted prefix.
-    #[error("truncation from index {from} reaches into what is compacted through {base}")]
+    #[error("cannot truncate from index {from}: the log is compacted through {base}")]
     TruncateCompacted {
         /// First index to drop.
         from: u64,
@@ -140,15 +140,15 @@ pub enum Invalid {
         base: u64,
     },
     /// An appended entry does not follow the one before it.
-    #[error("entry {index} appended where {expected} was due")]
+    #[error("entry {index} appended out of order, expected {expected}")]
     Gap {
         /// Index of the entry.
         index: u64,
-        /// Index that follows the log.
+        /// The index that the next entry must have.
         expected: u64,
     },
     /// An appended entry has a lower term than the one before it.
-    #[error("entry {index} of term {term} appended behind term {last}")]
+    #[error("entry {index} of term {term} appended after term {last}")]
     TermRegressed {
         /// Index of the entry.
         index: u64,
@@ -167,25 +167,25 @@ pub enum Invalid {
     },
 }
 
-/// Why a batch was not queued. It is handed back: nothing of it was done.
+/// Why a batch was not queued. The batch had no effect and is returned in the error.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SubmitError {
-    /// The queue is at its bound: drain completions and try again.
+    /// The queue is full. Drain the completions and try again.
     #[error("the store's queue is full")]
     Full(Box<WriteBatch>),
-    /// The batch can never be taken, for the reason given.
+    /// The batch was refused permanently.
     #[error("batch refused: {reason}")]
     Refused {
         /// The batch.
         batch: Box<WriteBatch>,
-        /// Why.
+        /// Why the batch was refused.
         reason: StoreError,
     },
 }
 
 impl SubmitError {
-    /// The batch that was not queued.
+    /// Returns the batch that was not queued.
     pub fn into_batch(self) -> WriteBatch {
         match self {
             Self::Full(batch) | Self::Refused { batch, .. } => *batch,

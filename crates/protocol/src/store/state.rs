@@ -1,4 +1,4 @@
-//! [`GroupState`]: what a store knows of a group besides its entries, and how a batch changes it.
+//! [`GroupState`]: the stored metadata of a group, and how a batch changes it.
 
 use {
     super::{Incarnation, Invalid, Position, SnapshotMeta, WriteBatch},
@@ -6,28 +6,28 @@ use {
     core::ops::RangeInclusive,
 };
 
-/// What a batch makes of a group, see [`GroupState::after`].
+/// The effect of a batch on a group. Returned by [`GroupState::after`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The group after the batch; `None` when it is removed.
     pub state: Option<GroupState>,
-    /// The entries stored before the batch that are still part of the log; every other stored
-    /// entry is dropped. Appended entries come behind it, those above `state.base` only.
+    /// The indices of the previously stored entries to keep; all others are dropped. The batch's
+    /// entries follow them, except for those at or below `state.base`.
     pub kept: RangeInclusive<u64>,
 }
 
-/// A group as a store holds it, without entries and chunks.
+/// The stored state of a group, excluding log entries and snapshot chunks.
 ///
 /// The log is the entries from `base.index + 1` to `last.index`; it is empty when both are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupState {
-    /// What the group was created with.
+    /// The incarnation with which the group was created.
     pub incarnation: Incarnation,
-    /// The last one set, if any.
+    /// The most recently written hard state, if any.
     pub hard_state: Option<Bytes>,
     /// The installed snapshot, if any.
     pub snapshot: Option<SnapshotMeta>,
-    /// Chunks in the staging area.
+    /// The number of chunks in the staging area.
     pub staged: u32,
     /// Where the log begins: the last entry that was compacted or replaced by a snapshot.
     pub base: Position,
@@ -36,7 +36,7 @@ pub struct GroupState {
 }
 
 impl GroupState {
-    /// A group that was just created.
+    /// Returns the state of a newly created group.
     pub const fn new(incarnation: Incarnation) -> Self {
         Self {
             incarnation,
@@ -48,11 +48,11 @@ impl GroupState {
         }
     }
 
-    /// The state of a group after `batch`, by the rules that are written at [`WriteBatch`]'s fields.
+    /// Validates `batch` against the rules of [`WriteBatch`] and computes the resulting state.
     ///
-    /// Every store uses this, so that they refuse and accept the same. `term_at` answers for the
-    /// entries that are stored *before* the batch; it is asked for stored indices only. The outer
-    /// error is the one of `term_at`.
+    /// All stores use this, so they accept the same batches. `term_at` must return the term of an
+    /// entry stored *before* the batch, and is called only for stored indices. The outer error
+    /// comes from `term_at`; the inner one means that the batch is invalid.
     pub fn after<E>(
         before: Option<&Self>,
         batch: &WriteBatch,
@@ -91,7 +91,7 @@ impl GroupState {
         {
             return Ok(Err(invalid));
         }
-        // What is stored before the batch and still there: entries above it come from the batch.
+        // Entries up to this index were already stored; later ones come from the batch.
         let stored_through = state.last.index;
         if let Err(invalid) = state.append(batch) {
             return Ok(Err(invalid));
@@ -255,7 +255,7 @@ mod tests {
         }
     }
 
-    /// Entries 3..=10 of term 2 behind a compacted prefix of term 1.
+    /// Returns a log with entries 3..=10 of term 2, after a compacted prefix of term 1.
     fn log() -> GroupState {
         let mut state = GroupState::new(Incarnation(7));
         state.base = position(2, 1);

@@ -20,13 +20,13 @@ use {
     serde::{Deserialize, Deserializer, Serialize, Serializer, de},
 };
 
-/// Operands that can wait for their operator at the same time; their values fit into a `u64`.
-/// Selections that are built or parsed stay below 33, whatever their size.
+/// The maximum depth of the evaluation stack, which is held in the bits of a `u64`. Built or parsed
+/// selections stay below 33, whatever their size.
 pub const MAX_DEPTH: usize = 64;
 /// The longest path to a field, in segments.
 pub const MAX_PATH_SEGMENTS: usize = 32;
 
-/// Which items of a stream a subscriber wants, what sample of them, and how many past ones.
+/// A subscriber's filter for a stream, with an optional sampling rate and history length.
 ///
 /// The default selects every new item. The producer evaluates the criteria and sends only the
 /// selected items.
@@ -77,15 +77,15 @@ pub const MAX_PATH_SEGMENTS: usize = 32;
 /// Write names that are keywords, or that contain other characters, in backquotes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Criteria {
-    /// In ascending order and without duplicates. The program uses every one of them.
+    /// The field tests, sorted and without duplicates. The program uses every one of them.
     tests: Vec<Test>,
-    /// In postfix order. An empty program selects everything.
+    /// The boolean expression in postfix order. An empty program selects everything.
     program: Vec<Op>,
     sampling: Sampling,
     last: u64,
 }
 
-/// Part of the wire format: add new variants only at the end.
+/// An instruction of the postfix program. Part of the wire format: add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) enum Op {
     /// The result of the test with this index.
@@ -275,17 +275,17 @@ impl Criteria {
         self
     }
 
-    /// The number of past items requested with [`Criteria::last`].
+    /// Returns the number of past items requested with [`Criteria::last`].
     pub const fn history(&self) -> u64 {
         self.last
     }
 
-    /// Whether the criteria select every item, so that nothing has to be evaluated.
+    /// Returns whether the criteria select every item, so that evaluation can be skipped.
     pub fn wants_everything(&self) -> bool {
         self.program.is_empty() && self.sampling.keep == self.sampling.of
     }
 
-    /// Whether the criteria select `item`. This ignores sampling and history; see
+    /// Returns whether the criteria select `item`. This ignores sampling and history; see
     /// [`Selector`](super::Selector).
     pub fn matches<D: Datum>(&self, item: &D) -> bool {
         self.evaluate(|walk| item.inspect(walk).is_ok())
@@ -309,7 +309,7 @@ impl Criteria {
         self.check_form()
     }
 
-    /// The number of operators, tests and set members in the selection.
+    /// Returns the number of operators, tests and set members in the selection.
     pub fn nodes(&self) -> usize {
         let members = |test: &Test| match &test.predicate {
             Predicate::In(set) => set.len(),
@@ -330,7 +330,7 @@ impl Criteria {
             .expect("encoding fails only for sequences of unknown length")
     }
 
-    /// Decodes what [`Criteria::to_wire`] has encoded, and checks it against `limits`.
+    /// Decodes the output of [`Criteria::to_wire`] and checks it against `limits`.
     pub fn from_wire(bytes: &[u8], limits: &Limits) -> Result<Self, CriteriaError> {
         let criteria = Self::from_wire_unlimited(bytes, limits.greeting_bytes)?;
         criteria.check(limits)?;
@@ -392,7 +392,7 @@ impl Criteria {
         } else {
             self.last
         };
-        // Everything is the neutral operand of "and", so a chain may start at the default.
+        // An empty program selects everything, so "and" reduces to the other operand.
         if op == Op::And && (self.program.is_empty() || other.program.is_empty()) {
             let part = if self.program.is_empty() { other } else { self };
             return Self {
@@ -417,7 +417,7 @@ impl Criteria {
         let renumber = |side: &Self, op: &Op| match *op {
             Op::Test(index) => {
                 let test = &side.tests[index as usize];
-                // Every test of both sides is in `tests`, so the position found is its own.
+                // `tests` contains the tests of both sides, so the search finds an exact match.
                 Op::Test(tests.partition_point(|other| other < test) as u32)
             }
             other => other,
@@ -493,7 +493,7 @@ impl Criteria {
     }
 }
 
-/// The highest number of operands that wait for an operator in a well-formed program.
+/// Returns the stack depth needed to evaluate a well-formed program.
 fn depth(program: &[Op]) -> usize {
     let (mut waiting, mut most) = (0, 0);
     for op in program {

@@ -18,8 +18,7 @@ impl Digits {
             text: [0; 40],
             len: 0,
         };
-        // Forty characters hold every 128-bit integer, so the write cannot fail; text that is
-        // not an integer is cut, and then names no segment.
+        // Forty bytes hold any 128-bit integer. Longer text becomes the empty string.
         if write!(digits, "{number}").is_err() {
             digits.len = 0;
         }

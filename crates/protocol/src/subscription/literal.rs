@@ -16,7 +16,7 @@ use {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Literal(pub(super) Repr);
 
-/// Part of the wire format: add new variants only at the end.
+/// The value of a literal. Part of the wire format: add new variants only at the end.
 ///
 /// The derived order is structural and serves to sort tests. [`Scalar::position`] orders by value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub(super) enum Scalar<'v> {
 }
 
 impl<'v> Scalar<'v> {
-    /// An unsigned integer.
+    /// Converts an unsigned integer, using `Big` only if it exceeds `i128::MAX`.
     pub(super) fn unsigned(value: u128) -> Self {
         i128::try_from(value).map_or(Self::Big(value), Self::Int)
     }
@@ -99,7 +99,7 @@ impl<'v> Scalar<'v> {
         })
     }
 
-    /// The number in single precision.
+    /// Converts a number to `f32`. Returns `None` for other kinds of values.
     fn to_single(self) -> Option<f32> {
         match self {
             Self::Int(value) => Some(value as f32),
@@ -338,7 +338,7 @@ mod tests {
                 "{scalar:?} to {literal:?}"
             );
         }
-        // 2^53 + 1 is no f64: comparing as floats would call these equal.
+        // An f64 cannot represent 2^53 + 1, so a float comparison would find these equal.
         let odd = Scalar::Int((1 << 53) + 1);
         assert_eq!(
             odd.compare(&Literal::from(9_007_199_254_740_992.0)),

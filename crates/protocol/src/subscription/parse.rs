@@ -17,8 +17,7 @@ pub(super) const KEYWORDS: [&str; 12] = [
     "and", "or", "not", "in", "has", "true", "false", "null", "inf", "nan", "sample", "last",
 ];
 
-/// The maximum depth of nested parentheses. People write far fewer, and no text can overflow the
-/// stack.
+/// The maximum depth of nested parentheses, so that no input can overflow the stack.
 const MAX_NESTING: usize = 64;
 
 /// Why a text cannot be parsed as criteria.
@@ -45,7 +44,7 @@ impl Display for ParseCriteriaError {
         let before = self.text[..self.position].chars().count();
         write!(f, "column {}: {}", before + 1, self.problem)?;
         if f.alternate() {
-            // Tabs and line ends would move the mark away from the place.
+            // Replace tabs and newlines, which would misalign the caret.
             let line: String = self
                 .text
                 .chars()
@@ -74,10 +73,10 @@ impl FromStr for Criteria {
     }
 }
 
-/// After an error, `position` is where it occurred.
+/// A recursive descent parser. After an error, `position` points at the cause.
 struct Parser<'t> {
     text: &'t str,
-    /// On a character boundary, after any white space.
+    /// The byte offset of the next token: on a character boundary, after any white space.
     position: usize,
     nesting: usize,
 }
@@ -279,7 +278,7 @@ impl<'t> Parser<'t> {
                 return Ok(Criteria::of_path(path));
             }
         } else if KEYWORDS.contains(&self.peek_word()) {
-            return self.expected("a field (a name that is a keyword stands in `backquotes`)");
+            return self.expected("a field (put keywords in `backquotes`)");
         }
         loop {
             path.push(self.segment(!rooted && path.is_empty())?);
@@ -343,7 +342,7 @@ impl<'t> Parser<'t> {
             "null" => Literal::NULL,
             "inf" => f64::INFINITY.into(),
             "nan" => f64::NAN.into(),
-            _ => return self.expected("a value (text stands in \"quotes\")"),
+            _ => return self.expected("a value (put text in \"quotes\")"),
         };
         self.advance(self.peek_word().len());
         Ok(literal)
@@ -504,12 +503,12 @@ mod tests {
             (
                 "a >",
                 4,
-                "expected a value (text stands in \"quotes\"), found the end",
+                "expected a value (put text in \"quotes\"), found the end",
             ),
             (
                 "a > oslo",
                 5,
-                "expected a value (text stands in \"quotes\"), found 'oslo'",
+                "expected a value (put text in \"quotes\"), found 'oslo'",
             ),
             ("a > 3 b", 7, "expected 'and', 'or' or the end, found 'b'"),
             (
@@ -531,7 +530,7 @@ mod tests {
             (
                 "in == 3",
                 1,
-                "expected a field (a name that is a keyword stands in `backquotes`), found 'in'",
+                "expected a field (put keywords in `backquotes`), found 'in'",
             ),
             ("a.== 3", 3, "expected a field, found '='"),
             (

@@ -6,7 +6,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Part of the wire format: add new variants only at the end.
+/// A condition on a field's value. Part of the wire format: add new variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Predicate {
     Eq(Literal),
@@ -89,7 +89,7 @@ impl Predicate {
 }
 
 fn is_member(set: &[Literal], value: Scalar<'_>) -> bool {
-    // A value without a place in the order (NaN, a compound) is in no set.
+    // Unordered values (NaN, structs, maps and sequences) match no member.
     set.binary_search_by(|literal| {
         value
             .position(literal)

@@ -4,10 +4,9 @@ use {super::criteria::Criteria, mosaik_primitives::Datum};
 
 /// Decides which items are sent to one subscription.
 ///
-/// If a subscriber asks for history, it receives what it would have received had it been subscribed
-/// earlier. The producer asks about its retained items from the oldest to the newest, sends the
-/// last [`Criteria::history`] of those that are wanted, and continues with new items and the same
-/// selector.
+/// A subscriber that asks for history gets the items that it would have received had it subscribed
+/// earlier. The producer runs its retained items through the selector, oldest first, sends the last
+/// [`Criteria::history`] selected ones, and then uses the same selector for new items.
 #[derive(Clone, Debug)]
 pub struct Selector {
     criteria: Criteria,
@@ -21,23 +20,25 @@ impl Selector {
         Self { criteria, phase: 0 }
     }
 
-    /// The criteria of the subscription.
+    /// Returns the criteria of the subscription.
     pub const fn criteria(&self) -> &Criteria {
         &self.criteria
     }
 
-    /// Whether to send `item`, which must be the next item of the stream.
+    /// Returns whether to send `item`, which must be the next item of the stream.
     pub fn wants<D: Datum>(&mut self, item: &D) -> bool {
         self.criteria.matches(item) && self.keeps()
     }
 
-    /// Whether to send the next item that matches. Use this if the result of [`Criteria::matches`]
-    /// is already known, for example from another subscription with equal criteria.
+    /// Advances the sampling pattern and returns whether to send the next matching item.
+    ///
+    /// Use this if the result of [`Criteria::matches`] is already known, for example from another
+    /// subscription with equal criteria.
     pub fn keeps(&mut self) -> bool {
         let sampling = self.criteria.sampling();
         let (keep, of) = (u64::from(sampling.keep), u64::from(sampling.of.max(1)));
-        // Every step adds `keep` modulo `of`; the steps that begin below `keep` are those at
-        // which the running fraction keep/of gained a whole item.
+        // The phase advances by `keep` modulo `of`. It is below `keep` right after wrapping around,
+        // which happens `keep` times in `of` steps, evenly spaced.
         let kept = self.phase < keep;
         self.phase = (self.phase + keep) % of;
         kept

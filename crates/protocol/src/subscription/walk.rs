@@ -109,7 +109,7 @@ impl<'w> Walk<'w> {
         }
     }
 
-    /// The number of tests that end here. They come first.
+    /// Returns the number of tests whose path ends at this depth. They sort first in `tests`.
     fn ending_here(&self) -> usize {
         self.tests
             .iter()
@@ -428,7 +428,7 @@ impl ser::SerializeMap for Compound<'_> {
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Unreadable> {
         self.key = (0, 0);
         if !self.through.is_empty() {
-            // A key that is no name (a tuple, say) is on no path.
+            // A key that cannot be a path segment, such as a tuple, matches no test.
             self.key = key
                 .serialize(Key(|name: &str| self.find(name)))
                 .unwrap_or((0, 0));
