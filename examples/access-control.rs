@@ -1,5 +1,5 @@
-//! A feed for those who have a ticket. Tickets end after a while, unless whoever issues them renews them,
-//! and the key that signs them is replaced while the feed goes on.
+//! A stream that admits only consumers with a valid ticket (an expiring JWT). The signing key is
+//! rotated without interrupting the stream.
 
 use {
     mosaik::{
@@ -21,13 +21,13 @@ async fn join(name: &str) -> Result<Network, NetworkError> {
     builder.build().await
 }
 
-/// Whoever issues tickets: it has the secret key, and the others only the public one.
-struct Office {
+/// A ticket issuer. It keeps the signing key and publishes only the public key.
+struct Issuer {
     key: SigningKey,
     public: String,
 }
 
-impl Office {
+impl Issuer {
     fn open(id: &str) -> Self {
         let key = EdDsaSigningKey::random();
         Self {
@@ -42,11 +42,11 @@ impl Office {
     }
 }
 
-/// The public keys as a key set (JWKS), as a program reads it from a file or a server.
-fn published(offices: &[&Office]) -> String {
-    let keys: Vec<_> = offices
+/// Returns the public keys as a key set (JWKS), which a real program reads from a file or server.
+fn published(issuers: &[&Issuer]) -> String {
+    let keys: Vec<_> = issuers
         .iter()
-        .map(|office| office.public.as_str())
+        .map(|issuer| issuer.public.as_str())
         .collect();
     format!("{{\"keys\": [{}]}}", keys.join(", "))
 }
@@ -54,7 +54,7 @@ fn published(offices: &[&Office]) -> String {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let name = format!("access-{}", std::process::id());
-    let (old, new) = (Office::open("2026"), Office::open("2027"));
+    let (old, new) = (Issuer::open("2026"), Issuer::open("2027"));
 
     let exchange = join(&name).await?;
     let keys = KeySet::new("example.office", &published(&[&old]))?;
@@ -62,7 +62,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let producer = exchange.streams().producer::<f64>().with_stream_id(PRICES);
     let mut prices = producer.require_ticket(gold).build()?;
 
-    // Without a ticket, nobody gets anything.
+    // The producer refuses a consumer without a ticket.
     let alice = join(&name).await?;
     let mut feed = alice
         .streams()
@@ -85,8 +85,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     prices.send(1.08).await?;
     println!("alice with a ticket: {:?}", feed.recv().await);
 
-    // Another key: first those who check learn it, then tickets are signed with it, and the old one
-    // goes when nobody needs it any more. The feed does not notice.
+    // Rotate the key: give the validator the new key, reissue the tickets, then remove the old key.
+    // The subscription continues throughout.
     keys.replace(&published(&[&old, &new]))?;
     alice.discovery().add_ticket(new.ticket(alice.local().id()));
     alice.discovery().remove_ticket(first.id());
@@ -97,7 +97,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         feed.recv().await
     );
 
-    // Taken back, it ends what it allowed.
+    // Removing the ticket ends the subscription.
     alice.discovery().remove_tickets_of(Jwt::CLASS);
     while let Some(event) = events.next().await {
         if let ConsumerEvent::Disconnected { reason, .. } = event {

@@ -1,8 +1,10 @@
-//! Secrets for those who can prove what they run. Of three peers, one is honest, one forges its evidence,
-//! and one shows the ticket of another. Only the honest one gets in.
+//! A stream of secrets that admits only peers with a valid Intel TDX attestation.
 //!
-//! The processors are in software, so the example runs anywhere. On a real machine, the vault trusts
-//! Intel (which is the default), and peers leave out `with_source`.
+//! Of three peers, one is honest, one forges its evidence, and one presents another peer's ticket.
+//! Only the honest peer is admitted.
+//!
+//! The hardware is simulated, so the example runs anywhere. On real hardware, the vault trusts
+//! Intel (the default), and peers omit `with_source`.
 
 use {
     mosaik::{
@@ -18,7 +20,7 @@ use {
 };
 
 const SECRETS: &str = "example.secrets";
-/// What the registers hold in a guest that runs the right kernel and the right program.
+/// The expected measurements of the guest's kernel and program.
 const KERNEL: [u8; 48] = [0x11; 48];
 const PROGRAM: [u8; 48] = [0x22; 48];
 
@@ -32,7 +34,7 @@ fn consume(network: &Network) -> Consumer<String> {
     consumer.with_stream_id(SECRETS).build()
 }
 
-/// What the vault answers to a peer without a good ticket.
+/// Waits until the vault refuses `consumer`, and returns the reason.
 async fn refusal(consumer: &Consumer<String>) -> Result<String, &'static str> {
     let mut events = consumer.events();
     while let Some(event) = events.next().await {
@@ -47,7 +49,7 @@ async fn refusal(consumer: &Consumer<String>) -> Result<String, &'static str> {
 async fn main() -> Result<(), Box<dyn Error>> {
     let name = format!("attested-{}", std::process::id());
 
-    // Whoever makes the processors also publishes which of them are in order.
+    // The simulated vendor publishes collateral, which says which processors can be trusted.
     let vendor = Vendor::new();
     let now = SystemTime::now().into();
     let collateral = CollateralStore::new(vendor.anchor());
@@ -68,7 +70,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     secrets.send("the cake is in the oven".into()).await?;
     println!("honest: {:?}", reader.recv().await);
 
-    // The same measurements, but signed by a processor of its own making.
+    // The forger has the right measurements, but an untrusted vendor's processor signs them.
     let forger = join(&name).await?;
     let device = Vendor::new()
         .device()
@@ -77,7 +79,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     forger.tdx().with_source(device).install_own_ticket()?;
     println!("forged evidence: {}", refusal(&consume(&forger)).await?);
 
-    // Tickets are public. But each belongs to the peer that its evidence names.
+    // Tickets are public, but each is bound to one peer's id, so a copied ticket is refused.
     let thief = join(&name).await?;
     let me = honest.discovery().me();
     let ticket = me.tickets_of(TICKET_CLASS).next();

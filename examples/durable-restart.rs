@@ -1,4 +1,4 @@
-//! A member with a data directory goes on, after a restart, with everything it had acknowledged.
+//! A group member with a data directory keeps all acknowledged commands across restarts.
 
 use {
     mosaik::{
@@ -36,8 +36,8 @@ impl StateMachine for Guests {
         self.0.clone()
     }
 
-    // Whatever serde can serialize is saved in two lines. Without this the directory would keep
-    // every command for ever, and each start would replay them all.
+    // `save` and `restore` enable snapshots. Without them, the log would grow forever and every
+    // start would replay all of it.
     fn save(&self, mut out: &mut dyn Write) -> io::Result<bool> {
         try_serialize_to_writer(&self.0, &mut out).map_err(io::Error::other)?;
         Ok(true)
@@ -55,7 +55,7 @@ impl StateMachine for Guests {
     }
 }
 
-/// One run of the process: the same identity and the same directory as the run before.
+/// Starts the node. Reusing the secret key and data directory simulates a process restart.
 async fn start(
     name: &str,
     secret: &SecretKey,
@@ -81,7 +81,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for guest in ["Ada", "Barbara", "Grace"] {
         let (network, group) = start(&name, &secret, &data).await?;
         println!("found {:?}", group.query((), Strong).await?.result());
-        // On disk before this returns.
+        // The command is on disk when `execute` returns.
         group.execute(guest.to_owned()).await?;
         network.close().await;
     }

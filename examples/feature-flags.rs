@@ -1,4 +1,4 @@
-//! Feature flags: one node sets them, all others follow at once and read them at no cost.
+//! Feature flags: one node writes them, and the others read them from their local replicas.
 
 use {
     mosaik::{
@@ -14,13 +14,13 @@ use {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Flags {
     dark_mode: bool,
-    // A flag that comes later needs a default: programs of both versions then read both.
+    // A field added in a later version needs a default, so that old values can still be read.
     #[serde(default)]
     max_uploads: u32,
 }
 
 mosaik::collection!(
-    /// Only operators write it.
+    /// The current flags. Operators open this cell as writers, servers as readers.
     FeatureFlags = Cell<Flags>, "example.flags"
 );
 
@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         })
         .await?;
     seen.when().reaches(version).await;
-    // From memory: a server can ask at every request.
+    // Reads come from local memory, so a server can check the flags on every request.
     let now = seen.read().ok_or("there are flags")?;
     println!("the server goes on with {now:?}");
     assert!(now.dark_mode);

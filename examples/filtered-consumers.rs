@@ -1,5 +1,5 @@
-//! Consumers that want different parts of one stream. What a consumer does not want is not sent
-//! to it: the producer evaluates what it asked for.
+//! Three consumers subscribe to one stream with different filters. The producer evaluates the
+//! filters and sends each consumer only the matching items.
 
 use {
     mosaik::{
@@ -42,14 +42,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut orders = shop.streams().produce::<Order>();
 
     let wanted: [(Criteria, usize); 3] = [
-        // Built, and 40 of the orders below:
+        // A filter built in code, with the number of orders that it matches:
         (
             Criteria::field("express").eq(true) & Criteria::field("euros").ge(100),
             40,
         ),
-        // Written, as on the command line:
+        // A filter parsed from text, as on the command line:
         ("item in ['chair', 'table'] and not express".parse()?, 34),
-        // Everything, but only one in ten of it:
+        // A sample of every tenth order:
         (Criteria::default().one_in(10), 10),
     ];
     let offices = try_join_all(wanted.iter().map(|_| join(&name))).await?;
@@ -69,7 +69,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for ((criteria, count), consumer) in wanted.iter().zip(&mut consumers) {
         let received = consumer.take(*count).map(|order| order.number);
         println!("`{criteria}`: {:?}", received.collect::<Vec<_>>().await);
-        // What is not wanted is not sent.
+        // Only the matching orders crossed the network.
         assert_eq!(consumer.stats().datums(), *count);
     }
     Ok(())

@@ -4,9 +4,9 @@
 //! cargo run -p mosaik-examples --bin group-chat -- alice
 //! ```
 //!
-//! Whoever comes late reads what was said before: it is there for as long as anybody is. `/who` tells
-//! who is there, and the end of the input (Ctrl-D) says goodbye. Ctrl-C or closing the terminal
-//! leaves without a word, and the others carry on.
+//! Late joiners see the earlier messages, which are kept as long as any participant is running.
+//! `/who` lists the participants. Ctrl-D leaves with a goodbye message; Ctrl-C or closing the
+//! terminal leaves without one. The chat continues for the others.
 
 use {
     mosaik::{
@@ -20,8 +20,8 @@ use {
     tokio::sync::mpsc,
 };
 
-/// Somebody whose process has died is gone after this time.
-const AWAY: Duration = Duration::from_secs(15);
+/// A participant that stops refreshing its entry disappears from `/who` after this time.
+const PRESENCE_TTL: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Message {
@@ -29,12 +29,12 @@ struct Message {
     text: String,
 }
 
-/// What the user types, line by line, until the input ends.
-fn typed() -> mpsc::Receiver<String> {
+/// Reads lines from standard input on a separate thread.
+fn stdin_lines() -> mpsc::Receiver<String> {
     let (line, lines) = mpsc::channel(1);
     std::thread::spawn(move || {
         let input = std::io::stdin().lines().map_while(Result::ok);
-        // Nobody listens any more when the chat has ended.
+        // Sending fails only after the chat has ended; stop reading then.
         let _ = input
             .map(|text| line.blocking_send(text))
             .find(Result::is_err);
@@ -42,16 +42,16 @@ fn typed() -> mpsc::Receiver<String> {
     lines
 }
 
-/// Shows what there is to read, and then what is new.
+/// Prints the messages of an update: either the whole history or newly added messages.
 fn show(update: Update<(u64, Message)>) {
-    let news: std::vec::Vec<_> = match update {
+    let messages: std::vec::Vec<_> = match update {
         Update::Content {
             entries,
             has_missed,
             ..
         } => {
             if has_missed {
-                // Two chats that began apart have become one.
+                // The history is printed again, for example after two separate chats have merged.
                 println!("--- from the beginning:");
             }
             entries
@@ -65,7 +65,7 @@ fn show(update: Update<(u64, Message)>) {
         }
         _ => return,
     };
-    for (_, Message { from, text }) in news {
+    for (_, Message { from, text }) in messages {
         println!("{from}: {text}");
     }
 }
@@ -96,12 +96,12 @@ async fn chat(network: &Network, name: String) -> Result<(), Box<dyn Error>> {
     people.when().online().await;
 
     let mut updates = messages.changes();
-    let (mut lines, mut time) = (typed(), tokio::time::interval(AWAY / 3));
+    let (mut lines, mut time) = (stdin_lines(), tokio::time::interval(PRESENCE_TTL / 3));
     messages.push_back(says("(is here)")).await?;
     loop {
         tokio::select! {
             update = updates.next() => show(update.ok_or("the network has closed")?),
-            _ = time.tick() => drop(people.insert_with_ttl(name.clone(), (), AWAY).await?),
+            _ = time.tick() => drop(people.insert_with_ttl(name.clone(), (), PRESENCE_TTL).await?),
             line = lines.recv() => match line.as_deref() {
                 Some("/who") => println!("{:?}", people.keys().collect::<std::vec::Vec<_>>()),
                 Some(text) => drop(messages.push_back(says(text)).await?),
@@ -111,7 +111,7 @@ async fn chat(network: &Network, name: String) -> Result<(), Box<dyn Error>> {
     }
     people.remove(&name).await?;
     let last = messages.push_back(says("(has left)")).await?;
-    // All of it was said once it can be read.
+    // Print the remaining messages, up to our own goodbye.
     loop {
         let update = updates.next().await.ok_or("the network has closed")?;
         let version = update.version();

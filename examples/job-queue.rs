@@ -1,5 +1,5 @@
-//! A job queue without a server: three nodes share it. A worker claims a job, and removes it when it is
-//! done. The job of one that dies is done by another.
+//! A job queue shared by three nodes, without a server. A worker claims a job and removes it when
+//! done. If a worker dies, another takes over its job.
 
 use {
     mosaik::{
@@ -12,10 +12,10 @@ use {
     tokio::task::JoinSet,
 };
 
-/// By priority, with an id and a text for each job.
+/// A queue of jobs, each with a priority, an id and a description.
 type Jobs = PriorityQueue<u8, u32, String>;
 
-/// How long a worker that is not heard of keeps its job.
+/// How long an unresponsive worker keeps its claim on a job.
 const LEASE: Duration = Duration::from_secs(2);
 
 async fn join(name: &str) -> Result<Network, NetworkError> {
@@ -23,18 +23,18 @@ async fn join(name: &str) -> Result<Network, NetworkError> {
     builder.build().await
 }
 
-/// Does jobs until there are none, the most urgent first. Returns which ones it did.
+/// Processes jobs, most urgent first, until the queue is empty. Returns the ids that it completed.
 async fn work(worker: usize, jobs: Jobs) -> Result<Vec<u32>, Box<dyn Error + Send + Sync>> {
     let mut done = Vec::new();
     while !jobs.is_empty() {
         let updated = jobs.when().updated();
         let Some(job) = jobs.claim(LEASE).await? else {
-            // Others have them all, and one of them may give up.
+            // All remaining jobs are claimed. Wait, because a claim may expire.
             updated.await;
             continue;
         };
         let (id, text) = (*job.key(), job.value().clone());
-        // Whoever takes longer than its lease is told that the job is not its own any more.
+        // `done` is not applied if the worker has lost its claim in the meantime.
         if job.done().await?.applied() {
             println!("worker {worker}: {text}");
             done.push(id);
@@ -47,7 +47,7 @@ async fn work(worker: usize, jobs: Jobs) -> Result<Vec<u32>, Box<dyn Error + Sen
 async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     const JOBS: u32 = 12;
     let name = format!("jobs-{}", std::process::id());
-    // The three begin the queue together, so that there is one and not three.
+    // Require three voters, so that the nodes cannot each bootstrap a separate queue.
     let consensus = ConsensusConfig::builder().with_min_voters(3).build()?;
     let config = CollectionConfig::default().with_consensus(consensus);
     let mut nodes = Vec::new();
@@ -63,7 +63,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let all = (0..JOBS).map(|id| (u8::from(id % 3 != 0), id, format!("send letter {id}")));
     let version = jobs.extend(all).await?;
 
-    // One worker begins with the most urgent job, and dies.
+    // One worker claims the most urgent job and stops without finishing it.
     let (network, jobs) = nodes.pop().ok_or("there are three")?;
     jobs.when().reaches(version).await;
     let unfinished = jobs.claim(LEASE).await?.ok_or("there are jobs")?;

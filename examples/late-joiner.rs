@@ -1,5 +1,5 @@
-//! A consumer that comes late asks for the last items that matter to it, and goes on with the
-//! live ones without a gap.
+//! A consumer that subscribes late receives the last few matching items from the producer's
+//! history, followed by the live items without a gap.
 
 use {
     mosaik::{
@@ -47,13 +47,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .streams()
         .producer::<Entry>()
         .with_history(1_000)
-        .online_when(|consumers| consumers.minimum_of(0)) // goes on while nobody listens
+        .online_when(|consumers| consumers.minimum_of(0)) // accept items even without consumers
         .build()?;
     for number in 0..100 {
         log.send(entry(number)).await?;
     }
 
-    // Comes after all of that, and asks for the last three errors.
+    // The operator subscribes only now, and asks for the last three errors.
     let operator = join(&name).await?;
     let criteria = Criteria::field("level").eq("Error").last(3);
     let mut errors = operator

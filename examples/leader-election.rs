@@ -17,9 +17,9 @@ async fn join(name: &str) -> Result<Network, NetworkError> {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let name = format!("election-{}", std::process::id());
-    // Whoever has the key can be a member.
+    // Any node that has this key can join the group.
     let key = GroupKey::random();
-    // None of the three founds the group without the others: it forms once.
+    // Require three voters, so that the nodes cannot each bootstrap a separate group.
     let consensus = ConsensusConfig::builder().with_min_voters(3).build()?;
     let mut nodes: Vec<(Network, Group<NoOp>)> = Vec::new();
     for _ in 0..3 {
@@ -31,7 +31,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let first = nodes[0].1.when().leader_elected().await;
     for (_, group) in &nodes {
-        // The others learn of it too, and agree.
+        // Every member sees the same leader.
         group.when().leader_is(first).await;
     }
     println!("{} leads", first.fmt_short());

@@ -1,5 +1,5 @@
-//! Two nodes that are given nothing but the name of a network find each other, and one streams
-//! typed readings to the other.
+//! Two nodes find each other using only the network's name, and one streams typed readings to the
+//! other.
 
 use {
     mosaik::{
@@ -20,7 +20,7 @@ struct Reading {
 // A stream is a type and a name that its producers and consumers share.
 mosaik::stream! { Readings = Reading, "weather.readings" }
 
-/// Usually each node is a process of its own, here on one machine: hence the preset.
+/// Starts a node that finds peers on this machine. Normally each node is a separate process.
 async fn join(name: &str) -> Result<Network, NetworkError> {
     let builder = Network::builder(name).with_preset(Preset::Local);
     builder.build().await
@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         celsius,
     });
     for reading in &readings {
-        // Waits until there is a consumer, and room in the buffer.
+        // Waits until a consumer is subscribed and the buffer has capacity.
         producer.send(reading.clone()).await?;
     }
     for reading in readings {

@@ -1,5 +1,5 @@
-//! Three brokers answer a function, and a customer calls it without knowing them. When one of them dies,
-//! the calls go to the others. A second function answers with a stream.
+//! Three brokers serve a function, which a customer calls without knowing their addresses. When one
+//! broker stops, calls fail over to the others. A second function returns a stream.
 
 use {
     mosaik::{
@@ -11,19 +11,19 @@ use {
     std::{collections::BTreeMap, error::Error},
 };
 
-// From the name of a share to its price in cents. Asking twice does no harm, so that a call whose broker is
-// lost can go to another one.
+// Returns the broker's number and a share's price in cents. The function is idempotent, so a call
+// can be retried on another broker if the first one fails.
 mosaik::function! {
     Quote = String -> Result<(usize, u64), String>, "shares.quote",
     prefer: Preference::RoundRobin,
     idempotent: true,
 }
 
-/// The latest prices, as they come.
+/// Streams price updates for a share.
 const TICKER: FunctionDef<String, u64> =
     FunctionDef::with_function_id(mosaik::id!("shares.ticker"));
 
-/// Usually each node is a process of its own, here on one machine: hence the preset.
+/// Starts a node that finds peers on this machine. Normally each node is a separate process.
 async fn join(name: &str) -> Result<Network, NetworkError> {
     let builder = Network::builder(name).with_preset(Preset::Local);
     builder.build().await
@@ -55,7 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut answered = BTreeMap::new();
     for call in 0..30 {
         if call == 15 {
-            // The broker's calls end, and its node is gone.
+            // Stop one broker halfway through.
             let (network, handler) = brokers.remove(1);
             drop(handler);
             network.close().await;

@@ -1,5 +1,5 @@
-//! A rate limit that holds for several servers together: however a client spreads its requests, so many
-//! are let through in a time, and no more.
+//! A fixed-window rate limit shared by several servers. A client gets the same quota however it
+//! spreads its requests over them.
 
 use {
     mosaik::{
@@ -15,13 +15,13 @@ use {
     tokio::task::JoinSet,
 };
 
-/// Requests of a client in each window.
+/// Maximum number of requests per client and window.
 const LIMIT: u32 = 20;
 const WINDOW: Duration = Duration::from_secs(5);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// How many requests each client has left in its window. The entry ends with the window.
+/// Maps each client to its remaining requests. An entry expires at the end of its window.
 #[derive(Clone)]
 struct Limiter(Map<String, u32>);
 
@@ -29,7 +29,7 @@ impl Limiter {
     async fn allows(&self, client: &str) -> Result<bool, Failure> {
         let Self(left) = self;
         loop {
-            // Has no effect if there is no window, or nothing left in it.
+            // The decrement is not applied if the client has no entry or its count is zero.
             if left.add(client.to_owned(), -1).await?.applied() {
                 return Ok(true);
             }
@@ -43,7 +43,7 @@ impl Limiter {
             if begins.commit().await?.applied() {
                 return Ok(true);
             }
-            // Another server has begun the window meanwhile.
+            // Another server started the window first, so retry.
         }
     }
 }
@@ -53,7 +53,7 @@ async fn join(name: &str) -> Result<Network, NetworkError> {
     builder.build().await
 }
 
-/// Sends more requests at once than are allowed, to all servers. Returns how many were let through.
+/// Sends three times the limit concurrently, across all servers. Returns how many were allowed.
 async fn flood(servers: &[Limiter]) -> Result<u32, Failure> {
     let mut requests = JoinSet::new();
     for server in servers.iter().cycle().take(LIMIT as usize * 3) {
@@ -70,7 +70,7 @@ async fn flood(servers: &[Limiter]) -> Result<u32, Failure> {
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let name = format!("limits-{}", std::process::id());
-    // The three begin together, so that there is one limit and not three.
+    // Require three voters, so that the servers cannot each bootstrap a separate map.
     let consensus = ConsensusConfig::builder().with_min_voters(3).build()?;
     let config = CollectionConfig::default().with_consensus(consensus);
     let (mut nodes, mut servers) = (Vec::new(), Vec::new());
@@ -87,10 +87,10 @@ async fn main() -> Result<(), Failure> {
     let begun = Instant::now();
     let allowed = flood(&servers).await?;
     println!("{allowed} of {} requests were let through", LIMIT * 3);
-    // A machine that is slow enough has begun another window meanwhile.
+    // On a very slow machine, a second window may have started.
     assert!(allowed == LIMIT || begun.elapsed() > WINDOW / 2);
 
-    // The window ends by itself, on all servers.
+    // Wait for the entry to expire, which ends the window on all servers.
     let Limiter(left) = &servers[2];
     loop {
         let updated = left.when().updated();

@@ -1,5 +1,5 @@
-//! Three nodes replicate a counter: each of them can change it and read it, and it goes on when
-//! the leader leaves.
+//! Three nodes replicate a counter. Each can update and read it, and it stays available when the
+//! leader leaves.
 
 use {
     mosaik::{
@@ -34,8 +34,8 @@ impl StateMachine for Counter {
         self.0
     }
 
-    // With these two, members need not keep every command for ever: they cut their logs, and a new
-    // member gets the state.
+    // `save` and `restore` enable snapshots, so members can compact their logs and send a new
+    // member the current state.
     fn save(&self, out: &mut dyn Write) -> io::Result<bool> {
         out.write_all(&self.0.to_le_bytes())?;
         Ok(true)
@@ -62,7 +62,7 @@ async fn join(name: &str) -> Result<Network, NetworkError> {
 async fn main() -> Result<(), Box<dyn Error>> {
     let name = format!("counter-{}", std::process::id());
     let key = GroupKey::random();
-    // None of the three founds the group without the others: it forms once.
+    // Require three voters, so that the nodes cannot each bootstrap a separate group.
     let consensus = ConsensusConfig::builder().with_min_voters(3).build()?;
     let mut nodes: Vec<(Network, Group<Counter>)> = Vec::new();
     for _ in 0..3 {
@@ -74,13 +74,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     for ((_, group), amount) in nodes.iter().zip([1, 10, 100]) {
         group.when().online().await;
-        // Returns when it is committed, and applied here.
+        // Returns once the command is committed and applied on this node.
         let index = group.execute(amount).await?;
         let value = group.query((), Weak).await?;
         println!("added {amount} as command {index}: {value}");
     }
 
-    // A strong query sees everything that was committed before, on whatever member.
+    // A strong query sees all previously committed commands, whichever member submitted them.
     let (_, group) = &nodes[0];
     assert_eq!(group.query((), Strong).await?, 111);
 

@@ -1,6 +1,6 @@
-//! A consumer that does not keep up slows nobody else: it is cut off, comes back, and is told
-//! exactly how many items it missed. (With `disconnect_lagging(false)` it would set the pace
-//! instead, and nothing would be lost.)
+//! A slow consumer does not hold up the others: it is disconnected, reconnects, and learns exactly
+//! how many items it missed. With `disconnect_lagging(false)`, it would slow down the producer
+//! instead, and no items would be lost.
 
 use {
     mosaik::{
@@ -13,7 +13,7 @@ use {
 };
 
 const ITEMS: u64 = 20_000;
-/// Large items, so that the buffers on the way do not hide the slowness for long.
+/// Items are large so that the buffers between producer and consumer fill up quickly.
 type Frame = (u64, Vec<u8>);
 
 async fn join(name: &str) -> Result<Network, NetworkError> {
@@ -36,7 +36,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut events = slow.events();
     producer.when().subscribed().minimum_of(2).await;
 
-    // The fast one takes everything; the slow one takes nothing until all has been sent.
+    // The fast consumer reads continuously. The slow one reads nothing until all items are sent.
     let reader = tokio::spawn(async move {
         let mut frames = 0;
         while frames < ITEMS && fast.recv().await.is_some() {
@@ -49,7 +49,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("the fast consumer got {} of {ITEMS}", reader.await?);
 
-    // Takes what was buffered before it was cut off, and waits until it hears of the rest.
+    // Read until every item has been either received or reported as missed.
     let (mut got, mut missed) = (0, 0);
     while got + missed < ITEMS {
         tokio::select! {

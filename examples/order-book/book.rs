@@ -1,5 +1,5 @@
-//! An order book with price-time priority: the best price trades first, and at one price who came
-//! first.
+//! An order book with price-time priority: the best price trades first, and the older order wins a
+//! tie.
 
 use {
     mosaik::{
@@ -22,15 +22,15 @@ pub(crate) enum Side {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Instruction {
-    /// Trades with what is there at `price` or better; what is left waits in the book. The
-    /// order's number is the index of this command.
+    /// Matches resting orders at `price` or better, and adds any remainder to the book. The order's
+    /// number is the index of this command.
     Place {
         trader: String,
         side: Side,
         price: u64,
         quantity: u64,
     },
-    /// Takes what is left of an order out of the book, if it is the trader's.
+    /// Cancels the unfilled part of an order, if the order belongs to `trader`.
     Cancel { trader: String, order: u64 },
 }
 
@@ -42,18 +42,18 @@ pub(crate) struct Trade {
     pub(crate) seller: String,
 }
 
-/// What can be seen of the book.
+/// The summary of the book that a query returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct View {
     pub(crate) best_bid: Option<u64>,
     pub(crate) best_ask: Option<u64>,
-    /// What waits, and what it is worth in all.
+    /// The number of resting orders.
     pub(crate) open: usize,
     pub(crate) trades: Vec<Trade>,
 }
 
-/// An order's place in its queue: the better price first, then the lower number. Bids are turned
-/// around so that the best is first on both sides.
+/// An order's sort key: its price rank, then its number. Bid prices are inverted so that the best
+/// order comes first on both sides.
 type Place = (u64, u64);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ pub(crate) struct Book {
 }
 
 impl Side {
-    /// The price as its place in the queue of this side, and back.
+    /// Converts a price to its sort rank on this side, or a rank back to its price.
     const fn rank(self, price: u64) -> u64 {
         match self {
             Self::Buy => u64::MAX - price,

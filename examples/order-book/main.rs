@@ -1,7 +1,7 @@
-//! An order book that three processes replicate: each trades at its own copy, all see the same
-//! trades in the same order.
+//! An order book replicated across three processes. Each places orders through its own replica, and
+//! all see the same trades in the same order.
 //!
-//! Without arguments it starts three of itself, and checks what they say.
+//! Without arguments, the program starts three trader processes and compares their reports.
 
 mod book;
 
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Starts the traders and compares what they see in the end.
+/// Starts the traders and checks that their final reports are equal.
 fn oversee() -> Result<(), Box<dyn Error>> {
     let name = format!("order-book-{}", std::process::id());
     let program = std::env::current_exe()?;
@@ -56,7 +56,7 @@ fn oversee() -> Result<(), Box<dyn Error>> {
         reports.push(report);
     }
     for mut trader in traders {
-        // The end of its input tells a trader that it may go.
+        // Closing a trader's standard input makes it exit.
         drop(trader.stdin.take());
         if !trader.wait()?.success() {
             return Err("a trader failed".into());
@@ -68,11 +68,11 @@ fn oversee() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// One trader: a process with a copy of the book.
+/// Runs one trader with its own replica of the book.
 async fn trade(name: &str, trader: &str) -> Result<(), Box<dyn Error>> {
     let builder = Network::builder(name).with_preset(Preset::Local);
     let network = builder.build().await?;
-    // No trader founds the group without the others: it forms once.
+    // Require all traders as voters, so that they cannot each bootstrap a separate group.
     let voters = TRADERS.len() as u32;
     let consensus = ConsensusConfig::builder().with_min_voters(voters).build()?;
     let builder = network.groups().with_key(GroupKey::from_secret(name));
@@ -84,7 +84,7 @@ async fn trade(name: &str, trader: &str) -> Result<(), Box<dyn Error>> {
     for n in 0..ORDERS {
         placed.push(place(&group, trader, n).await?);
     }
-    // Some are taken back; what has traded by then stays traded.
+    // Cancel every tenth order. Trades that it has already made are unaffected.
     for order in placed.into_iter().step_by(10) {
         let trader = trader.to_owned();
         let order = order.as_u64();
@@ -103,7 +103,7 @@ async fn trade(name: &str, trader: &str) -> Result<(), Box<dyn Error>> {
         view.best_ask,
         view.open,
     );
-    // The others may still have to catch up.
+    // Keep running until standard input closes, because other traders may still be catching up.
     let wait = || std::io::stdin().read_to_end(&mut Vec::new());
     tokio::task::spawn_blocking(wait).await??;
     network.close().await;
