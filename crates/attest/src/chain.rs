@@ -1,4 +1,5 @@
-//! Certificates and revocation lists, as far as the reasons of refusals and our own checks need them.
+//! Minimal X.509 certificate and revocation list support, for our own checks and for diagnosing
+//! refusals.
 
 use {
     chrono::{DateTime, Utc},
@@ -10,20 +11,20 @@ use {
     },
 };
 
-/// A certificate that can be read; nothing else is known about it.
+/// A parsed but unverified certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificate {
     der: Vec<u8>,
     parsed: x509_cert::Certificate,
 }
 
-/// A revocation list that can be read; nothing else is known about it.
+/// A parsed but unverified certificate revocation list.
 pub(crate) struct RevocationList {
     der: Vec<u8>,
     parsed: CertificateList,
 }
 
-/// What is signed, and the signature: certificates and revocation lists have the same outer form.
+/// Splits a certificate or revocation list into its signed bytes and its signature.
 fn signed_parts(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let outer = AnyRef::from_der(der).ok()?;
     let mut reader = SliceReader::new(outer.value()).ok()?;
@@ -46,7 +47,7 @@ impl Certificate {
         })
     }
 
-    /// All certificates of a text in PEM form; `None` if one cannot be read.
+    /// Parses a PEM certificate chain. Returns `None` if any certificate is malformed.
     pub(crate) fn read_chain(pem: &[u8]) -> Option<Vec<Self>> {
         let blocks = pem::parse_many(pem).ok()?;
         blocks
@@ -55,7 +56,7 @@ impl Certificate {
             .collect()
     }
 
-    /// The key that it is about, without the name of its algorithm.
+    /// Returns the subject's public key, without the algorithm identifier.
     pub(crate) fn key(&self) -> &[u8] {
         let info = self.parsed.tbs_certificate().subject_public_key_info();
         info.subject_public_key.raw_bytes()
@@ -75,7 +76,7 @@ impl Certificate {
             && is_signed_by(&self.der, issuer.key(), algorithm)
     }
 
-    /// Who has issued it, as it is written there.
+    /// Returns the DER-encoded issuer name.
     pub(crate) fn issuer(&self) -> Option<Vec<u8>> {
         self.parsed.tbs_certificate().issuer().to_der().ok()
     }
@@ -85,7 +86,7 @@ impl Certificate {
         (moment(validity.not_before)..=moment(validity.not_after)).contains(&now)
     }
 
-    /// The value of an extension, by the text of its identifier.
+    /// Returns the value of the extension with the dotted OID `id`.
     pub(crate) fn extension(&self, id: &str) -> Option<&[u8]> {
         let extensions = self.parsed.tbs_certificate().extensions()?;
         let mut all = extensions.iter();
@@ -115,8 +116,8 @@ impl RevocationList {
         is_signed_by(&self.der, issuer.key(), algorithm)
     }
 
-    /// Whether the serial number of this certificate is on the list. The caller knows that the list is
-    /// about its issuer.
+    /// Returns whether the certificate's serial number is on the list. The caller must check that
+    /// both have the same issuer.
     pub(crate) fn revokes(&self, certificate: &Certificate) -> bool {
         let serial = certificate.parsed.tbs_certificate().serial_number();
         let revoked = self.parsed.tbs_cert_list.revoked_certificates.iter();
@@ -131,7 +132,7 @@ impl RevocationList {
         self.parsed.tbs_cert_list.next_update.map(moment)
     }
 
-    /// The number that grows with each new list, if it fits 64 bits.
+    /// Returns the CRL number, which increases with each new list, if it fits in 64 bits.
     pub(crate) fn number(&self) -> Option<u64> {
         let extensions = self.parsed.tbs_cert_list.crl_extensions.as_ref()?;
         let mut all = extensions.iter();

@@ -1,4 +1,4 @@
-//! [`Channel`]: one connection, for evidence that is worth nothing on any other.
+//! [`Channel`]: binds evidence to a single connection.
 
 use {
     crate::{Platform, statement::is_same},
@@ -6,30 +6,30 @@ use {
     ring::digest::{SHA512, digest},
 };
 
-/// Separates these hashes from those of statements, and versions of the encoding from each other.
+/// Versioned hash domain, distinct from that of statements.
 const DOMAIN: &[u8; 32] = b"mosaik attestation channel v1\0\0\0";
 
-/// One connection between two peers, as both ends see it.
+/// Identifies one connection between two peers, so that evidence can be bound to it.
 ///
-/// A ticket is bound to a peer's key, so it is good wherever that key is. Evidence for a channel is made
-/// after the connection, by whoever holds its secrets.
+/// A ticket is bound to a peer's key, so any holder of that key can use it. Evidence for a channel
+/// can be produced only after connecting, and only with the connection's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Channel {
     /// The key of the peer that proves what it runs.
     pub prover: [u8; 32],
-    /// The key of the peer that has asked for it.
+    /// The key of the peer that requested the proof.
     pub verifier: [u8; 32],
-    /// The network that both take part in.
+    /// The network of both peers.
     pub network: Digest,
-    /// What only the two ends know, and what is another for every connection: keying material that was exported
-    /// from its TLS session (RFC 8446, section 7.5).
+    /// Keying material exported from the TLS session (RFC 8446, section 7.5). It is unique to the
+    /// connection and known only to its two ends.
     pub secret: [u8; 32],
 }
 
 impl Channel {
     /// The 64 bytes that the evidence must carry.
     pub fn report_data(&self, platform: Platform) -> [u8; 64] {
-        // Every part has a fixed length, so no two channels are written alike.
+        // Every part has a fixed length, so the encoding is unambiguous.
         let parts: [&[u8]; 6] = [
             DOMAIN,
             &[platform.tag()],
@@ -43,7 +43,7 @@ impl Channel {
         out
     }
 
-    /// Whether evidence with these report data was made for this channel.
+    /// Returns whether `report_data` binds evidence to this channel.
     pub(crate) fn is_covered_by(&self, platform: Platform, report_data: &[u8; 64]) -> bool {
         is_same(&self.report_data(platform), report_data)
     }

@@ -1,25 +1,25 @@
-//! Verifies what trusted hardware says about the software that a peer runs.
+//! Remote attestation: verifies hardware-signed evidence of the software that a peer runs.
 //!
-//! A peer inside a confidential virtual machine asks the processor for *evidence*: its measurements,
-//! signed with a key that leads to the vendor's root. It publishes the evidence in a [`Ticket`],
-//! together with a [`Statement`] that says which peer of which network this is, and for how long. The
-//! evidence covers the statement, so it is of no use to anybody else.
+//! A peer inside a confidential virtual machine asks the processor for *evidence*: its
+//! measurements, signed with a key that chains to the vendor's root. The peer publishes the
+//! evidence in a [`Ticket`], together with a [`Statement`] of its key, its network and a validity
+//! period. The evidence covers the statement, so no other peer can use it.
 //!
-//! Whether a ticket is good depends on its bytes, on what the vendor has published about its
-//! processors (the *collateral*), on a trust anchor, on the time and on a policy. All of them are
-//! passed in: nothing here opens a connection or reads a clock. Every refusal is a [`Refusal`] of its
-//! own kind.
+//! Verifying a ticket takes the data that the vendor publishes about its processors (the
+//! *collateral*), a trust anchor, the current time and a policy. The caller supplies all of them:
+//! this crate opens no connection and reads no clock. Each reason for rejection has its own
+//! [`Refusal`] variant.
 //!
 //! | module | for |
 //! |---|---|
 //! | [`tdx`] | Intel Trust Domain Extensions |
 //! | [`snp`] | AMD Secure Encrypted Virtualization with Secure Nested Paging |
 //! | [`cca`] | Arm Confidential Compute Architecture; checked with vectors only |
-//! | [`tsm`] | asking the processor for evidence; reads the kernel's files, the only I/O of this package |
-//! | `testing` | a vendor and its devices in software, with the feature of that name |
+//! | [`tsm`] | requesting evidence through the kernel; the only I/O in this crate |
+//! | `testing` | a simulated vendor and its devices; requires the `testing` feature |
 //!
-//! What evidence does not prove: that the key of the peer has never left the machine. The program
-//! inside must make its key itself, see [`KeyOrigin`].
+//! Evidence does not prove that the peer's key has never left the machine. For that, the attested
+//! program must generate the key itself; see [`KeyOrigin`].
 
 pub mod cca;
 mod chain;

@@ -1,28 +1,28 @@
-//! [`Refusal`]: why evidence does not admit a peer.
+//! [`Refusal`]: reasons for rejecting evidence.
 
 use {
     crate::{MAX_EVIDENCE, Platform},
     chrono::{DateTime, TimeDelta, Utc},
 };
 
-/// Why evidence does not admit a peer.
+/// The reason why a peer's evidence was rejected.
 ///
-/// This is for the operator of the node that refuses. It is not sent to the peer, which may be an
+/// The reason is meant for the local operator. It is not sent to the peer, which may be an
 /// attacker.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It is longer than [`MAX_EVIDENCE`].
-    #[error("the evidence has {0} bytes, and may have {MAX_EVIDENCE}")]
+    /// The evidence is longer than [`MAX_EVIDENCE`].
+    #[error("the evidence has {0} bytes; the limit is {MAX_EVIDENCE}")]
     TooLarge(usize),
-    /// It is no ticket, or the evidence in it cannot be read.
-    #[error("it cannot be read: {0}")]
+    /// The ticket, its evidence or another input cannot be parsed.
+    #[error("malformed input: {0}")]
     Malformed(String),
-    /// It comes from another kind of hardware than the policy is for.
+    /// The evidence comes from a different platform than the policy expects.
     #[error("the evidence comes from {0}")]
     OtherPlatform(Platform),
 
-    /// The evidence was made for another statement than the ticket's.
+    /// The report data in the evidence do not match the ticket's statement or the channel.
     #[error("the evidence does not cover the statement (report data differ)")]
     ReportData,
     /// The ticket belongs to another peer.
@@ -31,55 +31,55 @@ pub enum Refusal {
     /// The ticket belongs to another network.
     #[error("the ticket belongs to another network")]
     OtherNetwork,
-    /// The ticket has ended.
-    #[error("the ticket ended at {0}")]
+    /// The ticket has expired.
+    #[error("the ticket expired at {0}")]
     Expired(DateTime<Utc>),
-    /// The ticket is from the future.
-    #[error("the ticket was made at {0}, which is in the future; check the clocks")]
+    /// The ticket's issue time is in the future.
+    #[error("the ticket was issued at {0}, which is in the future; check the clocks")]
     FromTheFuture(DateTime<Utc>),
-    /// The ticket is good for longer than the policy allows.
-    #[error("the ticket is good for {0}, longer than is allowed")]
+    /// The ticket's lifetime is longer than the policy allows.
+    #[error("the ticket is valid for {0}, longer than allowed")]
     TooLong(TimeDelta),
-    /// The ticket was made too long ago for the policy.
-    #[error("the ticket was made at {0}, too long ago")]
+    /// The ticket is older than the policy allows.
+    #[error("the ticket was issued at {0}, too long ago")]
     TooOld(DateTime<Utc>),
 
-    /// The peer's key was given to it, so others may have it, too.
-    #[error("the peer has not made its key itself")]
+    /// The peer did not generate its own key, so others may know the key.
+    #[error("the peer did not generate its own key")]
     ProvidedKey,
 
-    /// Nothing is known about processors of this family, so their state cannot be judged.
-    #[error("there is no collateral for processors of the family {0}; give some to the store")]
+    /// There is no collateral for this processor family, so its security status is unknown.
+    #[error("there is no collateral for processors of the family {0}; add it to the collateral store")]
     NoCollateral(String),
-    /// What the vendor published has ended, and newer collateral is needed.
-    #[error("the collateral ended at {0}; newer is needed")]
+    /// The collateral has expired and must be refreshed.
+    #[error("the collateral expired at {0}; fetch newer collateral")]
     CollateralExpired(DateTime<Utc>),
-    /// What the vendor published is from the future.
+    /// The collateral is not valid yet.
     #[error("the collateral starts at {0}, which is in the future; check the clock")]
     CollateralFromTheFuture(DateTime<Utc>),
-    /// The collateral is older than what was seen before.
-    #[error("the collateral is older than what was seen before ({what} {have}, seen {seen})")]
+    /// The collateral is older than previously seen collateral.
+    #[error("the collateral is older than a previous version ({what} {have}, seen {seen})")]
     CollateralRolledBack {
-        /// The number that went back.
+        /// The part of the collateral whose version number decreased.
         what: &'static str,
-        /// What the collateral says.
+        /// The version number in the rejected collateral.
         have: u64,
-        /// The highest that was seen.
+        /// The highest version number seen so far.
         seen: u64,
     },
-    /// The collateral does not lead to the trust anchor.
+    /// The collateral does not chain to the trust anchor.
     #[error("the collateral was signed by another authority")]
     CollateralIssuer,
     /// The collateral was changed after it was signed.
-    #[error("the collateral was changed: {0}")]
+    #[error("invalid collateral signature: {0}")]
     CollateralSignature(&'static str),
 
-    /// Neither the evidence nor the collateral leads to the trust anchor: both are for a test, or the verifier
-    /// trusts the wrong root.
-    #[error("neither the evidence nor the collateral leads to the trust anchor")]
+    /// Neither the evidence nor the collateral chains to the trust anchor. Either both are test
+    /// data, or the verifier trusts the wrong root.
+    #[error("neither the evidence nor the collateral chains to the trust anchor")]
     OtherRoot,
-    /// The key that vouches for the processor does not lead to the trust anchor.
-    #[error("the evidence leads to another root than the trust anchor")]
+    /// The processor's certificate does not chain to the trust anchor.
+    #[error("the evidence does not chain to the trust anchor")]
     QuoteIssuer,
     /// The vendor has revoked the processor's certificate.
     #[error("the vendor has revoked the processor's certificate")]
@@ -93,73 +93,73 @@ pub enum Refusal {
     /// The quoting enclave is not the vendor's.
     #[error("the quoting enclave is not the vendor's: {0}")]
     QuotingEnclave(&'static str),
-    /// The quoting enclave is older than anything that the vendor still knows.
+    /// The quoting enclave is older than every version that the vendor lists.
     #[error("the quoting enclave is too old (version {0})")]
     QuotingEnclaveTooOld(u16),
-    /// The evidence was changed after it was signed, or nobody has signed it.
+    /// The signature of the evidence is invalid.
     #[error("the signature of the evidence is wrong")]
     Signature,
 
-    /// The certificate belongs to another processor, or to another state of it.
+    /// The certificate belongs to a different processor or firmware version.
     #[error("the certificate and the evidence name different processors ({0})")]
     OtherProcessor(&'static str),
 
-    /// The processor's firmware is older than all that the vendor knows.
+    /// The processor's firmware is older than every version that the vendor lists.
     #[error("the processor's firmware is below every level that the vendor lists")]
     BelowAllLevels,
     /// The processor lacks security updates.
     #[error("the processor lacks security updates ({})", .0.join(", "))]
     OutOfDate(Vec<String>),
-    /// The software has to defend itself against faults of the processor.
+    /// The processor has vulnerabilities that need software mitigations.
     #[error("the processor needs software hardening ({})", .0.join(", "))]
     HardeningNeeded(Vec<String>),
     /// The machine is configured in an unsafe way.
-    #[error("the machine needs another configuration ({})", .0.join(", "))]
+    #[error("the machine's configuration is insecure ({})", .0.join(", "))]
     ConfigurationNeeded(Vec<String>),
-    /// The guest was started before an update of the module that protects it.
-    #[error("the guest must be started again to profit from an update")]
+    /// The guest was launched before an update of the TDX module.
+    #[error("the guest must be relaunched to apply a TDX module update")]
     RelaunchAdvised,
-    /// The processor's keys are known to others.
+    /// The vendor has revoked the firmware version, so the processor's keys cannot be trusted.
     #[error("the vendor has revoked the processor's firmware")]
     Revoked,
 
-    /// The host can read the guest's memory.
+    /// The guest runs in debug mode, so the host can read its memory.
     #[error("the guest runs in debug mode, so its host can read its memory")]
     Debug,
     /// The guest can be moved to another machine.
     #[error("the guest can be migrated")]
     Migratable,
-    /// Another guest has a say in this one.
-    #[error("a service guest is bound to it")]
+    /// A service guest (service TD) is bound to the guest and has privileges over it.
+    #[error("a service TD is bound to the guest")]
     ServiceGuest,
     /// The host can inject faults into the guest's memory accesses.
     #[error("the guest runs without SEPT_VE_DISABLE")]
     MemoryFaults,
-    /// A less privileged part of the guest has asked for the evidence.
+    /// The evidence was requested from a less privileged level (VMPL) than the policy allows.
     #[error("the evidence was made for level {0} of the guest, which is not trusted")]
     PrivilegeLevel(u32),
     /// The guest has attributes that the policy does not allow.
     #[error("the guest has attributes that are not allowed: {0:#x}")]
     Attributes(u64),
 
-    /// The policy asks for nothing, which would admit every program.
+    /// The policy requires no measurement, which would admit every program.
     #[error("the policy names no measurement; use any_genuine() to admit every program")]
     NoCriteria,
-    /// Another program runs there.
+    /// A measurement does not match the policy. Holds the register's name and its actual value.
     #[error("{0} is {1}, which the policy does not allow")]
     Measurement(&'static str, String),
 
-    /// The policy refuses this very processor.
+    /// The processor is on the policy's deny list.
     #[error("the processor {0} is on the policy's deny list")]
     DeniedProcessor(String),
 
-    /// The verifier refuses it for a reason that has no name here.
+    /// Verification failed for a reason that no other variant covers.
     #[error("the evidence is refused: {0}")]
     Other(String),
 }
 
 impl Refusal {
-    /// A short name, for metrics.
+    /// Returns the metric label for this kind of refusal.
     pub const fn label(&self) -> &'static str {
         match self {
             Self::TooLarge(_) => "too_large",

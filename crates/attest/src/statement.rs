@@ -1,4 +1,4 @@
-//! [`Statement`]: what the evidence in a ticket is bound to.
+//! [`Statement`]: binds a ticket's evidence to a peer, a network and a validity period.
 
 use {
     crate::{Platform, Refusal},
@@ -7,22 +7,21 @@ use {
     ring::digest::{SHA512, digest},
 };
 
-/// Separates these hashes from all others, and versions of the encoding from each other.
+/// Versioned hash domain for statements.
 const DOMAIN: &[u8; 32] = b"mosaik attestation statement v1\0";
 
-/// Where a peer's secret key comes from, as the peer itself says.
+/// The origin of a peer's secret key, as reported by the peer.
 ///
-/// Evidence proves which program runs. Whether that program speaks the truth about its key depends on
-/// the program, which the measurements identify.
+/// Evidence proves only which program runs. This value is as trustworthy as that program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyOrigin {
-    /// The program made the key after it had started, and keeps it in protected memory.
+    /// The program generated the key after starting and keeps it in protected memory.
     Generated,
     /// The key was given to the program, so others may have it too.
     Provided,
 }
 
-/// Which peer the evidence is about, and when it is good. Times are exact to the second.
+/// The peer, network and validity period to which evidence is bound. Times are whole seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statement {
     peer: [u8; 32],
@@ -33,13 +32,13 @@ pub struct Statement {
     key_origin: KeyOrigin,
 }
 
-/// Takes the same time wherever the two differ.
+/// Compares report data in constant time.
 pub(crate) fn is_same(ours: &[u8; 64], theirs: &[u8; 64]) -> bool {
     let pairs = ours.iter().zip(theirs);
     pairs.fold(0, |differ, (a, b)| differ | (a ^ b)) == 0
 }
 
-/// Cuts off what the encoding does not hold.
+/// Truncates to whole seconds, the precision of the encoding.
 fn to_second(time: DateTime<Utc>) -> DateTime<Utc> {
     DateTime::from_timestamp(time.timestamp(), 0).unwrap_or(DateTime::UNIX_EPOCH)
 }
@@ -48,7 +47,7 @@ impl Statement {
     /// Length of the encoding, in bytes.
     pub(crate) const BYTES: usize = 32 + 32 + 3 * 8 + 1;
 
-    /// A statement about the peer with this public key.
+    /// Creates a statement about the peer with the public key `peer`.
     pub fn new(
         peer: [u8; 32],
         network: Digest,
@@ -84,12 +83,12 @@ impl Statement {
         &self.started
     }
 
-    /// When the evidence was made.
+    /// Returns when the evidence was produced.
     pub const fn quoted(&self) -> &DateTime<Utc> {
         &self.quoted
     }
 
-    /// When the ticket ends.
+    /// Returns when the ticket expires.
     pub const fn expires(&self) -> &DateTime<Utc> {
         &self.expires
     }
@@ -99,7 +98,8 @@ impl Statement {
         self.key_origin
     }
 
-    /// The 64 bytes that the evidence must carry: SHA-512 of the platform and all that is said here.
+    /// Returns the report data that the evidence must carry: a SHA-512 hash of the platform and
+    /// this statement.
     pub fn report_data(&self, platform: Platform) -> [u8; 64] {
         let mut message = Vec::with_capacity(DOMAIN.len() + 1 + Self::BYTES);
         message.extend_from_slice(DOMAIN);
@@ -110,13 +110,12 @@ impl Statement {
         out
     }
 
-    /// Whether evidence with these report data covers this statement. Takes the same time wherever
-    /// they differ.
+    /// Returns whether `report_data` binds evidence to this statement. Compares in constant time.
     pub fn is_covered_by(&self, platform: Platform, report_data: &[u8; 64]) -> bool {
         is_same(&self.report_data(platform), report_data)
     }
 
-    /// Every field has a fixed length, so no two statements are written alike.
+    /// Appends the statement to `out`. Fixed-length fields keep the encoding unambiguous.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.peer);
         out.extend_from_slice(self.network.as_bytes());

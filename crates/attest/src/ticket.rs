@@ -1,4 +1,4 @@
-//! [`Ticket`]: evidence and the statement that it covers, as they travel in a discovery entry.
+//! [`Ticket`]: the encoding of evidence and its statement in a discovery entry.
 
 use {
     crate::{Refusal, Statement},
@@ -6,15 +6,16 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Longest evidence that is read, in bytes. Real evidence has about 5,000, with padding up to 8,000.
+/// Maximum evidence size in bytes. Real evidence has about 5,000 bytes, or up to 8,000 with
+/// padding.
 pub const MAX_EVIDENCE: usize = 16 << 10;
 
 /// The first byte of every ticket.
 const VERSION: u8 = 1;
-/// Before the evidence: version, platform and statement.
+/// Size of the version, platform and statement that precede the evidence.
 const HEADER: usize = 2 + Statement::BYTES;
 
-/// A kind of hardware that can say what runs inside it.
+/// A hardware platform that supports attestation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Platform {
@@ -25,7 +26,7 @@ pub enum Platform {
 }
 
 impl Platform {
-    /// Stands for the platform on the wire.
+    /// Returns the byte that identifies the platform on the wire.
     pub(crate) const fn tag(self) -> u8 {
         match self {
             Self::Tdx => 1,
@@ -49,7 +50,7 @@ impl fmt::Display for Platform {
     }
 }
 
-/// Evidence, and the statement that it covers. Nothing about it has been verified.
+/// Unverified evidence and the statement that it should cover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     platform: Platform,
@@ -58,7 +59,7 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// Puts evidence and statement together. Whether they belong together shows when it is verified.
+    /// Creates a ticket, without checking that the evidence covers the statement.
     pub fn new(
         platform: Platform,
         statement: Statement,
@@ -74,22 +75,22 @@ impl Ticket {
         })
     }
 
-    /// Where the evidence comes from.
+    /// Returns the platform that produced the evidence.
     pub const fn platform(&self) -> Platform {
         self.platform
     }
 
-    /// What the ticket says.
+    /// Returns the ticket's statement.
     pub const fn statement(&self) -> &Statement {
         &self.statement
     }
 
-    /// What the hardware has signed, in the platform's own format.
+    /// Returns the signed evidence, in the platform's own format.
     pub fn evidence(&self) -> &[u8] {
         &self.evidence
     }
 
-    /// The ticket in the form that travels.
+    /// Encodes the ticket in its wire format.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEADER + self.evidence.len());
         out.extend_from_slice(&[VERSION, self.platform.tag()]);
@@ -98,18 +99,18 @@ impl Ticket {
         out
     }
 
-    /// Reads what [`Ticket::encode`] wrote.
+    /// Decodes the output of [`Ticket::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
         let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         let Some((&[version, tag], rest)) = bytes.split_first_chunk::<2>() else {
-            return Err(malformed("it is too short for a ticket"));
+            return Err(malformed("the ticket is too short"));
         };
         if version != VERSION {
-            return Err(malformed("it is no ticket of this version"));
+            return Err(malformed("unsupported ticket version"));
         }
         let platform = Platform::from_tag(tag).ok_or_else(|| malformed("unknown hardware"))?;
         let Some((statement, evidence)) = rest.split_first_chunk() else {
-            return Err(malformed("it is too short for a ticket"));
+            return Err(malformed("the ticket is too short"));
         };
         if evidence.len() > MAX_EVIDENCE {
             return Err(Refusal::TooLarge(evidence.len()));
@@ -117,7 +118,7 @@ impl Ticket {
         Self::new(platform, Statement::decode(statement)?, evidence.to_vec())
     }
 
-    /// Reads a ticket that must belong to this peer and this network.
+    /// Decodes a ticket and checks its platform, peer and network.
     pub(crate) fn decode_for(
         bytes: &[u8],
         platform: Platform,
@@ -137,7 +138,7 @@ impl Ticket {
         Ok(ticket)
     }
 
-    /// Whether evidence with these report data covers the statement.
+    /// Returns whether `report_data` binds evidence to this ticket's statement.
     pub(crate) fn is_covered_by(&self, report_data: &[u8; 64]) -> bool {
         self.statement.is_covered_by(self.platform, report_data)
     }

@@ -1,11 +1,11 @@
-//! Asks the processor that this program runs on for evidence.
+//! Requests evidence from the local processor.
 //!
-//! Linux has one interface for all kinds of hardware: directories under
-//! `/sys/kernel/config/tsm/report`. A program makes one, writes 64 bytes to `inblob` and reads the
-//! signed evidence from `outblob`. It needs the rights of root.
+//! Linux has one interface for all platforms, `/sys/kernel/config/tsm/report`. A program creates a
+//! subdirectory there, writes 64 bytes to `inblob` and reads the signed evidence from `outblob`.
+//! This requires root privileges.
 //!
-//! That the directory exists means nothing: it is there as soon as the kernel's module is loaded, also
-//! on machines without such hardware. There, making a directory in it fails.
+//! The interface exists whenever the kernel module is loaded, even without suitable hardware. In
+//! that case, creating a subdirectory fails.
 
 use {
     crate::{MAX_EVIDENCE, Platform, Refusal, tdx},
@@ -18,23 +18,23 @@ use {
     },
 };
 
-/// Where Linux has the interface.
+/// Default path of the kernel's interface.
 const SYSTEM: &str = "/sys/kernel/config/tsm/report";
 
-/// Why there is no evidence.
+/// An error while requesting evidence.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The program does not run in a confidential virtual machine, or the kernel cannot say so.
+    /// The program does not run in a confidential virtual machine, or the kernel lacks support.
     #[error("this machine cannot attest what it runs ({0})")]
     Unsupported(io::Error),
-    /// The program may not ask.
+    /// The program lacks permission to request evidence.
     #[error("only root may ask the processor for evidence ({0})")]
     NotPermitted(io::Error),
-    /// The hardware is of a kind that is not known here.
+    /// The kernel reports a platform that this crate does not support.
     #[error("evidence of {0:?} is not supported")]
     UnknownPlatform(String),
-    /// The machine has other hardware than is asked for.
+    /// The machine's platform differs from the requested one.
     #[error("this machine has {0}")]
     OtherPlatform(Platform),
     /// The kernel or the hardware has failed.
@@ -42,23 +42,23 @@ pub enum Error {
     Failed {
         /// The file that was being used.
         step: &'static str,
-        /// What the system says.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Another request has come between.
+    /// Another program wrote to the same request concurrently.
     #[error("another program has used the same request")]
     Disturbed,
-    /// The processor's answer cannot be read.
+    /// The returned evidence is malformed or too large.
     #[error("the processor's answer is unusable: {0}")]
     Unreadable(#[from] Refusal),
 }
 
-/// Whoever can give evidence about the program that asks.
+/// A provider of evidence about the calling program.
 pub trait Source: Send + Sync + 'static {
-    /// What kind of hardware vouches for the program.
+    /// Returns the platform that produces the evidence.
     fn platform(&self) -> Result<Platform, Error>;
 
-    /// Has these bytes signed, together with what was measured. This may take a second.
+    /// Produces signed evidence of the measurements and `report_data`. This may block for a second.
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, Error>;
 }
 
@@ -68,13 +68,13 @@ pub struct Reader {
     root: PathBuf,
 }
 
-/// A request, which is a directory. It is removed with this value.
+/// The directory of one request, removed on drop.
 struct Request(PathBuf);
 
 impl Drop for Request {
     fn drop(&mut self) {
-        // The kernel removes the files with it. If it cannot, an empty request stays behind, which
-        // disturbs nobody.
+        // The kernel removes the directory's files too. A failure only leaves a harmless unused
+        // request behind.
         let _ = fs::remove_dir(&self.0);
     }
 }
@@ -97,7 +97,7 @@ impl Request {
         }
     }
 
-    /// Grows with each write to the request.
+    /// Reads the kernel's count of writes to this request.
     fn generation(&self) -> Result<u64, Error> {
         let text = self.file("generation", |path| fs::read_to_string(path))?;
         text.trim().parse().map_err(|_| Error::Disturbed)
@@ -116,12 +116,12 @@ impl Reader {
         Self::at(SYSTEM)
     }
 
-    /// Uses the interface at another place, such as one that a container was given.
+    /// Uses the interface at `root`, for example where it is mounted in a container.
     pub fn at(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
 
-    /// What runs in this TDX guest.
+    /// Reads the measurements of the local TDX guest.
     pub fn measurements(&self) -> Result<tdx::Measurements, Error> {
         match self.evidence_after(&[0; 64], |_| ())? {
             (Platform::Tdx, quote) => Ok(tdx::Quote::parse(&quote)?.into()),
@@ -129,7 +129,8 @@ impl Reader {
         }
     }
 
-    /// `made` is told where the request is before it is used, as the kernel is.
+    /// Creates a request directory and passes it to `made`, which lets tests populate it as the
+    /// kernel would.
     fn request(&self, made: impl FnOnce(&Path)) -> Result<Request, Error> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -191,8 +192,8 @@ mod tests {
         std::thread,
     };
 
-    /// A directory that behaves as the kernel's does, on one request: the answer is made when somebody
-    /// reads it, from what was written before.
+    /// A mock of the kernel's interface for one request. Reading `outblob` computes the response
+    /// from `inblob`.
     struct Kernel {
         root: PathBuf,
         writes: u64,
@@ -220,11 +221,11 @@ mod tests {
                 mknodat(CWD, &outblob, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
                 let request = request.to_owned();
                 kernel = Some(thread::spawn(move || {
-                    // Waits until the evidence is asked for.
+                    // Opening the FIFO blocks until the reader opens it too.
                     let mut pipe = fs::OpenOptions::new().write(true).open(outblob).unwrap();
                     let asked = fs::read(request.join("inblob")).unwrap();
                     fs::write(request.join("generation"), writes.to_string()).unwrap();
-                    // Who reads stops at its limit.
+                    // The write fails if the reader reaches its size limit and closes the pipe.
                     let _ = io::Write::write_all(&mut pipe, &answer(asked));
                 }));
             });

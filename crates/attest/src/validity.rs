@@ -1,4 +1,4 @@
-//! [`Validity`]: for how long tickets are good.
+//! [`Validity`]: checks a ticket's age and lifetime.
 
 use {
     crate::{Refusal, Statement},
@@ -7,11 +7,11 @@ use {
 };
 
 /// How far the clock of a peer may be ahead of ours.
-const CLOCKS: TimeDelta = TimeDelta::minutes(5);
-/// How long a ticket may be good unless the policy says otherwise. Collateral lasts no longer either.
+const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::minutes(5);
+/// Default maximum lifetime of a ticket, which matches that of collateral.
 pub const MAX_LIFETIME: TimeDelta = TimeDelta::days(30);
 
-/// What a policy says about the times of a ticket.
+/// A policy's limits on the age and lifetime of tickets.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Validity {
     pub(crate) max_age: Option<TimeDelta>,
@@ -26,14 +26,14 @@ impl Validity {
         max_lifetime: None,
     };
 
-    /// When a ticket with this statement ends, if its times are in order.
+    /// Checks the statement's times and returns when the ticket stops being acceptable.
     pub(crate) fn check(
         &self,
         statement: &Statement,
         now: DateTime<Utc>,
     ) -> Result<DateTime<Utc>, Refusal> {
         let (quoted, expires) = (*statement.quoted(), *statement.expires());
-        if quoted.signed_duration_since(now) > CLOCKS {
+        if quoted.signed_duration_since(now) > MAX_CLOCK_SKEW {
             return Err(Refusal::FromTheFuture(quoted));
         }
         if expires <= now {
@@ -57,7 +57,7 @@ impl Validity {
         Ok(expires.min(aged))
     }
 
-    /// Adds these limits to the identity of a policy.
+    /// Mixes these limits into a policy's fingerprint.
     pub(crate) fn sign(&self, signature: Digest) -> Digest {
         let times = [
             self.max_age.map(|age| age.num_seconds()),

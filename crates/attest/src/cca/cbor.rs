@@ -2,7 +2,7 @@
 
 use crate::Refusal;
 
-/// Values within values. Tokens have three levels.
+/// Maximum nesting depth. Tokens use three levels.
 const MAX_DEPTH: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,17 +16,17 @@ pub(super) enum Value<'a> {
 }
 
 fn malformed() -> Refusal {
-    Refusal::Malformed("the token is no CBOR of the known kind".into())
+    Refusal::Malformed("invalid or unsupported CBOR in the token".into())
 }
 
-/// The one value that these bytes are.
+/// Decodes exactly one value, rejecting trailing bytes.
 pub(super) fn read(bytes: &[u8]) -> Result<Value<'_>, Refusal> {
     let mut rest = bytes;
     let value = read_value(&mut rest, MAX_DEPTH).ok_or_else(malformed)?;
     rest.is_empty().then_some(value).ok_or_else(malformed)
 }
 
-/// A value's kind, and its number: what it is, or how long.
+/// Reads the major type of an item and its argument (a value, length or tag).
 fn read_head(rest: &mut &[u8]) -> Option<(u8, u64)> {
     let (first, after) = rest.split_first()?;
     let extra = match first & 0x1f {
@@ -74,7 +74,8 @@ fn read_value<'a>(rest: &mut &'a [u8], depth: usize) -> Option<Value<'a>> {
 }
 
 impl<'a> Value<'a> {
-    /// What a map has under this number. If it is there twice, nothing: readers could differ.
+    /// Looks up an integer key in a map. Returns `None` for a duplicate key, because parsers may
+    /// disagree on its value.
     pub(super) fn get(&self, key: i64) -> Option<&Self> {
         let Self::Map(entries) = self else {
             return None;

@@ -1,11 +1,11 @@
-//! Arm Confidential Compute Architecture: which realm runs on a platform whose key is known.
+//! Verifies realm attestation tokens of the Arm Confidential Compute Architecture.
 //!
-//! **Checked with vectors only.** No evidence of real hardware is public; what the tests read was made
-//! with synthetic keys, by the authors of other software.
+//! **Tested with test vectors only.** No evidence from real hardware is public; the vectors come
+//! from other projects and use synthetic keys.
 //!
-//! The evidence is a token of two parts (Realm Management Monitor specification, appendix A7.2): the
-//! platform's, signed with the platform's key, and the realm's, signed with a key that the platform
-//! vouches for. There is no common root, so [`verify`] is given the [`PlatformKey`]s that count.
+//! A token has two parts (Realm Management Monitor specification, appendix A7.2): the platform
+//! token, signed with the platform's key, and the realm token, signed with a key that the platform
+//! vouches for. There is no common root of trust, so [`verify`] takes the trusted [`PlatformKey`]s.
 
 mod cbor;
 mod signed;

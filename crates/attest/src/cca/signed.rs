@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// Marks a message with one signature.
+/// CBOR tag of `COSE_Sign1`.
 const SIGN1: u64 = 18;
 
 pub(super) struct Signed<'a> {
@@ -29,7 +29,7 @@ impl<'a> Signed<'a> {
         let [protected, unprotected, payload, signature] = &parts[..] else {
             return Err(malformed());
         };
-        // What is not signed could be changed by anybody.
+        // The signature does not cover unprotected headers, so reject them.
         if *unprotected != Value::Map(Vec::new()) {
             return Err(malformed());
         }
@@ -41,7 +41,7 @@ impl<'a> Signed<'a> {
         })
     }
 
-    /// What it says, if this key has signed it.
+    /// Verifies the signature with `key` and returns the payload.
     pub(super) fn verify(&self, key: &[u8]) -> Result<Value<'a>, Refusal> {
         let algorithm: &'static dyn VerificationAlgorithm =
             match read(self.protected)?.get(1).and_then(Value::integer) {
@@ -53,7 +53,7 @@ impl<'a> Signed<'a> {
                     ));
                 }
             };
-        // An array of four: the context, the header, nothing, and the message.
+        // Build the `Sig_structure` array: context, protected header, empty external data, payload.
         let mut message = vec![0x84];
         append(&mut message, 3, b"Signature1");
         append(&mut message, 2, self.protected);
@@ -65,13 +65,13 @@ impl<'a> Signed<'a> {
         read(self.payload)
     }
 
-    /// What it says, whoever has signed it.
+    /// Returns the payload without verifying the signature.
     pub(super) fn unverified(&self) -> Result<Value<'a>, Refusal> {
         read(self.payload)
     }
 }
 
-/// Writes a string in its shortest form.
+/// Appends a CBOR string of major type `kind`, using the shortest length encoding.
 fn append(out: &mut Vec<u8>, kind: u8, content: &[u8]) {
     let kind = kind << 5;
     match content.len() {

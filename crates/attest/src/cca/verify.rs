@@ -1,4 +1,4 @@
-//! [`verify`]: whether a token comes from a known platform that is in order.
+//! [`verify`]: checks that a token comes from a trusted platform in a secure state.
 
 use {
     super::{
@@ -24,31 +24,32 @@ const EXTENSIBLE: i64 = 44_239;
 const KEY: i64 = 44_237;
 const KEY_HASH: i64 = 44_240;
 
-/// The platform is in use and closed; other states allow debugging, or are before or after its life.
+/// The "secured" lifecycle states. In other states the platform can be debugged or is not in
+/// service.
 const SECURED: core::ops::RangeInclusive<i64> = 0x3000..=0x30ff;
 
-/// A platform whose word counts.
+/// The identity and public key of a trusted platform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlatformKey {
-    /// Which kind of platform it is.
+    /// The implementation id, which identifies the platform model.
     pub implementation: [u8; 32],
-    /// Which one of its kind it is.
+    /// The instance id, which identifies the individual platform.
     pub instance: [u8; 33],
-    /// Its public key: a point on P-256 or P-384, uncompressed.
+    /// The public key, as an uncompressed point on P-256 or P-384.
     pub key: Vec<u8>,
 }
 
-/// What is certain about a realm whose token was accepted.
+/// The verified claims of a realm token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Claims {
-    /// What the realm has asked the platform to sign.
+    /// The data that the realm asked the platform to sign.
     pub report_data: [u8; 64],
-    /// The memory with which the realm was started.
+    /// The measurement of the realm's initial memory.
     pub initial: Vec<u8>,
-    /// What the realm has measured since.
+    /// The measurements that the realm extends at run time.
     pub extensible: Vec<Vec<u8>>,
-    /// What the host has said when it started the realm. It is the host's word.
+    /// The personalization value, which the host chooses freely at launch.
     pub personalization: Vec<u8>,
 }
 
@@ -61,10 +62,11 @@ fn bytes<'a>(claims: &Value<'a>, name: i64, what: &str) -> Result<&'a [u8], Refu
     value.ok_or_else(|| malformed(what))
 }
 
-/// Whether a token comes from one of these platforms, in a state that protects its realms.
+/// Verifies that a token comes from one of the platforms in `keys`, in a state that protects
+/// realms.
 ///
-/// A pure function: it opens no connection and reads no clock. Tokens have no end; whoever asks for one
-/// knows its report data.
+/// This function does no I/O and reads no clock. Tokens do not expire, so the caller checks
+/// freshness by comparing the report data with its own challenge.
 pub fn verify(token: &[u8], keys: &[PlatformKey]) -> Result<Claims, Refusal> {
     if token.len() > MAX_EVIDENCE {
         return Err(Refusal::TooLarge(token.len()));
@@ -76,21 +78,21 @@ pub fn verify(token: &[u8], keys: &[PlatformKey]) -> Result<Claims, Refusal> {
     let realm = Signed::read(bytes(&parts, REALM, "the realm's part")?)?;
 
     let named = platform.unverified()?;
-    let instance = bytes(&named, INSTANCE, "the platform's name")?;
-    let implementation = bytes(&named, IMPLEMENTATION, "the platform's kind")?;
+    let instance = bytes(&named, INSTANCE, "the platform's instance id")?;
+    let implementation = bytes(&named, IMPLEMENTATION, "the platform's implementation id")?;
     let is_named =
         |key: &&PlatformKey| key.instance == instance && key.implementation == implementation;
     let key = keys.iter().find(is_named).ok_or(Refusal::QuoteIssuer)?;
     let platform = platform.verify(&key.key)?;
 
-    // The platform vouches for the realm's key by its hash.
+    // The platform token's challenge must be the hash of the realm's key.
     let stated = realm.unverified()?;
     let key = bytes(&stated, KEY, "the realm's key")?;
     let algorithm: &'static Algorithm = match stated.get(KEY_HASH).and_then(Value::text) {
         Some("sha-256") => &SHA256,
         Some("sha-384") => &SHA384,
         Some("sha-512") => &SHA512,
-        _ => return Err(malformed("a hash that is known")),
+        _ => return Err(malformed("a supported hash algorithm")),
     };
     if digest(algorithm, key).as_ref() != bytes(&platform, CHALLENGE, "the platform's challenge")? {
         return Err(Refusal::OtherProcessor("the realm's key"));
@@ -110,10 +112,10 @@ pub fn verify(token: &[u8], keys: &[PlatformKey]) -> Result<Claims, Refusal> {
         report_data: report_data
             .try_into()
             .map_err(|_| malformed("a challenge of 64 bytes"))?,
-        initial: bytes(&realm, INITIAL, "the realm's first measurement")?.to_vec(),
+        initial: bytes(&realm, INITIAL, "the realm's initial measurement")?.to_vec(),
         extensible: extensible
             .collect::<Option<_>>()
             .ok_or_else(|| malformed("the realm's measurements"))?,
-        personalization: bytes(&realm, PERSONALIZATION, "what its host has said")?.to_vec(),
+        personalization: bytes(&realm, PERSONALIZATION, "the personalization value")?.to_vec(),
     })
 }

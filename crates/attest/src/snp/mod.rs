@@ -1,10 +1,10 @@
-//! AMD SEV-SNP: which guest runs on a genuine processor of AMD's.
+//! Verifies attestation reports of AMD SEV-SNP guests.
 //!
-//! The evidence is a [`Report`], which the processor signs with a key of its own, and the certificate
-//! of that key (VCEK). [`verify`] follows the signatures to AMD's roots, which are part of this package.
+//! The evidence is a [`Report`], which the processor signs with its own key (VCEK), and that key's
+//! certificate. [`verify`] checks the chain up to AMD's root certificates, which this crate embeds.
 //!
-//! AMD publishes no list of levels that are up to date. A policy therefore says itself which versions of
-//! firmware it asks for ([`Requirements::require_firmware`]).
+//! AMD publishes no list of up-to-date firmware versions, so a policy sets its own minimum with
+//! [`Requirements::require_firmware`].
 
 mod policy;
 mod report;

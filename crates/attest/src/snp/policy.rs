@@ -1,4 +1,4 @@
-//! [`Snp`]: which guests a ticket admits.
+//! [`Snp`]: the admission policy for SEV-SNP tickets.
 
 use {
     super::{Claims, Report, Requirements, RevocationLists, verify},
@@ -12,11 +12,11 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Admits peers that run in a genuine SEV-SNP guest with one of the measurements that are named here.
+/// Admits peers that run in a genuine SEV-SNP guest with an allowed measurement.
 ///
-/// The measurement covers the firmware and, if the host was told to load them with it (`kernel-hashes`),
-/// the kernel, its command line and the initial file system. A policy that names none admits nobody; use
-/// [`Snp::any_genuine`] to admit every guest on genuine hardware.
+/// The measurement covers the firmware. If the host enables `kernel-hashes`, it also covers the
+/// kernel, its command line and the initramfs. A policy without measurements rejects every peer;
+/// use [`Snp::any_genuine`] to admit every guest on genuine hardware.
 #[derive(Clone, Debug, Default)]
 pub struct Snp {
     measurements: BTreeSet<Measurement>,
@@ -27,15 +27,15 @@ pub struct Snp {
     validity: Validity,
 }
 
-/// A peer that is admitted.
+/// The result of a successful ticket check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Admission {
-    /// What is certain about its guest.
+    /// The verified claims about the peer's guest.
     pub claims: Claims,
-    /// What it says about itself. The program that the measurement identifies has made the statement.
+    /// The peer's statement about itself, made by the measured program.
     pub statement: Statement,
-    /// When the ticket or the list of revocations ends, whichever is first.
+    /// When the ticket or the revocation list expires, whichever is first.
     pub until: DateTime<Utc>,
 }
 
@@ -47,7 +47,7 @@ impl Snp {
         0x16, 0x1e,
     ]);
 
-    /// Names nothing yet, so it admits nobody.
+    /// Creates a policy that rejects every peer until a measurement is allowed.
     pub const fn new() -> Self {
         Self {
             measurements: BTreeSet::new(),
@@ -66,58 +66,63 @@ impl Snp {
         policy
     }
 
-    /// Admits guests with this measurement, besides those with others that are named.
+    /// Adds a measurement to the allowed set.
     #[must_use]
     pub fn allow_measurement(mut self, measurement: impl IntoMeasurement) -> Self {
         self.measurements.insert(measurement.into_measurement());
         self
     }
 
-    /// What the processor and the guest must be like.
+    /// Sets the security requirements for the processor and the guest.
     #[must_use]
     pub const fn with_requirements(mut self, requirements: Requirements) -> Self {
         self.requirements = requirements;
         self
     }
 
-    /// Refuses a processor by its id ([`Claims::processor`]), for example one whose keys are known to
-    /// have leaked. What this policy protects gets another id, so all nodes need the same list.
+    /// Rejects a processor by its id ([`Claims::processor`]), for example because its keys have
+    /// leaked.
+    ///
+    /// The deny list affects the id of the resource that this policy protects, so all nodes need
+    /// the same list.
     #[must_use]
     pub fn deny_processor(mut self, processor: impl Into<String>) -> Self {
         self.denied.insert(processor.into().to_ascii_lowercase());
         self
     }
 
-    /// Refuses processors whose authority AMD has revoked, and those for which there is no list that is valid
-    /// now. Nodes can have their lists each from another place: they are no part of the policy's identity.
+    /// Rejects processors whose certificate authority AMD has revoked, or whose product line has no
+    /// currently valid list.
+    ///
+    /// The lists are not part of the policy's signature, so each node can have its own.
     #[must_use]
     pub fn with_revocation_lists(mut self, lists: RevocationLists) -> Self {
         self.revocations = Some(lists);
         self
     }
 
-    /// Accepts tickets only for so long after their evidence was made.
+    /// Rejects tickets whose evidence is older than `max_age`.
     #[must_use]
     pub const fn max_age(mut self, max_age: TimeDelta) -> Self {
         self.validity.max_age = Some(max_age);
         self
     }
 
-    /// Accepts only evidence that was made after this.
+    /// Rejects evidence produced before `not_before`.
     #[must_use]
     pub const fn not_before(mut self, not_before: DateTime<Utc>) -> Self {
         self.validity.not_before = Some(not_before);
         self
     }
 
-    /// Accepts only tickets that are good for at most so long. Without it, 30 days.
+    /// Rejects tickets whose lifetime exceeds `max_lifetime`. The default is 30 days.
     #[must_use]
     pub const fn max_lifetime(mut self, max_lifetime: TimeDelta) -> Self {
         self.validity.max_lifetime = Some(max_lifetime);
         self
     }
 
-    /// The same for policies that ask for the same.
+    /// Returns a fingerprint that is equal for policies with the same rules.
     pub fn signature(&self) -> UniqueId {
         let mut signature = Self::CLASS
             .derive([u8::from(self.is_anything_admitted)])
@@ -134,7 +139,7 @@ impl Snp {
         self.validity.sign(signature)
     }
 
-    /// Whether a ticket admits the peer with this key to this network, and until when.
+    /// Checks that `ticket` admits `peer` to `network` at the time `now`.
     pub fn check(
         &self,
         ticket: &[u8],
@@ -163,7 +168,7 @@ impl Snp {
             return Err(Refusal::DeniedProcessor(claims.processor));
         }
         if let Some(lists) = &self.revocations {
-            until = until.min(lists.judge(claims.product, now)?);
+            until = until.min(lists.validate(claims.product, now)?);
         }
         Ok(Admission {
             claims,

@@ -1,32 +1,32 @@
-//! [`Report`]: what a processor has signed about a guest, in AMD's format.
+//! [`Report`]: the SEV-SNP attestation report format.
 
 use {super::Product, crate::Refusal};
 
-/// Longest certificate that is read, in bytes. Real ones have about 1,400.
+/// Maximum certificate size in bytes. Real certificates have about 1,400 bytes.
 pub const MAX_CERTIFICATE: usize = 8 << 10;
 
 const LENGTH: usize = 0x4a0;
-/// The signature covers everything before it.
+/// Offset of the signature, which covers all preceding bytes.
 const SIGNATURE: usize = 0x2a0;
-/// Each of the two numbers of the signature has so much room.
-const NUMBER: usize = 72;
-/// So much of it can be used: a number of the curve P-384.
+/// Size of the field for each signature component (`r` and `s`).
+const COMPONENT_BYTES: usize = 72;
+/// Size of a P-384 scalar. The rest of each signature field must be zero.
 const P384: usize = 48;
 
-/// A signed statement about a guest, and the certificate of the key that has signed it (SEV Secure Nested
-/// Paging Firmware ABI, section 7.3). It has been read, not verified.
+/// A parsed but unverified attestation report, with the certificate of its signing key (SEV Secure
+/// Nested Paging Firmware ABI, section 7.3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     bytes: Box<[u8; LENGTH]>,
     certificate: Vec<u8>,
 }
 
-/// Versions of the parts of a processor's firmware.
+/// The versions of a processor's firmware components (its TCB version).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Firmware {
     /// The boot loader of the security processor.
     pub bootloader: u8,
-    /// Its operating system.
+    /// The operating system of the security processor.
     pub tee: u8,
     /// The firmware that protects guests.
     pub snp: u8,
@@ -35,7 +35,7 @@ pub struct Firmware {
 }
 
 impl Firmware {
-    /// Whether no part is older than asked for.
+    /// Returns whether every component is at least as new as in `wanted`.
     pub const fn meets(&self, wanted: &Self) -> bool {
         self.bootloader >= wanted.bootloader
             && self.tee >= wanted.tee
@@ -45,7 +45,7 @@ impl Firmware {
 }
 
 impl Report {
-    /// Reads evidence: the report, and then the certificate in DER form.
+    /// Parses evidence, which is a report followed by a DER certificate.
     pub fn parse(evidence: &[u8]) -> Result<Self, Refusal> {
         let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         let Some((report, certificate)) = evidence.split_first_chunk() else {
@@ -61,7 +61,7 @@ impl Report {
         if !(2..=5).contains(&report.number(0)) {
             return Err(malformed("the report is of an unknown version"));
         }
-        // Two bits say which key it was.
+        // Require ECDSA P-384 (offset 0x34) and the VCEK as signing key (bits 2 to 4 at 0x48).
         if report.number(0x34) != 1 || report.number(0x48) >> 2 & 7 != 0 {
             return Err(malformed(
                 "the report was signed with a key of an unknown kind",
@@ -79,37 +79,37 @@ impl Report {
         u32::from_le_bytes(self.field(at))
     }
 
-    /// What the guest may do, and what its host may do with it.
+    /// Returns the guest policy bits, which control features such as debugging and migration.
     pub fn policy(&self) -> u64 {
         u64::from_le_bytes(self.field(8))
     }
 
-    /// How privileged the part of the guest is that has asked for the report; 0 is the most.
+    /// Returns the privilege level (VMPL) of the report. Level 0 is the most privileged.
     pub fn privilege_level(&self) -> u32 {
         self.number(0x30)
     }
 
-    /// What the guest has asked the processor to sign.
+    /// Returns the data that the guest asked the processor to sign.
     pub fn report_data(&self) -> [u8; 64] {
         self.field(0x50)
     }
 
-    /// The memory with which the guest was started.
+    /// Returns the measurement of the guest's initial memory.
     pub fn measurement(&self) -> [u8; 48] {
         self.field(0x90)
     }
 
-    /// What the host has said when it started the guest.
+    /// Returns the data that the host supplied at launch.
     pub fn host_data(&self) -> [u8; 32] {
         self.field(0xc0)
     }
 
-    /// The processor's own id.
+    /// Returns the processor's unique id.
     pub fn processor(&self) -> [u8; 64] {
         self.field(0x1a0)
     }
 
-    /// The firmware by which the signing key was chosen.
+    /// Returns the firmware versions from which the signing key was derived.
     pub fn firmware(&self, product: Product) -> Firmware {
         product.firmware(self.field(0x180))
     }
@@ -122,11 +122,11 @@ impl Report {
         &self.bytes[..SIGNATURE]
     }
 
-    /// Both numbers, the highest digit first; `None` if there is anything else in their place. One
-    /// signature must not have several forms.
+    /// Returns the signature as big-endian `r` and `s`. Returns `None` if the padding is not zero,
+    /// so that a signature has only one encoding.
     pub(super) fn signature(&self) -> Option<[u8; 2 * P384]> {
-        let (numbers, rest) = self.bytes[SIGNATURE..].split_at(2 * NUMBER);
-        let (r, s) = numbers.split_at(NUMBER);
+        let (numbers, rest) = self.bytes[SIGNATURE..].split_at(2 * COMPONENT_BYTES);
+        let (r, s) = numbers.split_at(COMPONENT_BYTES);
         let unused = r[P384..].iter().chain(&s[P384..]).chain(rest);
         unused.clone().all(|byte| *byte == 0).then_some(())?;
         let digits = r[..P384].iter().rev().chain(s[..P384].iter().rev());

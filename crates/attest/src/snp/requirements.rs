@@ -1,4 +1,4 @@
-//! [`Requirements`]: what a processor and a guest must be like, whatever runs in the guest.
+//! [`Requirements`]: security requirements for an SEV-SNP processor and guest.
 
 use {
     super::{Firmware, Report},
@@ -9,10 +9,10 @@ use {
 const MIGRATABLE: u64 = 1 << 18;
 const DEBUG: u64 = 1 << 19;
 
-/// What a processor and a guest must be like, whatever runs in the guest.
+/// Security requirements for the processor and the guest, independent of the guest's software.
 ///
-/// The guest must be closed to its host: no debugging, no migration. The most privileged part of it must
-/// have asked for the report.
+/// Debugging and migration must be disabled. By default, the report must come from the guest's most
+/// privileged level (VMPL 0).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requirements {
     firmware: Firmware,
@@ -20,7 +20,7 @@ pub struct Requirements {
 }
 
 impl Requirements {
-    /// The requirements that hold unless a policy says otherwise. They accept any firmware.
+    /// The default requirements, which accept any firmware version.
     pub const DEFAULT: Self = Self {
         firmware: Firmware {
             bootloader: 0,
@@ -31,22 +31,22 @@ impl Requirements {
         privilege_level: 0,
     };
 
-    /// Accepts only processors whose firmware is not older than this.
+    /// Sets the minimum firmware versions.
     #[must_use]
     pub const fn require_firmware(mut self, firmware: Firmware) -> Self {
         self.firmware = firmware;
         self
     }
 
-    /// Accepts reports that less privileged parts of the guest have asked for, up to this level (1 to 3).
-    /// Some clouds keep the most privileged one for software of their own.
+    /// Also accepts reports from less privileged levels, up to `level` (1 to 3). Some cloud
+    /// providers reserve level 0 for their own software.
     #[must_use]
     pub const fn allow_privilege_level(mut self, level: u32) -> Self {
         self.privilege_level = level;
         self
     }
 
-    /// The same for equal requirements.
+    /// Returns a fingerprint of these requirements.
     pub fn signature(&self) -> Digest {
         let Firmware {
             bootloader,

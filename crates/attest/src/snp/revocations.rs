@@ -1,4 +1,4 @@
-//! [`RevocationLists`]: whether AMD still stands by the authorities that certify its processors.
+//! [`RevocationLists`]: checks whether AMD has revoked an authority that certifies processors.
 
 use {
     super::Product,
@@ -13,14 +13,14 @@ use {
     std::{collections::BTreeMap, sync::Arc},
 };
 
-/// Longest list that is read, in bytes. AMD's have about 1,000.
+/// Maximum size of a revocation list in bytes. AMD's lists have about 1,000 bytes.
 const MAX_LIST: usize = 1 << 20;
 
-/// The newest list of revocations for each kind of AMD's processors. Clones share their content.
+/// The newest certificate revocation list for each AMD product line. Clones share their state.
 ///
-/// AMD publishes one list for each kind (`vcek/v1/Milan/crl` of its key service), signed by the root. It
-/// names authorities. Single processors have no serial numbers by which a list could name them; use
-/// [`deny_processor`](super::Snp::deny_processor) for those.
+/// AMD publishes one list per product line, signed by the root (for example, `vcek/v1/Milan/crl` on
+/// its key service). The lists revoke only authorities, because processor certificates have no
+/// serial numbers. Use [`deny_processor`](super::Snp::deny_processor) to reject a single processor.
 #[derive(Clone, Default)]
 pub struct RevocationLists(Arc<RwLock<BTreeMap<&'static str, List>>>);
 
@@ -39,13 +39,15 @@ impl fmt::Debug for RevocationLists {
 }
 
 impl RevocationLists {
-    /// No lists.
+    /// Creates an empty set of lists.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes a list, as AMD publishes it (DER), if it is genuine, good now, and not older than what is there.
-    /// Returns whether it was news.
+    /// Adds a DER-encoded list and returns whether it is newer than the stored one.
+    ///
+    /// Fails if the list is not signed by AMD, is not valid at `now` or is older than the stored
+    /// list.
     pub fn add(&self, list: &[u8], now: DateTime<Utc>) -> Result<bool, Refusal> {
         let content = read(list)?;
         let issuer = content.issuer();
@@ -72,8 +74,8 @@ impl RevocationLists {
         Ok(true)
     }
 
-    /// Whether the authority for these processors is good, and until when that is known.
-    pub(super) fn judge(
+    /// Checks that the product's authority is not revoked, and returns when the list expires.
+    pub(super) fn validate(
         &self,
         product: Product,
         now: DateTime<Utc>,
@@ -82,7 +84,7 @@ impl RevocationLists {
         let missing = || Refusal::NoCollateral(product.name().to_owned());
         let list = lists.get(product.name()).ok_or_else(missing)?;
         let authority = product.authority().ok_or(Refusal::QuoteIssuer)?;
-        list.judge(authority, now)
+        list.validate(authority, now)
     }
 }
 
@@ -90,12 +92,12 @@ fn read(list: &[u8]) -> Result<RevocationList, Refusal> {
     if list.len() > MAX_LIST {
         return Err(Refusal::TooLarge(list.len()));
     }
-    let malformed = || Refusal::Malformed("it is no list of revocations (DER)".to_owned());
+    let malformed = || Refusal::Malformed("not a DER certificate revocation list".to_owned());
     RevocationList::read(list).ok_or_else(malformed)
 }
 
 impl List {
-    /// Takes a list that this root has signed.
+    /// Checks that the list is signed by `root` and valid at `now`.
     fn check(
         content: RevocationList,
         root: &Certificate,
@@ -104,7 +106,7 @@ impl List {
         if !content.is_signed_by(root, &RSA_PSS_2048_8192_SHA384) {
             return Err(Refusal::CollateralSignature("revocations of authorities"));
         }
-        let without_end = || Refusal::Malformed("the list of revocations has no end".to_owned());
+        let without_end = || Refusal::Malformed("the revocation list has no expiry time".to_owned());
         let list = Self {
             starts: content.starts(),
             ends: content.ends().ok_or_else(without_end)?,
@@ -125,7 +127,7 @@ impl List {
         Ok(())
     }
 
-    fn judge(&self, authority: &Certificate, now: DateTime<Utc>) -> Result<DateTime<Utc>, Refusal> {
+    fn validate(&self, authority: &Certificate, now: DateTime<Utc>) -> Result<DateTime<Utc>, Refusal> {
         self.check_time(now)?;
         if self.content.revokes(authority) {
             return Err(Refusal::AuthorityRevoked);
@@ -147,32 +149,32 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn judge(list: &[u8], now: &str) -> Result<DateTime<Utc>, Refusal> {
+    fn validate(list: &[u8], now: &str) -> Result<DateTime<Utc>, Refusal> {
         let (root, authority) = (Certificate::read(ROOT), Certificate::read(AUTHORITY));
         let list = List::check(read(list)?, &root.unwrap(), at(now))?;
-        list.judge(&authority.unwrap(), at(now))
+        list.validate(&authority.unwrap(), at(now))
     }
 
     #[test]
     fn a_list_says_which_authorities_are_good_for_as_long_as_it_is_valid() {
         let (now, end) = ("2026-06-01T00:00:00Z", at("2027-01-01T00:00:00Z"));
-        assert_eq!(judge(EMPTY, now), Ok(end));
-        assert_eq!(judge(REVOKED, now), Err(Refusal::AuthorityRevoked));
-        let late = judge(EMPTY, "2027-01-01T00:00:01Z");
+        assert_eq!(validate(EMPTY, now), Ok(end));
+        assert_eq!(validate(REVOKED, now), Err(Refusal::AuthorityRevoked));
+        let late = validate(EMPTY, "2027-01-01T00:00:01Z");
         assert_eq!(late, Err(Refusal::CollateralExpired(end)));
-        let early = judge(EMPTY, "2025-12-31T23:59:59Z");
+        let early = validate(EMPTY, "2025-12-31T23:59:59Z");
         assert!(matches!(early, Err(Refusal::CollateralFromTheFuture(_))));
     }
 
     #[test]
     fn changed_lists_and_those_of_others_are_refused() {
-        // What is signed has its length in its third byte; the list's own header comes before it.
+        // The signed part follows the 4-byte outer header and holds its length in its third byte.
         let signed = 4..4 + 3 + usize::from(REVOKED[6]);
         for bit in 8 * signed.start..8 * signed.end {
             let mut changed = REVOKED.to_vec();
             changed[bit / 8] ^= 1 << (bit % 8);
-            let judged = judge(&changed, "2026-06-01T00:00:00Z");
-            assert!(judged.is_err(), "bit {bit}");
+            let result = validate(&changed, "2026-06-01T00:00:00Z");
+            assert!(result.is_err(), "bit {bit}");
         }
         let lists = RevocationLists::new();
         let refused = lists.add(EMPTY, at("2026-06-01T00:00:00Z"));
@@ -181,7 +183,7 @@ mod tests {
             lists.add(b"", Utc::now()),
             Err(Refusal::Malformed(_))
         ));
-        let missing = lists.judge(Product::Milan, Utc::now());
+        let missing = lists.validate(Product::Milan, Utc::now());
         assert_eq!(missing, Err(Refusal::NoCollateral("Milan".into())));
     }
 }

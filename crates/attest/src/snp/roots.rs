@@ -1,11 +1,11 @@
-//! [`Product`]: AMD's processors, each kind with a root of its own.
+//! [`Product`]: AMD's product lines and their root certificates.
 
 use {
     super::Firmware, crate::chain::Certificate, ring::signature::RSA_PSS_2048_8192_SHA384,
     std::sync::OnceLock,
 };
 
-/// Processors that can protect guests.
+/// An AMD product line that supports SEV-SNP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Product {
@@ -20,7 +20,7 @@ pub enum Product {
 impl Product {
     pub(super) const ALL: [Self; 3] = [Self::Milan, Self::Genoa, Self::Turin];
 
-    /// As AMD's key service names it.
+    /// Returns the product name that AMD's key service uses.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Milan => "Milan",
@@ -29,12 +29,12 @@ impl Product {
         }
     }
 
-    /// The certificate that certifies processors, which the root has certified.
+    /// Returns the intermediate certificate (ASK), which signs processor certificates.
     pub(super) fn authority(self) -> Option<&'static Certificate> {
         self.chain().map(|(_, authority)| authority)
     }
 
-    /// Whoever has certified the authority.
+    /// Returns the root certificate (ARK).
     pub(super) fn root(self) -> Option<&'static Certificate> {
         self.chain().map(|(root, _)| root)
     }
@@ -56,7 +56,7 @@ impl Product {
                 include_bytes!("turin-ask.der"),
             ),
         };
-        // Checked once: neither changes while the program runs.
+        // The certificates are embedded, so verify them only once.
         let check = || {
             let (root, authority) = (Certificate::read(root)?, Certificate::read(authority)?);
             let algorithm = &RSA_PSS_2048_8192_SHA384;
@@ -67,7 +67,7 @@ impl Product {
         CHECKED[self as usize].get_or_init(check).as_ref()
     }
 
-    /// Versions as a report packs them.
+    /// Unpacks a report's TCB version field, whose layout depends on the product line.
     pub(super) const fn firmware(self, packed: [u8; 8]) -> Firmware {
         let [bootloader, tee, snp] = match self {
             Self::Milan | Self::Genoa => [packed[0], packed[1], packed[6]],

@@ -1,4 +1,4 @@
-//! [`verify`]: whether a report comes from a genuine processor that is in order.
+//! [`verify`]: checks a report's certificate chain, signature and security requirements.
 
 use {
     super::{Firmware, Product, Report, Requirements},
@@ -8,32 +8,32 @@ use {
     x509_cert::der::Decode,
 };
 
-/// Under this, AMD's certificates say which firmware a key is for.
+/// OID prefix of the certificate extensions that hold the firmware versions.
 const FIRMWARE: &str = "1.3.6.1.4.1.3704.1.3";
-/// Under this, they say which processor has the key.
+/// OID of the certificate extension that holds the processor id.
 const PROCESSOR: &str = "1.3.6.1.4.1.3704.1.4";
 
-/// What is certain about a guest whose report was accepted.
+/// The verified claims of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Claims {
-    /// The memory with which the guest was started.
+    /// The measurement of the guest's initial memory.
     pub measurement: [u8; 48],
-    /// What the host has said when it started the guest. It is the host's word.
+    /// Data that the host chooses freely at launch.
     pub host_data: [u8; 32],
-    /// What the guest has asked the processor to sign.
+    /// The data that the guest asked the processor to sign.
     pub report_data: [u8; 64],
-    /// The kind of processor.
+    /// The processor's product line.
     pub product: Product,
-    /// The processor's own id, in hexadecimal digits.
+    /// The processor's unique id, in hexadecimal.
     pub processor: String,
-    /// The firmware that the processor vouches for.
+    /// The processor's attested firmware versions.
     pub firmware: Firmware,
 }
 
-/// Whether a report comes from a genuine processor that meets the requirements.
+/// Verifies that a report comes from a genuine processor and meets `requirements`.
 ///
-/// A pure function: it opens no connection and reads no clock. The same input gives the same answer.
+/// This function is deterministic: it does no I/O and reads no clock.
 pub fn verify(
     report: &Report,
     now: DateTime<Utc>,
@@ -49,13 +49,13 @@ pub fn verify(
     let key = UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, certificate.key());
     let verdict = key.verify(report.signed(), &signature);
     verdict.map_err(|_| Refusal::Signature)?;
-    // The key belongs to one processor with one state of its firmware.
+    // The key is specific to one processor and firmware version. Both must match the report.
     let firmware = report.firmware(product);
     if firmware_of(&certificate) != Some(firmware) {
         return Err(Refusal::OtherProcessor("firmware"));
     }
     let processor = certificate.extension(PROCESSOR).unwrap_or_default();
-    // Newer processors have a shorter id, and zeros after it.
+    // Newer processors have a shorter id, which the report pads with zeros.
     let (id, rest) = report
         .processor()
         .split_at_checked(processor.len())
@@ -77,7 +77,7 @@ pub fn verify(
     })
 }
 
-/// Which of AMD's authorities has certified the processor.
+/// Finds the product line whose authority signed the certificate.
 fn product_of(certificate: &Certificate) -> Result<Product, Refusal> {
     let has_certified = |product: &Product| {
         let authority = product.authority();
@@ -87,7 +87,7 @@ fn product_of(certificate: &Certificate) -> Result<Product, Refusal> {
     found.ok_or(Refusal::QuoteIssuer)
 }
 
-/// The firmware that the certificate's key is for.
+/// Reads the firmware versions from the certificate's extensions.
 fn firmware_of(certificate: &Certificate) -> Option<Firmware> {
     let version = |part: u8| {
         let value = certificate.extension(&format!("{FIRMWARE}.{part}"))?;

@@ -1,4 +1,4 @@
-//! [`TrustAnchor`]: whose word counts.
+//! [`TrustAnchor`]: the trusted root certificate.
 
 use {
     crate::{Refusal, chain::Certificate},
@@ -8,13 +8,13 @@ use {
 /// Intel's root for provisioning certificates, which vouches for every genuine processor.
 const INTEL: &[u8] = include_bytes!("intel_root.der");
 
-/// The root certificate to which all evidence and collateral must lead.
+/// The root certificate to which all evidence and collateral must chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum TrustAnchor {
-    /// Intel's root. Only genuine processors lead to it.
+    /// Intel's root certificate. Only genuine processors chain to it.
     #[default]
     Intel,
-    /// A root for tests, as a certificate in DER form. **Whoever has its key can forge any evidence.**
+    /// A DER-encoded root certificate for tests. **Anyone with its key can forge evidence.**
     Test(Vec<u8>),
 }
 
@@ -28,10 +28,11 @@ impl TrustAnchor {
 
     pub(crate) fn certificate(&self) -> Result<Certificate, Refusal> {
         Certificate::read(self.der())
-            .ok_or_else(|| Refusal::Malformed("the trust anchor is no certificate".into()))
+            .ok_or_else(|| Refusal::Malformed("the trust anchor is not a valid certificate".into()))
     }
 
-    /// Tells anchors apart, so that what trusts a test root is never taken for what trusts Intel's.
+    /// Returns a hash of the root certificate, which distinguishes policies that trust a test root
+    /// from policies that trust Intel.
     pub fn fingerprint(&self) -> Digest {
         Digest::from_parts(&[self.der()])
     }

@@ -1,8 +1,8 @@
-//! Predicts RTMR1 and RTMR2: what a host that loads the kernel directly makes a guest measure.
+//! Predicts RTMR1 and RTMR2 for a guest started by direct kernel boot.
 //!
-//! The firmware measures the kernel as a signed program for it would be (Authenticode), then the command line
-//! and the initial file system. What exactly it sees depends on the host's QEMU and on the firmware, so there
-//! is a [`HostProfile`] for each pair whose events are known.
+//! The firmware measures the kernel's Authenticode hash, then the command line and the initramfs.
+//! The exact events depend on the versions of QEMU and the firmware, so each supported combination
+//! has a [`HostProfile`].
 
 use {
     super::Measurement,
@@ -10,13 +10,13 @@ use {
     ring::digest::{Context, SHA384},
 };
 
-/// Largest kernel that is read, in bytes.
+/// Maximum kernel size in bytes.
 pub const MAX_KERNEL: usize = 256 << 20;
 
-/// A host and a firmware whose events are known.
+/// A combination of QEMU and firmware versions whose boot events are known.
 ///
-/// QEMU before 10.2 changes the kernel's header before the guest measures it, depending on the size of memory
-/// and of the initial file system. There is no profile for it.
+/// QEMU before 10.2 is not supported. It patches the kernel's header before measurement, with
+/// values that depend on the sizes of memory and of the initramfs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HostProfile {
@@ -26,16 +26,16 @@ pub enum HostProfile {
     Qemu10Ovmf2026,
 }
 
-/// What a guest has measured when its kernel takes over.
+/// A guest's measurements at the time the firmware hands control to the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boot {
-    /// The kernel.
+    /// The measurement of the kernel.
     pub rtmr1: Measurement,
-    /// The command line and the initial file system.
+    /// The measurement of the command line and the initramfs.
     pub rtmr2: Measurement,
 }
 
-/// What RTMR1 and RTMR2 are after a guest has started with these files.
+/// Predicts RTMR1 and RTMR2 for a guest booted with this kernel, command line and initramfs.
 pub fn predict_boot(
     kernel: &[u8],
     command_line: &str,
@@ -78,21 +78,21 @@ fn u16_at(file: &[u8], at: usize) -> Option<usize> {
     Some(u16::from_le_bytes(*piece).into())
 }
 
-/// The digest by which firmware knows a program: everything but its checksum and its signatures (Windows
-/// Authenticode Portable Executable Signature Format, "Calculating the PE Image Hash").
+/// Computes the Authenticode hash of a PE image, which excludes the checksum and signatures
+/// (Windows Authenticode Portable Executable Signature Format, "Calculating the PE Image Hash").
 fn program_digest(file: &[u8]) -> Result<Measurement, Refusal> {
     let pieces = (file.len() <= MAX_KERNEL)
         .then(|| measured_pieces(file))
         .flatten();
     let pieces = pieces
-        .ok_or_else(|| Refusal::Malformed("the kernel is no program for EFI firmware".into()))?;
+        .ok_or_else(|| Refusal::Malformed("the kernel is not an EFI executable".into()))?;
     let mut hash = Context::new(&SHA384);
     for piece in pieces {
         hash.update(piece);
     }
     let digest = hash.finish();
     Ok(Measurement::new(
-        digest.as_ref().try_into().expect("it has 48 bytes"),
+        digest.as_ref().try_into().expect("SHA-384 has 48 bytes"),
     ))
 }
 
@@ -133,7 +133,7 @@ fn measured_pieces(file: &[u8]) -> Option<Vec<&[u8]>> {
         pieces.push(file.get(start..start.checked_add(length)?)?);
         measured = measured.checked_add(length)?;
     }
-    // What follows the sections, without the signatures at the end.
+    // Include any data between the last section and the trailing signatures.
     let end = file.len().checked_sub(signature_bytes)?;
     if measured < end {
         pieces.push(file.get(measured..end)?);

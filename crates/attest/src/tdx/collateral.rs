@@ -1,4 +1,4 @@
-//! [`Collateral`]: what Intel has published about one family of processors.
+//! [`Collateral`]: Intel's signed verification data for one processor family.
 
 use {
     super::TrustAnchor,
@@ -12,28 +12,28 @@ use {
     ring::signature::{ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_FIXED, UnparsedPublicKey},
 };
 
-/// Longest collateral that is read, in bytes. Real collateral has up to 25,000.
+/// Maximum collateral size in bytes. Real collateral has up to 25,000 bytes.
 pub const MAX_COLLATERAL: usize = 256 << 10;
 
-/// What Intel has published about one family of processors: which firmware is up to date, which
-/// quoting enclave is genuine, and which certificates are revoked.
+/// Intel's verification data for one processor family: the status of each firmware version (TCB
+/// info), the quoting enclave's identity and the revocation lists.
 ///
-/// Every part is signed and good for about a month. Where it comes from therefore does not matter: it
-/// can be fetched with Intel's tools, copied between machines and handed on by peers.
+/// Every part is signed and valid for about a month, so the source need not be trusted. Collateral
+/// can be fetched with Intel's tools, copied between machines or forwarded by peers.
 #[derive(Clone, Debug)]
 pub struct Collateral {
     source: QuoteCollateralV3,
     tcb_info: TcbInfo,
     identity: QeIdentity,
     family: [u8; 6],
-    /// The name of who certifies the processors that the revocation list is about.
+    /// DER-encoded name of the authority that issued the processor revocation list.
     authority: Vec<u8>,
     starts: DateTime<Utc>,
     ends: DateTime<Utc>,
     numbers: Numbers,
 }
 
-/// Numbers that grow with what Intel publishes.
+/// Version numbers of the parts of collateral, used to detect rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Numbers {
     pub(super) levels: u64,
@@ -49,17 +49,17 @@ fn malformed(what: impl Into<String>) -> Refusal {
 fn time(text: &str) -> Result<DateTime<Utc>, Refusal> {
     let time = DateTime::parse_from_rfc3339(text);
     Ok(time
-        .map_err(|_| malformed("the collateral has a date that is none"))?
+        .map_err(|_| malformed("the collateral has an invalid date"))?
         .to_utc())
 }
 
 impl Collateral {
-    /// Reads collateral in the JSON form that Intel's tools and `dcap-qvl` write: the eight parts by
-    /// name, with binary ones in hexadecimal digits.
+    /// Parses collateral in the JSON format of Intel's tools and `dcap-qvl`: an object with one
+    /// field per part, and binary parts in hexadecimal.
     pub fn from_json(json: &[u8]) -> Result<Self, Refusal> {
         if json.len() > MAX_COLLATERAL {
             return Err(malformed(format!(
-                "the collateral has {} bytes, and may have {MAX_COLLATERAL}",
+                "the collateral has {} bytes; the limit is {MAX_COLLATERAL}",
                 json.len()
             )));
         }
@@ -69,12 +69,12 @@ impl Collateral {
     }
 
     pub(crate) fn new(mut source: QuoteCollateralV3) -> Result<Self, Refusal> {
-        // Each quote brings its own.
+        // Each quote carries its own certificate chain.
         source.pck_certificate_chain = None;
         let tcb_info: TcbInfo = serde_json::from_str(&source.tcb_info)
-            .map_err(|why| malformed(format!("the collateral's levels cannot be read: {why}")))?;
+            .map_err(|why| malformed(format!("invalid TCB info in the collateral: {why}")))?;
         let identity: QeIdentity = serde_json::from_str(&source.qe_identity)
-            .map_err(|why| malformed(format!("the collateral's enclave cannot be read: {why}")))?;
+            .map_err(|why| malformed(format!("invalid enclave identity in the collateral: {why}")))?;
         let list = |der: &[u8]| {
             RevocationList::read(der).ok_or_else(|| malformed("a revocation list cannot be read"))
         };
@@ -113,27 +113,27 @@ impl Collateral {
         })
     }
 
-    /// The same JSON that [`Collateral::from_json`] reads.
+    /// Serializes the collateral in the format that [`Collateral::from_json`] reads.
     pub fn to_json(&self) -> String {
         serde_json::to_string(&self.source).expect("text and bytes can always be written")
     }
 
-    /// The family of processors that it is about (FMSPC), in hexadecimal digits.
+    /// Returns the processor family (FMSPC), in hexadecimal.
     pub fn family(&self) -> String {
         hex::encode(self.family)
     }
 
-    /// From when on all parts of it are good.
+    /// Returns the time from which all parts are valid.
     pub const fn starts(&self) -> DateTime<Utc> {
         self.starts
     }
 
-    /// Until when all parts of it are good. Newer collateral must have come by then.
+    /// Returns when the first part expires. Refresh the collateral before then.
     pub const fn ends(&self) -> DateTime<Utc> {
         self.ends
     }
 
-    /// The same for equal collateral.
+    /// Returns a hash of the collateral.
     pub fn digest(&self) -> Digest {
         Digest::from_parts(&[self.to_json()])
     }
@@ -158,7 +158,7 @@ impl Collateral {
         &self.identity
     }
 
-    /// Whether it is good at this time.
+    /// Checks that the collateral is valid at `now`.
     pub(super) fn check_time(&self, now: DateTime<Utc>) -> Result<(), Refusal> {
         if now < self.starts {
             return Err(Refusal::CollateralFromTheFuture(self.starts));
@@ -169,7 +169,7 @@ impl Collateral {
         Ok(())
     }
 
-    /// Whether every part was signed by somebody whom the trust anchor has certified.
+    /// Checks that the signature of every part chains to the trust anchor.
     pub(super) fn check_signatures(&self, anchor: &TrustAnchor) -> Result<(), Refusal> {
         let root = anchor.certificate()?;
         let signer = |chain: &str| {

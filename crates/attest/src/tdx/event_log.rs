@@ -1,4 +1,4 @@
-//! [`EventLog`]: what a guest has measured while it started, one event after the other.
+//! [`EventLog`]: parses and replays a guest's measured boot events.
 
 use {
     super::Measurement,
@@ -7,42 +7,43 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Longest log that is read, in bytes. Firmware reserves 64 KiB.
+/// Maximum event log size in bytes. The firmware reserves 64 KiB.
 pub const MAX_EVENT_LOG: usize = 1 << 20;
 
-/// Marks events that are for information only and extend nothing.
+/// Type of informational events, which extend no register.
 const NO_ACTION: u32 = 3;
-/// SHA-384, in the registry of the Trusted Computing Group.
+/// The Trusted Computing Group's algorithm id for SHA-384.
 const SHA_384: u16 = 0x0c;
-/// Where the firmware has used up its log.
+/// Filler that marks the unused space after the last event.
 const UNUSED: u32 = u32::MAX;
 
-/// Something that was measured.
+/// One measured boot event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Which of RTMR0 to RTMR3 it went into.
+    /// The index of the extended register, RTMR0 to RTMR3.
     #[serde(rename = "imr")]
     pub register: u8,
-    /// What kind of event it was, as the Trusted Computing Group numbers them.
+    /// The event type, as defined by the Trusted Computing Group.
     #[serde(rename = "type")]
     pub kind: u32,
-    /// What the register was extended with.
+    /// The digest with which the register was extended.
     pub digest: Measurement,
-    /// What the firmware says about it. Nothing proves this but the digest, and only for some kinds.
+    /// The firmware's description of the event. It is unverified, and the digest covers it only for
+    /// some event types.
     #[serde(skip)]
     pub data: Vec<u8>,
 }
 
-/// What a guest has measured while it started.
+/// The events that a guest measured during boot.
 ///
-/// The log itself is not signed. It is genuine if its [replay](EventLog::replay) gives the registers of a
-/// verified quote; then each digest in it can be judged by itself.
+/// The log is not signed. If its [replay](EventLog::replay) matches the registers of a verified
+/// quote, its digests are authentic and can be checked individually.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventLog {
     events: Vec<Event>,
 }
 
-/// Reads numbers and pieces off the front.
+/// Reads little-endian integers and byte strings from the front of a slice.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
@@ -77,7 +78,7 @@ fn malformed(what: &str) -> Refusal {
 }
 
 fn too_short() -> Refusal {
-    malformed("it ends within an event")
+    malformed("truncated event")
 }
 
 impl EventLog {
@@ -85,7 +86,7 @@ impl EventLog {
     /// (`/sys/firmware/acpi/tables/data/CCEL`).
     pub fn from_ccel(table: &[u8]) -> Result<Self, Refusal> {
         if table.len() > MAX_EVENT_LOG {
-            return Err(malformed("it is too long"));
+            return Err(malformed("too long"));
         }
         let mut cursor = Cursor(table);
         let sizes = read_header(&mut cursor)?;
@@ -110,9 +111,9 @@ impl EventLog {
             if kind == NO_ACTION {
                 continue;
             }
-            // Number 0 is MRTD, which nothing extends.
+            // Index 0 is MRTD, which events cannot extend.
             let register = register.checked_sub(1).filter(|register| *register < 4);
-            let register = register.ok_or_else(|| malformed("an event is for no register"))?;
+            let register = register.ok_or_else(|| malformed("an event has an invalid register index"))?;
             events.push(Event {
                 register: register as u8,
                 kind,
@@ -123,15 +124,16 @@ impl EventLog {
         Ok(Self { events })
     }
 
-    /// Reads a list of events in JSON: `imr` (0 to 3), `type` and `digest`. Other fields are passed over.
+    /// Parses a JSON array of events with the fields `imr` (0 to 3), `type` and `digest`. Other
+    /// fields are ignored.
     pub fn from_json(json: &[u8]) -> Result<Self, Refusal> {
         if json.len() > MAX_EVENT_LOG {
-            return Err(malformed("it is too long"));
+            return Err(malformed("too long"));
         }
         let events: Vec<Event> =
             serde_json::from_slice(json).map_err(|why| malformed(&why.to_string()))?;
         if events.iter().any(|event| event.register >= 4) {
-            return Err(malformed("an event is for no register"));
+            return Err(malformed("an event has an invalid register index"));
         }
         Ok(Self { events })
     }
@@ -141,7 +143,7 @@ impl EventLog {
         &self.events
     }
 
-    /// What RTMR0 to RTMR3 hold if these events, and no others, have happened.
+    /// Computes the values of RTMR0 to RTMR3 that result from these events.
     pub fn replay(&self) -> [Measurement; 4] {
         let mut registers = [Measurement::new([0; 48]); 4];
         for event in &self.events {
@@ -153,7 +155,7 @@ impl EventLog {
 }
 
 impl Measurement {
-    /// What a register holds after it was extended with a digest.
+    /// Returns the value of this register after extending it with `digest`.
     #[must_use]
     pub fn extended(&self, digest: Self) -> Self {
         let mut context = Context::new(&SHA384);
@@ -164,27 +166,28 @@ impl Measurement {
                 .finish()
                 .as_ref()
                 .try_into()
-                .expect("it has 48 bytes"),
+                .expect("SHA-384 has 48 bytes"),
         )
     }
 
-    /// The digest of these bytes.
+    /// Returns the SHA-384 digest of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
         let digest = ring::digest::digest(&SHA384, bytes);
-        Self::new(digest.as_ref().try_into().expect("it has 48 bytes"))
+        Self::new(digest.as_ref().try_into().expect("SHA-384 has 48 bytes"))
     }
 }
 
-/// The first event is of an older form. It says how long the digests of the others are.
+/// Reads the first event, which uses the legacy format. Returns the pairs of algorithm id and
+/// digest size that it declares.
 fn read_header(cursor: &mut Cursor<'_>) -> Result<Vec<(u16, u16)>, Refusal> {
     let _register = cursor.u32()?;
     let kind = cursor.u32()?;
     let _sha1 = cursor.take(20)?;
     let mut header = Cursor(cursor.piece()?);
     if kind != NO_ACTION || header.take(16)? != b"Spec ID Event03\0" {
-        return Err(malformed("it does not start with its version"));
+        return Err(malformed("missing Spec ID header"));
     }
-    // The class of the platform, the version, and the size of a word.
+    // Skip the platform class, the version and the word size.
     let _ = header.take(8)?;
     let count = header.u32()?;
     let mut sizes = Vec::new();

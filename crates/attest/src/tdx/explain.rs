@@ -1,8 +1,8 @@
-//! Why a quote was refused.
+//! Diagnoses why a quote was rejected.
 //!
-//! The verifier answers with a text that may change with its version. Once it has refused, this goes
-//! through the same chain of signatures to find the first link that does not hold. It never accepts
-//! anything: if it finds no fault, the refusal stands, with the verifier's text as its reason.
+//! `dcap-qvl` reports errors as text that may change between versions. To obtain a typed refusal,
+//! this module repeats the checks and reports the first that fails. It never accepts a quote: if
+//! all its checks pass, the refusal carries the original error text.
 
 use {
     super::{Collateral, Quote, Requirements, TrustAnchor, signatures::is_signed},
@@ -53,7 +53,7 @@ fn find_fault(
     let signatures = quote.signatures();
     check_enclave(&signatures, &certificates[0], collateral)?;
     let processor = parse_pck_extension(certificates[0].der())
-        .map_err(|_| Refusal::Malformed("the processor's certificate lacks its data".into()))?;
+        .map_err(|_| Refusal::Malformed("invalid SGX extension in the certificate".into()))?;
     check_levels(quote, &processor, collateral)?;
     Requirements::DEFAULT.check_guest(quote)
 }
@@ -96,7 +96,8 @@ fn check_certificates(
     Ok(())
 }
 
-/// Whether the processor vouches for the enclave that has made the quote, and Intel knows the enclave.
+/// Checks that the processor signed the quoting enclave's report, and that the enclave matches
+/// Intel's published identity.
 fn check_enclave(
     signatures: &AuthDataV3,
     processor: &Certificate,
@@ -110,17 +111,17 @@ fn check_enclave(
     let mut named = signatures.ecdsa_attestation_key.to_vec();
     named.extend_from_slice(&signatures.qe_auth_data.data);
     if digest(&SHA256, &named).as_ref() != &enclave.report_data[..32] {
-        return Err(Refusal::QuotingEnclave("it has another key"));
+        return Err(Refusal::QuotingEnclave("attestation key mismatch"));
     }
     let known = collateral.identity();
     let signer = enclave.mr_signer == known.mrsigner && enclave.isv_prod_id == known.isvprodid;
     if !signer {
-        return Err(Refusal::QuotingEnclave("it has another signer"));
+        return Err(Refusal::QuotingEnclave("signer mismatch"));
     }
     let pairs = enclave.attributes.iter().zip(known.attributes);
     let mut masked = pairs.zip(known.attributes_mask);
     if !masked.all(|((have, wanted), mask)| have & mask == wanted & mask) {
-        return Err(Refusal::QuotingEnclave("it has other attributes"));
+        return Err(Refusal::QuotingEnclave("attribute mismatch"));
     }
     let mut levels = known.tcb_levels.iter();
     if !levels.any(|level| enclave.isv_svn >= level.tcb.isvsvn) {
@@ -129,7 +130,8 @@ fn check_enclave(
     Ok(())
 }
 
-/// Whether the key in the quote has signed it. That alone means nothing: everybody can make such a key.
+/// Checks the quote's signature against the key embedded in the quote. This alone does not prove
+/// authenticity, because anyone can generate such a key.
 pub(super) fn check_signature(quote: &Quote) -> Result<(), Refusal> {
     let signatures = quote.signatures();
     let mut key = [4; 65];
@@ -138,7 +140,7 @@ pub(super) fn check_signature(quote: &Quote) -> Result<(), Refusal> {
     is_signed.then_some(()).ok_or(Refusal::Signature)
 }
 
-/// Whether Intel lists the state that the processor is in.
+/// Checks that Intel lists the processor's firmware versions and has not revoked them.
 fn check_levels(
     quote: &Quote,
     processor: &PckExtension,

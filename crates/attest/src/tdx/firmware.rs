@@ -1,7 +1,7 @@
 //! Predicts MRTD from a firmware image.
 //!
-//! The firmware describes itself: a table near its end leads to the metadata, which list the sections
-//! that are loaded before the guest starts (TDX Virtual Firmware Design Guide, section 11).
+//! A table near the end of the image points to metadata listing the sections that the host loads
+//! before the guest starts (TDX Virtual Firmware Design Guide, section 11).
 
 use {
     super::Measurement,
@@ -9,32 +9,32 @@ use {
     ring::digest::{Context, SHA384},
 };
 
-/// Largest firmware that is read, in bytes. Real images have 2 to 4 MiB.
+/// Maximum firmware size in bytes. Real images have 2 to 4 MiB.
 pub const MAX_FIRMWARE: usize = 64 << 20;
-/// Most memory that the sections of a firmware may cover together, in bytes.
+/// Maximum total memory size of the firmware's sections, in bytes.
 const MAX_MEMORY: u64 = 256 << 20;
 const MAX_SECTIONS: usize = 64;
 
 const PAGE: u64 = 4096;
 const CHUNK: usize = 256;
 
-/// Ends the table of what the firmware says about itself: 96b582de-1fb2-45f7-baea-a366c55a082d.
+/// GUID of the table's footer: 96b582de-1fb2-45f7-baea-a366c55a082d.
 const TABLE: [u8; 16] = [
     0xde, 0x82, 0xb5, 0x96, 0xb2, 0x1f, 0xf7, 0x45, 0xba, 0xea, 0xa3, 0x66, 0xc5, 0x5a, 0x08, 0x2d,
 ];
-/// Names the entry that leads to the metadata: e47a6535-984a-4798-865e-4685a7bf8ec2.
+/// GUID of the entry that points to the metadata: e47a6535-984a-4798-865e-4685a7bf8ec2.
 const METADATA: [u8; 16] = [
     0x35, 0x65, 0x7a, 0xe4, 0x4a, 0x98, 0x98, 0x47, 0x86, 0x5e, 0x46, 0x85, 0xa7, 0xbf, 0x8e, 0xc2,
 ];
-/// How far before the end of the image the table ends.
+/// Distance in bytes from the end of the table to the end of the image.
 const TABLE_END: usize = 0x20;
 
-/// The content of the section is measured, too.
+/// Section attribute: the content is measured as well as the page addresses.
 const EXTENDS: u32 = 1;
-/// The section is added after the guest has started, and not measured.
+/// Section attribute: the pages are added after launch and are not measured.
 const ADDED_LATER: u32 = 2;
 
-/// In which order the host loads the firmware. MRTD depends on it.
+/// The order in which the host adds and measures firmware pages, which affects MRTD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageOrder {
     /// Each page is added and measured before the next: Linux 6.16 and newer.
@@ -64,27 +64,27 @@ fn long_number(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*piece))
 }
 
-/// What MRTD is after a host has loaded this firmware.
+/// Predicts the MRTD of a guest launched with `firmware`.
 pub fn predict_mrtd(firmware: &[u8], order: PageOrder) -> Result<Measurement, Refusal> {
     if firmware.len() > MAX_FIRMWARE {
-        return Err(malformed("it is too large"));
+        return Err(malformed("the image is too large"));
     }
     let metadata = find_metadata(firmware)
-        .ok_or_else(|| malformed("it was not built for TDX, as it has no metadata"))?;
+        .ok_or_else(|| malformed("not built for TDX (no TDX metadata found)"))?;
     let mut hash = Context::new(&SHA384);
     for section in read_sections(firmware, metadata)? {
         section.measure(&mut hash, order);
     }
     let digest = hash.finish();
     Ok(Measurement::new(
-        digest.as_ref().try_into().expect("it has 48 bytes"),
+        digest.as_ref().try_into().expect("SHA-384 has 48 bytes"),
     ))
 }
 
-/// Where the metadata start.
+/// Returns the offset of the TDX metadata in the image.
 fn find_metadata(firmware: &[u8]) -> Option<usize> {
     let mut end = firmware.len().checked_sub(TABLE_END)?;
-    // Each entry is read from its end: its name, its length, its content.
+    // Entries are read backwards: GUID, then length, then content.
     let entry = |end: usize| {
         let name = firmware.get(end.checked_sub(16)?..end)?;
         let length = firmware.get(end.checked_sub(18)?..end - 16)?;
@@ -112,11 +112,11 @@ fn read_sections(firmware: &[u8], metadata: usize) -> Result<Vec<Section<'_>>, R
     let metadata = firmware.get(metadata..).unwrap_or_default();
     let count = number(metadata, 12).unwrap_or_default() as usize;
     if !metadata.starts_with(b"TDVF") || number(metadata, 8) != Some(1) || count > MAX_SECTIONS {
-        return Err(malformed("its metadata are of an unknown form"));
+        return Err(malformed("unsupported metadata format"));
     }
     let sections = (0..count).map(|index| read_section(firmware, metadata, 16 + 32 * index));
     let sections: Option<Vec<_>> = sections.collect();
-    let sections = sections.ok_or_else(|| malformed("its metadata name what is not there"))?;
+    let sections = sections.ok_or_else(|| malformed("invalid section in the metadata"))?;
     let pages = sections.iter().map(|section| section.pages);
     if pages.fold(0, u64::saturating_add) > MAX_MEMORY / PAGE {
         return Err(malformed("its sections cover too much memory"));
@@ -158,7 +158,7 @@ impl Section<'_> {
         }
     }
 
-    /// Measures the content of a page. What the image does not have is zero.
+    /// Measures the content of a page, padded with zeros beyond the section's data.
     fn extend(&self, hash: &mut Context, page: u64) {
         for offset in (page * PAGE..(page + 1) * PAGE).step_by(CHUNK) {
             note(hash, b"MR.EXTEND", self.address + offset);
@@ -171,7 +171,7 @@ impl Section<'_> {
     }
 }
 
-/// What the TDX module hashes for each of its operations: its name and the address.
+/// Hashes an operation's name and address in the same way as the TDX module.
 fn note(hash: &mut Context, operation: &[u8], address: u64) {
     let mut block = [0; 128];
     block[..operation.len()].copy_from_slice(operation);

@@ -8,18 +8,20 @@ use {
     serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _},
 };
 
-/// One register of a guest: a SHA-384 digest.
+/// The value of a measurement register: a SHA-384 digest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Measurement([u8; 48]);
 
 impl Measurement {
-    /// The digest with these bytes.
+    /// Creates a measurement from the bytes of its digest.
     pub const fn new(bytes: [u8; 48]) -> Self {
         Self(bytes)
     }
 
-    /// Reads 96 hexadecimal digits. Anything else panics, at compile time in a `const`. To read text
-    /// that is not part of the program, use [`str::parse`].
+    /// Parses 96 hexadecimal digits.
+    ///
+    /// Panics on other input, or fails to compile in a `const`. Use [`str::parse`] for run-time
+    /// input.
     pub const fn hex(input: &str) -> Self {
         const fn digit(digit: u8) -> u8 {
             match digit {
@@ -40,7 +42,7 @@ impl Measurement {
         Self(bytes)
     }
 
-    /// The digest.
+    /// Returns the bytes of the digest.
     pub const fn as_bytes(&self) -> &[u8; 48] {
         &self.0
     }
@@ -87,11 +89,11 @@ impl<'de> Deserialize<'de> for Measurement {
     }
 }
 
-/// Whatever names a measurement in a program: the digest, its bytes, or its hexadecimal digits.
+/// Conversion of bytes or a hexadecimal string into a measurement.
 ///
-/// Text that is no measurement panics, as with [`Measurement::hex`].
+/// Converting an invalid string panics, as [`Measurement::hex`] does.
 pub trait IntoMeasurement {
-    /// The measurement.
+    /// Converts this value into a measurement.
     fn into_measurement(self) -> Measurement;
 }
 
@@ -113,7 +115,7 @@ impl IntoMeasurement for &str {
     }
 }
 
-/// All registers of a guest.
+/// The values of all measurement registers of a guest.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Measurements {
     mrtd: Measurement,
@@ -125,7 +127,7 @@ impl Measurements {
         Self { mrtd, rtmr }
     }
 
-    /// What a quote says. Nothing about the quote has been verified.
+    /// Returns the measurements in a quote, without verifying the quote.
     pub const fn from_quote(quote: &Quote) -> Self {
         let measurements = quote.measurements();
         Self {
@@ -134,37 +136,37 @@ impl Measurements {
         }
     }
 
-    /// What runs in the guest that this program is in.
+    /// Reads the measurements of the guest in which this program runs.
     pub fn local() -> Result<Self, crate::tsm::Error> {
         crate::tsm::Reader::system().measurements()
     }
 
-    /// The firmware.
+    /// Returns MRTD, which measures the firmware.
     pub const fn mrtd(&self) -> Measurement {
         self.mrtd
     }
 
-    /// The register with this number, 0 to 3. Others do not exist, and panic.
+    /// Returns the RTMR with the given index. Panics if `index` is greater than 3.
     pub const fn rtmr(&self, index: usize) -> Measurement {
         self.rtmr[index]
     }
 
-    /// The machine.
+    /// Returns RTMR0, which measures the virtual machine's configuration.
     pub const fn rtmr0(&self) -> Measurement {
         self.rtmr[0]
     }
 
-    /// The kernel.
+    /// Returns RTMR1, which measures the kernel.
     pub const fn rtmr1(&self) -> Measurement {
         self.rtmr[1]
     }
 
-    /// The command line and the initial file system.
+    /// Returns RTMR2, which measures the command line and the initramfs.
     pub const fn rtmr2(&self) -> Measurement {
         self.rtmr[2]
     }
 
-    /// What the program has extended it with.
+    /// Returns RTMR3, which the application may extend.
     pub const fn rtmr3(&self) -> Measurement {
         self.rtmr[3]
     }
@@ -188,17 +190,17 @@ impl From<Quote> for Measurements {
     }
 }
 
-/// Which registers must have which values. A register that is not named may have any.
+/// Required values of measurement registers. A register left as `None` may have any value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MeasurementsCriteria {
-    /// The firmware.
+    /// The required firmware measurement.
     pub mrtd: Option<Measurement>,
-    /// The registers that are extended while the guest starts and runs.
+    /// The required values of RTMR0 to RTMR3, which are extended during and after boot.
     pub rtmr: [Option<Measurement>; 4],
 }
 
 impl MeasurementsCriteria {
-    /// Names no register.
+    /// Creates criteria that constrain no register.
     pub const fn new() -> Self {
         Self {
             mrtd: None,
@@ -206,48 +208,48 @@ impl MeasurementsCriteria {
         }
     }
 
-    /// Names the firmware. Guests of unrelated owners run the same firmware, so name RTMR1 and RTMR2,
-    /// too.
+    /// Requires this firmware measurement. Unrelated guests run the same firmware, so also require
+    /// RTMR1 and RTMR2.
     #[must_use]
     pub const fn require_mrtd(mut self, mrtd: Measurement) -> Self {
         self.mrtd = Some(mrtd);
         self
     }
 
-    /// Names the machine.
+    /// Requires this measurement of the virtual machine's configuration.
     #[must_use]
     pub const fn require_rtmr0(mut self, rtmr: Measurement) -> Self {
         self.rtmr[0] = Some(rtmr);
         self
     }
 
-    /// Names the kernel.
+    /// Requires this kernel measurement.
     #[must_use]
     pub const fn require_rtmr1(mut self, rtmr: Measurement) -> Self {
         self.rtmr[1] = Some(rtmr);
         self
     }
 
-    /// Names the command line and the initial file system.
+    /// Requires this measurement of the command line and the initramfs.
     #[must_use]
     pub const fn require_rtmr2(mut self, rtmr: Measurement) -> Self {
         self.rtmr[2] = Some(rtmr);
         self
     }
 
-    /// Names what the program extends.
+    /// Requires this value of RTMR3, which the application may extend.
     #[must_use]
     pub const fn require_rtmr3(mut self, rtmr: Measurement) -> Self {
         self.rtmr[3] = Some(rtmr);
         self
     }
 
-    /// Whether every register that is named has its value.
+    /// Returns whether every constrained register has its required value.
     pub fn matches(&self, measurements: &Measurements) -> bool {
         self.mismatch(measurements).is_none()
     }
 
-    /// The first register with another value than is asked for.
+    /// Returns the name and actual value of the first register that does not match.
     pub(crate) fn mismatch(
         &self,
         measurements: &Measurements,
@@ -270,12 +272,12 @@ impl MeasurementsCriteria {
         *self == Self::new()
     }
 
-    /// Whether nothing but the firmware is named.
+    /// Returns whether MRTD is the only constrained register.
     pub(crate) fn is_firmware_only(&self) -> bool {
         self.mrtd.is_some() && self.rtmr == [None; 4]
     }
 
-    /// The same for criteria that ask for the same.
+    /// Returns a fingerprint of these criteria.
     pub fn signature(&self) -> UniqueId {
         let mut parts = Vec::with_capacity(5 * 49);
         for wanted in [&self.mrtd].into_iter().chain(&self.rtmr) {

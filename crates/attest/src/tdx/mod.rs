@@ -1,11 +1,11 @@
-//! Intel Trust Domain Extensions: which guest runs on a genuine processor of Intel's.
+//! Verifies quotes of Intel Trust Domain Extensions (TDX) guests.
 //!
-//! [`verify`] follows the signatures from a [`Quote`] to the trust anchor and judges the processor by
-//! its [`Collateral`]. The signatures are checked by `dcap-qvl`; the rules about the guest's attributes
-//! and the processor's state are ours ([`Requirements`]).
+//! [`verify`] checks the signature chain from a [`Quote`] to the trust anchor, and looks up the
+//! processor's security status in its [`Collateral`]. `dcap-qvl` checks the signatures;
+//! [`Requirements`] holds the rules for the guest's attributes and the processor's status.
 //!
-//! [`Tdx`] is the policy for tickets: which [`Measurements`] are admitted. It takes the collateral from
-//! a [`CollateralStore`], which never goes back to older data.
+//! [`Tdx`] is the ticket policy, which defines the allowed [`Measurements`]. It takes collateral
+//! from a [`CollateralStore`], which prevents rollback to older data.
 //!
 //! | register | what it measures |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! [`Tdx`]: which guests a ticket admits.
+//! [`Tdx`]: the admission policy for TDX tickets.
 
 use {
     super::{
@@ -14,7 +14,7 @@ use {
     std::{collections::BTreeSet, sync::Once},
 };
 
-/// Admits peers that run in a genuine TDX guest with the measurements that are named here.
+/// Admits peers that run in a genuine TDX guest with the required measurements.
 ///
 /// ```
 /// use mosaik_attest::tdx::Tdx;
@@ -25,11 +25,10 @@ use {
 ///     .require_rtmr2(files.as_str());
 /// ```
 ///
-/// MRTD alone identifies the firmware only, which unrelated owners share. A policy that names nothing
-/// admits nobody; use [`Tdx::any_genuine`] to admit every guest on genuine hardware.
+/// MRTD identifies only the firmware, which unrelated guests share. A policy without measurements
+/// rejects every peer; use [`Tdx::any_genuine`] to admit every guest on genuine hardware.
 ///
-/// Collateral comes from the store that all policies of a process share, unless
-/// [`Tdx::with_collateral`] names another one.
+/// Collateral comes from the process-wide store, unless [`Tdx::with_collateral`] sets another one.
 #[derive(Clone, Debug, Default)]
 pub struct Tdx {
     baseline: MeasurementsCriteria,
@@ -42,15 +41,15 @@ pub struct Tdx {
     validity: Validity,
 }
 
-/// A peer that is admitted.
+/// The result of a successful ticket check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Admission {
-    /// What is certain about its guest.
+    /// The verified claims about the peer's guest.
     pub claims: Claims,
-    /// What it says about itself. The program that the measurements identify has made the statement.
+    /// The peer's statement about itself, made by the measured program.
     pub statement: Statement,
-    /// When the ticket or the collateral ends, whichever is first.
+    /// When the ticket or the collateral expires, whichever is first.
     pub until: DateTime<Utc>,
 }
 
@@ -62,7 +61,7 @@ impl Tdx {
         0x5c, 0xc7,
     ]);
 
-    /// Names nothing yet, so it admits nobody.
+    /// Creates a policy that rejects every peer until a measurement is required.
     pub const fn new() -> Self {
         Self::baseline(MeasurementsCriteria::new())
     }
@@ -93,38 +92,39 @@ impl Tdx {
         policy
     }
 
-    /// Admits guests that run exactly what this program runs in, on a machine of the same shape.
+    /// Admits guests whose measurements all equal those of the local guest: the same software and
+    /// virtual machine configuration.
     pub fn from_local() -> Result<Self, tsm::Error> {
         Ok(Self::baseline(Measurements::local()?.into()))
     }
 
-    /// Names the firmware. **It says nothing about the kernel or the program**, so name RTMR1 and RTMR2,
-    /// too.
+    /// Requires this firmware measurement. **MRTD covers neither the kernel nor the program**, so
+    /// also require RTMR1 and RTMR2.
     #[must_use]
     pub fn require_mrtd(mut self, mrtd: impl IntoMeasurement) -> Self {
         self.baseline.mrtd = Some(mrtd.into_measurement());
         self
     }
 
-    /// Names the machine: memory, devices, boot variables.
+    /// Requires this measurement of the virtual machine's memory, devices and boot variables.
     #[must_use]
     pub fn require_rtmr0(self, rtmr0: impl IntoMeasurement) -> Self {
         self.require_rtmr(0, rtmr0)
     }
 
-    /// Names the kernel.
+    /// Requires this kernel measurement.
     #[must_use]
     pub fn require_rtmr1(self, rtmr1: impl IntoMeasurement) -> Self {
         self.require_rtmr(1, rtmr1)
     }
 
-    /// Names the command line and the initial file system, and so the program in it.
+    /// Requires this measurement of the command line and the initramfs, which contains the program.
     #[must_use]
     pub fn require_rtmr2(self, rtmr2: impl IntoMeasurement) -> Self {
         self.require_rtmr(2, rtmr2)
     }
 
-    /// Names what the program extends the last register with.
+    /// Requires this value of RTMR3, which the application may extend.
     #[must_use]
     pub fn require_rtmr3(self, rtmr3: impl IntoMeasurement) -> Self {
         self.require_rtmr(3, rtmr3)
@@ -135,28 +135,28 @@ impl Tdx {
         self
     }
 
-    /// Names the firmware that this program runs on.
+    /// Requires the same firmware as the local guest.
     pub fn require_own_mrtd(self) -> Result<Self, tsm::Error> {
         let own = Measurements::local()?;
         Ok(self.require_mrtd(own.mrtd()))
     }
 
-    /// Names the machine that this program runs on.
+    /// Requires the same virtual machine configuration as the local guest.
     pub fn require_own_rtmr0(self) -> Result<Self, tsm::Error> {
         self.require_own_rtmr(0)
     }
 
-    /// Names the kernel that this program runs on.
+    /// Requires the same kernel as the local guest.
     pub fn require_own_rtmr1(self) -> Result<Self, tsm::Error> {
         self.require_own_rtmr(1)
     }
 
-    /// Names the command line and initial file system that this program runs from.
+    /// Requires the same command line and initramfs as the local guest.
     pub fn require_own_rtmr2(self) -> Result<Self, tsm::Error> {
         self.require_own_rtmr(2)
     }
 
-    /// Names what the last register of this program's guest holds now.
+    /// Requires the current value of the local guest's RTMR3.
     pub fn require_own_rtmr3(self) -> Result<Self, tsm::Error> {
         self.require_own_rtmr(3)
     }
@@ -166,72 +166,75 @@ impl Tdx {
         Ok(self.require_rtmr(index, own.rtmr(index)))
     }
 
-    /// Names one of several variants. A guest must meet one of them, besides all that is required.
+    /// Adds an alternative set of criteria. A guest must match the baseline and at least one
+    /// variant.
     #[must_use]
     pub fn allow_variant(mut self, criteria: MeasurementsCriteria) -> Self {
         self.variants.push(criteria);
         self
     }
 
-    /// Accepts tickets only for so long after their evidence was made.
+    /// Rejects tickets whose evidence is older than `max_age`.
     #[must_use]
     pub const fn max_age(mut self, max_age: TimeDelta) -> Self {
         self.validity.max_age = Some(max_age);
         self
     }
 
-    /// Accepts only evidence that was made after this.
+    /// Rejects evidence produced before `not_before`.
     #[must_use]
     pub const fn not_before(mut self, not_before: DateTime<Utc>) -> Self {
         self.validity.not_before = Some(not_before);
         self
     }
 
-    /// Accepts only tickets that are good for at most so long. Without it, 30 days.
+    /// Rejects tickets whose lifetime exceeds `max_lifetime`. The default is 30 days.
     #[must_use]
     pub const fn max_lifetime(mut self, max_lifetime: TimeDelta) -> Self {
         self.validity.max_lifetime = Some(max_lifetime);
         self
     }
 
-    /// What the processor and the guest must be like.
+    /// Sets the security requirements for the processor and the guest.
     #[must_use]
     pub const fn with_requirements(mut self, requirements: Requirements) -> Self {
         self.requirements = requirements;
         self
     }
 
-    /// Admits only peers that say that they have made their key themselves, after they had started. The
-    /// program that the measurements identify must be one that speaks the truth.
+    /// Admits only peers that report having generated their key after starting. This relies on the
+    /// measured program to report honestly.
     #[must_use]
     pub const fn require_generated_key(mut self) -> Self {
         self.must_generate_key = true;
         self
     }
 
-    /// Refuses a processor by its id ([`Claims::processor`]), for example one whose keys are known to
-    /// have leaked. What this policy protects gets another id, so all nodes need the same list.
+    /// Rejects a processor by its id ([`Claims::processor`]), for example because its keys have
+    /// leaked.
+    ///
+    /// The deny list affects the id of the resource that this policy protects, so all nodes need
+    /// the same list.
     #[must_use]
     pub fn deny_processor(mut self, processor: impl Into<String>) -> Self {
         self.denied.insert(processor.into().to_ascii_lowercase());
         self
     }
 
-    /// Takes collateral from this store, and trusts the root that the store trusts.
+    /// Uses the collateral and the trust anchor of this store.
     #[must_use]
     pub fn with_collateral(mut self, collateral: CollateralStore) -> Self {
         self.collateral = Some(collateral);
         self
     }
 
-    /// Where collateral comes from.
+    /// Returns the collateral store that this policy uses.
     pub fn collateral(&self) -> &CollateralStore {
         let store = self.collateral.as_ref();
         store.unwrap_or_else(|| CollateralStore::shared())
     }
 
-    /// The same for policies that ask for the same. Policies with different trust anchors are never the
-    /// same.
+    /// Returns a fingerprint that is equal for policies with the same rules and trust anchor.
     pub fn signature(&self) -> UniqueId {
         let mut signature = Self::CLASS
             .derive(self.collateral().anchor().fingerprint().as_bytes())
@@ -249,7 +252,7 @@ impl Tdx {
         self.validity.sign(signature)
     }
 
-    /// Whether a ticket admits the peer with this key to this network, and until when.
+    /// Checks that `ticket` admits `peer` to `network` at the time `now`.
     pub fn check(
         &self,
         ticket: &[u8],
@@ -257,7 +260,7 @@ impl Tdx {
         network: &Digest,
         now: DateTime<Utc>,
     ) -> Result<Admission, Refusal> {
-        // What costs little comes first.
+        // Run the cheap checks first.
         let ticket = Ticket::decode_for(ticket, Platform::Tdx, peer, network)?;
         let ends = self.validity.check(ticket.statement(), now)?;
         if self.must_generate_key && ticket.statement().key_origin() != KeyOrigin::Generated {
@@ -275,7 +278,7 @@ impl Tdx {
         })
     }
 
-    /// Whether a quote comes from a guest that this policy admits, and was made for this connection.
+    /// Checks that `quote` is bound to `channel` and comes from a guest that this policy admits.
     pub fn check_channel(
         &self,
         quote: &[u8],

@@ -1,4 +1,4 @@
-//! [`Quote`]: what a processor has signed about a guest, in Intel's format.
+//! [`Quote`]: Intel's format for signed evidence about a guest.
 
 use {
     super::{Measurement, Measurements},
@@ -10,17 +10,17 @@ use {
     parity_scale_codec::Encode,
 };
 
-/// Stands for TDX in a quote's header.
+/// TEE type of TDX in a quote's header.
 const TDX: u32 = 0x81;
-/// Stands for signatures with ECDSA on P-256.
+/// Attestation key type of ECDSA on P-256.
 const P256: u16 = 2;
-/// Stands for a chain of certificates in PEM form.
+/// Certification data type of a PEM certificate chain.
 const PEM_CHAIN: u16 = 5;
 
-/// What a processor has signed about a guest: versions 4 and 5 of Intel's format.
+/// Signed evidence about a TDX guest, in version 4 or 5 of Intel's format.
 ///
-/// It has been read, not verified; [`verify`](super::verify) does that. Bytes that mean nothing, such as
-/// padding, are dropped, so equal quotes have equal bytes.
+/// Parsing does not verify a quote; use [`verify`](super::verify) for that. Padding and other
+/// insignificant bytes are dropped, so equal quotes have equal bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quote {
     bytes: Vec<u8>,
@@ -30,7 +30,7 @@ pub struct Quote {
 }
 
 impl Quote {
-    /// Reads a quote.
+    /// Parses a quote without verifying it.
     pub fn parse(bytes: &[u8]) -> Result<Self, Refusal> {
         if bytes.len() > MAX_EVIDENCE {
             return Err(Refusal::TooLarge(bytes.len()));
@@ -38,9 +38,9 @@ impl Quote {
         let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         let parse = |bytes: &[u8]| {
             let parsed = dcap_qvl::quote::Quote::parse(bytes);
-            parsed.map_err(|why| Refusal::Malformed(format!("no quote: {why:#}")))
+            parsed.map_err(|why| Refusal::Malformed(format!("invalid quote: {why:#}")))
         };
-        // There can be padding inside, too, which the second reading no longer sees.
+        // Re-encode and parse again to remove padding, which can also occur inside the quote.
         let bytes = parse(bytes)?.encode();
         let parsed = parse(&bytes)?;
         let header = &parsed.header;
@@ -72,37 +72,37 @@ impl Quote {
         &self.bytes
     }
 
-    /// What runs in the guest.
+    /// Returns the guest's measurement registers.
     pub const fn measurements(&self) -> &Measurements {
         &self.measurements
     }
 
-    /// The firmware.
+    /// Returns MRTD, which measures the firmware.
     pub const fn mrtd(&self) -> [u8; 48] {
         *self.measurements.mrtd().as_bytes()
     }
 
-    /// The machine.
+    /// Returns RTMR0, which measures the virtual machine's configuration.
     pub const fn rtmr0(&self) -> [u8; 48] {
         *self.measurements.rtmr0().as_bytes()
     }
 
-    /// The kernel.
+    /// Returns RTMR1, which measures the kernel.
     pub const fn rtmr1(&self) -> [u8; 48] {
         *self.measurements.rtmr1().as_bytes()
     }
 
-    /// The command line and the initial file system.
+    /// Returns RTMR2, which measures the command line and the initramfs.
     pub const fn rtmr2(&self) -> [u8; 48] {
         *self.measurements.rtmr2().as_bytes()
     }
 
-    /// What the program has extended it with.
+    /// Returns RTMR3, which the application may extend.
     pub const fn rtmr3(&self) -> [u8; 48] {
         *self.measurements.rtmr3().as_bytes()
     }
 
-    /// What the guest has asked the processor to sign.
+    /// Returns the data that the guest asked the processor to sign.
     pub fn report_input_data(&self) -> [u8; 64] {
         self.body.report_data
     }
@@ -112,7 +112,7 @@ impl Quote {
         u64::from_le_bytes(self.body.td_attributes)
     }
 
-    /// Whether another guest has a say in this one.
+    /// Returns whether a service guest (service TD) is bound to this guest.
     pub(super) fn has_service_guest(&self) -> bool {
         let newer = self.parsed.report.as_td15();
         newer.is_some_and(|body| body.mr_service_td != [0; 48])
@@ -122,23 +122,23 @@ impl Quote {
         &self.body
     }
 
-    /// The part that the guest's own signature covers.
+    /// Returns the bytes that the quote's signature covers.
     pub(super) fn signed(&self) -> &[u8] {
         &self.bytes[..self.parsed.signed_length()]
     }
 
-    /// Signatures and certificates.
+    /// Returns the quote's signatures and certificates.
     pub(super) fn signatures(&self) -> AuthDataV3 {
         self.parsed.auth_data.clone().into_v3()
     }
 
-    /// The certificates of the processor: its own first.
+    /// Returns the processor's certificate chain, leaf first.
     pub(super) fn certificates(&self) -> Result<Vec<Certificate>, Refusal> {
         let malformed = |what: &str| Refusal::Malformed(what.to_owned());
         if self.parsed.inner_cert_type() != PEM_CHAIN {
             return Err(malformed("the quote lacks the processor's certificates"));
         }
-        // Padded with a zero, as text in C is.
+        // The PEM text may be NUL-terminated.
         let text = self.parsed.inner_cert_data().trim_ascii_end();
         Certificate::read_chain(text.strip_suffix(&[0]).unwrap_or(text))
             .filter(|chain| chain.len() >= 2)

@@ -1,4 +1,4 @@
-//! [`Requirements`]: what a processor and a guest must be like, whatever runs in the guest.
+//! [`Requirements`]: security requirements for a TDX processor and guest.
 
 use {
     super::Quote,
@@ -8,23 +8,23 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// The host can inspect the guest; the other seven bits have related uses.
+/// The debug attribute bits. Bit 0 lets the host inspect the guest.
 const UNDER_DEBUG: u64 = 0xff;
 const SERVICE_GUEST: u64 = 1 << 17;
 const NO_MEMORY_FAULTS: u64 = 1 << 28;
 const MIGRATABLE: u64 = 1 << 29;
-/// The guest can count events of the processor, which others on the machine cause, too.
+/// Lets the guest read performance counters, which other workloads on the machine also affect.
 const PERFORMANCE_COUNTERS: u64 = 1 << 63;
-/// What a guest may have by default: defence against single-stepping, linear address space separation,
-/// no injected memory faults, protection keys.
+/// Attributes allowed by default: single-stepping defence, linear address space separation,
+/// `SEPT_VE_DISABLE` and protection keys.
 const ALLOWED: u64 = 1 << 16 | 1 << 27 | NO_MEMORY_FAULTS | 1 << 30;
 
-/// What a processor and a guest must be like, whatever runs in the guest.
+/// Security requirements for the processor and the guest, independent of the guest's software.
 ///
-/// By default, the processor must have all security updates, and the guest must be closed to its host:
-/// no debugging, no migration, no service guests. Three things are allowed that the strictest policies
-/// refuse, because nearly all servers have them: simultaneous multithreading, platforms that can be
-/// extended, and root keys that Intel keeps.
+/// By default, the processor must have all security updates, and debugging, migration and service
+/// guests must be disabled. Three features that the strictest policies reject are allowed, because
+/// nearly all servers have them: simultaneous multithreading, dynamic (extensible) platforms, and
+/// root keys cached by Intel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requirements {
     hardening: bool,
@@ -41,7 +41,7 @@ impl Default for Requirements {
 }
 
 impl Requirements {
-    /// The requirements that hold unless a policy says otherwise.
+    /// The default requirements.
     pub const DEFAULT: Self = Self {
         hardening: false,
         configuration: false,
@@ -50,7 +50,7 @@ impl Requirements {
         attributes: ALLOWED,
     };
 
-    /// Accepts processors with faults that the software must defend itself against.
+    /// Accepts processors with vulnerabilities that need software mitigations.
     #[must_use]
     pub const fn allow_hardening_needed(mut self) -> Self {
         self.hardening = true;
@@ -64,14 +64,15 @@ impl Requirements {
         self
     }
 
-    /// Accepts guests that were started before an update of the module that protects them.
+    /// Accepts guests that were launched before an update of the TDX module.
     #[must_use]
     pub const fn allow_relaunch_advised(mut self) -> Self {
         self.relaunch = true;
         self
     }
 
-    /// Accepts processors that lack updates for so long after the date of their firmware's level.
+    /// Accepts out-of-date processors for a grace period, counted from the date of their firmware's
+    /// TCB level.
     #[must_use]
     pub const fn allow_out_of_date_for(mut self, grace: TimeDelta) -> Self {
         self.out_of_date = grace;
@@ -85,7 +86,7 @@ impl Requirements {
         self
     }
 
-    /// The same for equal requirements.
+    /// Returns a fingerprint of these requirements.
     pub fn signature(&self) -> Digest {
         let flags = [self.hardening, self.configuration, self.relaunch].map(u8::from);
         Digest::from("mosaik.tdx.requirements.v1")
@@ -94,7 +95,7 @@ impl Requirements {
             .derive(self.attributes.to_le_bytes())
     }
 
-    /// Judges the guest's attributes.
+    /// Checks the guest's attributes.
     pub(super) fn check_guest(&self, quote: &Quote) -> Result<(), Refusal> {
         let attributes = quote.attributes();
         if attributes & UNDER_DEBUG != 0 {
@@ -115,8 +116,8 @@ impl Requirements {
         }
     }
 
-    /// Judges the processor, by what its verified evidence says. Returns until when that holds, whatever
-    /// else ends.
+    /// Checks the processor's TCB status. Returns the end of the grace period if one applies, and
+    /// the maximum time otherwise.
     pub(super) fn check_platform(
         &self,
         claims: &QuoteClaims,

@@ -1,9 +1,8 @@
-//! [`Remembering`]: signatures that were checked before are not checked again.
+//! [`CachingVerifier`]: avoids verifying the same signature twice.
 //!
-//! Most signatures behind a quote are not about the machine that made it: Intel has signed the
-//! collateral and the certificates of its authorities, and every quote is judged by the same. Whether a
-//! signature is good depends on nothing but the key, the message and the signature, so an answer holds
-//! for ever. Dates and revocation are judged each time.
+//! Many quotes share Intel's signatures on the collateral and the intermediate certificates. A
+//! signature's validity depends only on the key, the message and the signature, so cached results
+//! never go stale. Dates and revocation are still checked every time.
 
 use {
     dcap_qvl::{
@@ -18,19 +17,19 @@ use {
     std::{collections::HashSet, sync::LazyLock},
 };
 
-/// Good signatures that are remembered for certain; twice as many at most.
-const REMEMBERED: usize = 512;
+/// Entries per cache generation. The cache holds two generations.
+const GENERATION_SIZE: usize = 512;
 
-/// The verifier's settings: all as usual, but for the memory.
-pub(super) struct Remembering;
+/// The default `dcap-qvl` configuration, with a cache of valid signatures added.
+pub(super) struct CachingVerifier;
 
-impl Config for Remembering {
+impl Config for CachingVerifier {
     type Crypto = Self;
     type SigEncoder = DerSigEncoder;
     type X509 = X509CertBackend;
 }
 
-impl CryptoProvider for Remembering {
+impl CryptoProvider for CachingVerifier {
     fn sig_algo() -> &'static dyn SignatureVerificationAlgorithm {
         &EcdsaP256
     }
@@ -44,7 +43,7 @@ impl CryptoProvider for Remembering {
     }
 }
 
-/// Whether a key has made a signature, given as the two numbers that it consists of.
+/// Verifies an ECDSA P-256 signature given as `r` followed by `s`.
 pub(super) fn is_signed(key: &[u8], message: &[u8], signature: &[u8; 64]) -> bool {
     let (r, s) = signature.split_at(32);
     let encoded = DerSigEncoder::encode_ecdsa_sig(r, s);
@@ -61,13 +60,13 @@ impl SignatureVerificationAlgorithm for EcdsaP256 {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        static MEMORY: LazyLock<Mutex<Memory>> = LazyLock::new(Mutex::default);
+        static CACHE: LazyLock<Mutex<Cache>> = LazyLock::new(Mutex::default);
         let checked = digest([public_key, message, signature]);
-        if MEMORY.lock().has(&checked) {
+        if CACHE.lock().has(&checked) {
             return Ok(());
         }
         RingCrypto::sig_algo().verify_signature(public_key, message, signature)?;
-        MEMORY.lock().add(checked);
+        CACHE.lock().add(checked);
         Ok(())
     }
 
@@ -80,7 +79,7 @@ impl SignatureVerificationAlgorithm for EcdsaP256 {
     }
 }
 
-/// Of parts whose borders count.
+/// Hashes length-prefixed parts.
 fn digest(parts: [&[u8]; 3]) -> [u8; 32] {
     let mut context = Context::new(&SHA256);
     for part in parts {
@@ -92,15 +91,15 @@ fn digest(parts: [&[u8]; 3]) -> [u8; 32] {
     digest
 }
 
-/// The latest good signatures. Those in use stay, however many others come.
+/// A two-generation cache of valid signatures, which retains recently used entries.
 #[derive(Default)]
-struct Memory {
+struct Cache {
     latest: HashSet<[u8; 32]>,
-    /// Forgotten next, unless they are asked for.
+    /// The previous generation. A hit moves an entry to `latest`; the rest are evicted next.
     before: HashSet<[u8; 32]>,
 }
 
-impl Memory {
+impl Cache {
     fn has(&mut self, checked: &[u8; 32]) -> bool {
         if self.latest.contains(checked) {
             return true;
@@ -113,7 +112,7 @@ impl Memory {
     }
 
     fn add(&mut self, checked: [u8; 32]) {
-        if self.latest.len() >= REMEMBERED {
+        if self.latest.len() >= GENERATION_SIZE {
             self.before = std::mem::take(&mut self.latest);
         }
         self.latest.insert(checked);
@@ -153,13 +152,13 @@ mod tests {
 
     #[test]
     fn what_is_in_use_is_remembered_and_the_rest_is_bounded() {
-        let mut memory = Memory::default();
-        memory.add(digest([b"collateral", b"", b""]));
-        for number in 0..10 * REMEMBERED {
-            assert!(memory.has(&digest([b"collateral", b"", b""])));
-            memory.add(digest([b"quote", &number.to_be_bytes(), b""]));
-            assert!(memory.latest.len() + memory.before.len() <= 2 * REMEMBERED);
+        let mut cache = Cache::default();
+        cache.add(digest([b"collateral", b"", b""]));
+        for number in 0..10 * GENERATION_SIZE {
+            assert!(cache.has(&digest([b"collateral", b"", b""])));
+            cache.add(digest([b"quote", &number.to_be_bytes(), b""]));
+            assert!(cache.latest.len() + cache.before.len() <= 2 * GENERATION_SIZE);
         }
-        assert!(!memory.has(&digest([b"quote", &0_usize.to_be_bytes(), b""])));
+        assert!(!cache.has(&digest([b"quote", &0_usize.to_be_bytes(), b""])));
     }
 }

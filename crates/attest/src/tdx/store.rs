@@ -1,4 +1,4 @@
-//! [`CollateralStore`]: the newest collateral that was seen, and never anything older.
+//! [`CollateralStore`]: keeps the newest collateral and prevents rollback.
 
 use {
     super::{Claims, Collateral, Quote, Requirements, TrustAnchor, verify},
@@ -13,36 +13,37 @@ use {
     },
 };
 
-/// For how many families of processors collateral is kept. Beyond that, the one that ends first goes.
+/// Maximum number of processor families in a store. Beyond it, the collateral that expires first is
+/// evicted.
 pub const MAX_FAMILIES: usize = 64;
 
-/// How many verdicts are kept, so that a guest that is judged again costs next to nothing.
+/// Maximum number of cached verification results.
 const MAX_VERDICTS: usize = 4096;
-/// How many pieces of collateral that peers have offered are remembered.
+/// Maximum number of hashes kept to deduplicate collateral offered by peers.
 const MAX_OFFERS: usize = 1024;
 
 /// The newest collateral of each family of processors. Clones share their content.
 ///
-/// Every part of collateral is signed by itself, and good for a month. Somebody who hands out last
-/// month's parts could therefore pass off a processor without this month's updates as up to date. So
-/// the store remembers the highest numbers that it has seen and refuses lower ones.
-/// [`CollateralStore::save`] keeps them across restarts.
+/// Each part of collateral is signed separately and valid for a month. An attacker could replay
+/// last month's parts to make an unpatched processor look up to date. The store therefore records
+/// the highest version numbers it has seen and rejects lower ones. Use [`CollateralStore::save`] to
+/// keep them across restarts.
 #[derive(Clone, Debug)]
 pub struct CollateralStore {
     anchor: Arc<TrustAnchor>,
     state: Arc<Mutex<State>>,
 }
 
-/// A family of processors, and who has certified them.
+/// A processor family (FMSPC) and the name of its certificate authority.
 type Family = ([u8; 6], Vec<u8>);
 
 #[derive(Debug, Default)]
 struct State {
     newest: BTreeMap<Family, Arc<Collateral>>,
-    /// The highest number of each kind.
+    /// The highest version number seen for each part of collateral.
     seen: BTreeMap<String, u64>,
     version: u64,
-    /// What was accepted by the present version, since when.
+    /// Quotes accepted with the current collateral, each with the time of its verification.
     verdicts: HashMap<Digest, (DateTime<Utc>, Claims)>,
     takes_offers: bool,
     offers: HashSet<Digest>,
@@ -55,7 +56,7 @@ struct Saved {
 }
 
 impl CollateralStore {
-    /// An empty store for collateral that leads to this anchor. With a test root, the log says so.
+    /// Creates an empty store that trusts `anchor`. Logs a warning if the anchor is a test root.
     pub fn new(anchor: TrustAnchor) -> Self {
         if let TrustAnchor::Test(_) = anchor {
             tracing::warn!(
@@ -69,25 +70,27 @@ impl CollateralStore {
         }
     }
 
-    /// The store that all policies of this process share unless they are given another one. It trusts
-    /// Intel's root.
+    /// Returns the process-wide store that policies use by default. It trusts Intel's root.
     pub fn shared() -> &'static Self {
         static SHARED: OnceLock<CollateralStore> = OnceLock::new();
         SHARED.get_or_init(|| Self::new(TrustAnchor::Intel))
     }
 
-    /// Whose word counts.
+    /// Returns the store's trust anchor.
     pub fn anchor(&self) -> &TrustAnchor {
         &self.anchor
     }
 
-    /// Grows whenever the content changes. What was judged by another version has to be judged again.
+    /// Returns a counter that increases whenever the collateral changes. Quotes must be verified
+    /// again after a change.
     pub fn version(&self) -> u64 {
         self.state.lock().version
     }
 
-    /// Takes collateral if it is genuine, good now, and not older than what is there. Returns whether
-    /// it was news.
+    /// Adds collateral and returns whether the store changed.
+    ///
+    /// Fails if the collateral does not chain to the trust anchor, is not valid at `now` or is
+    /// older than previously seen collateral.
     pub fn add(&self, collateral: Collateral, now: DateTime<Utc>) -> Result<bool, Refusal> {
         collateral.check_time(now)?;
         collateral.check_signatures(&self.anchor)?;
@@ -102,11 +105,11 @@ impl CollateralStore {
                 return Err(Refusal::CollateralRolledBack { what, have, seen });
             }
         }
-        // With equal numbers, the one that lasts longer.
-        let is_news = |old: &Arc<Collateral>| {
+        // If the version numbers are equal, keep the collateral that expires later.
+        let is_newer = |old: &Arc<Collateral>| {
             collateral.numbers() != old.numbers() || collateral.ends() > old.ends()
         };
-        if !state.newest.get(&key).is_none_or(is_news) {
+        if !state.newest.get(&key).is_none_or(is_newer) {
             return Ok(false);
         }
         for (name, have, _) in numbers {
@@ -124,16 +127,17 @@ impl CollateralStore {
         Ok(true)
     }
 
-    /// Takes collateral from peers, too, from now on.
+    /// Starts accepting collateral offered by peers.
     ///
-    /// They can only hand on what the vendor has signed. But anybody in the network can then bring the
-    /// vendor's very latest publication, by which machines may be out of date that were not before.
+    /// Peers can only forward collateral that the vendor signed. However, any peer can then supply
+    /// the vendor's latest release, which may mark previously accepted machines as out of date.
     pub fn take_offers(&self) {
         self.state.lock().takes_offers = true;
     }
 
-    /// Takes collateral that a peer has offered, if the store [takes such](CollateralStore::take_offers),
-    /// it is news and [can be taken](CollateralStore::add). The same bytes are looked at only once.
+    /// [Adds](CollateralStore::add) collateral from a peer if [offers are
+    /// enabled](CollateralStore::take_offers), and returns whether the store changed. Repeated
+    /// offers are ignored.
     pub fn offer(&self, json: &[u8], now: DateTime<Utc>) -> Result<bool, Refusal> {
         if !self.state.lock().takes_offers {
             return Ok(false);
@@ -150,14 +154,14 @@ impl CollateralStore {
         }
         let taken = self.add(Collateral::from_json(json)?, now);
         if let Err(Refusal::CollateralFromTheFuture(_)) = taken {
-            // It may be the clock that is wrong, and only for now.
+            // The local clock may be behind, so allow the same offer again later.
             self.state.lock().offers.remove(&digest);
         }
         taken
     }
 
-    /// Whether a quote comes from a genuine processor that meets the requirements, by the newest
-    /// collateral. As [`verify`], but it remembers what it has accepted.
+    /// Verifies a quote like [`verify`], using the newest collateral and caching successful
+    /// results.
     pub fn judge(
         &self,
         quote: &Quote,
@@ -180,31 +184,32 @@ impl CollateralStore {
         if state.verdicts.len() >= MAX_VERDICTS {
             state.verdicts.clear();
         }
-        // Newer collateral may have come meanwhile.
+        // Do not cache the result if newer collateral arrived during verification.
         if state.version == version {
             state.verdicts.insert(key, (now, claims.clone()));
         }
         Ok(claims)
     }
 
-    /// The collateral by which this quote is to be judged.
+    /// Returns the collateral for the quote's processor.
     pub fn find(&self, quote: &Quote) -> Result<Arc<Collateral>, Refusal> {
         let certificates = quote.certificates()?;
         let processor = dcap_qvl::intel::parse_pck_extension(certificates[0].der());
         let processor = processor
-            .map_err(|_| Refusal::Malformed("the processor's certificate lacks its data".into()))?;
+            .map_err(|_| Refusal::Malformed("invalid SGX extension in the certificate".into()))?;
         let authority = certificates[0].issuer().unwrap_or_default();
         let state = self.state.lock();
         let found = state.newest.get(&(processor.fmspc, authority)).cloned();
         found.ok_or_else(|| Refusal::NoCollateral(hex::encode(processor.fmspc)))
     }
 
-    /// All that is there.
+    /// Returns all stored collateral.
     pub fn all(&self) -> Vec<Arc<Collateral>> {
         self.state.lock().newest.values().cloned().collect()
     }
 
-    /// Everything that a restart must not lose, as JSON.
+    /// Serializes the collateral and the highest version numbers as JSON, to be restored after a
+    /// restart.
     pub fn save(&self) -> String {
         let state = self.state.lock();
         let saved = Saved {
@@ -214,8 +219,8 @@ impl CollateralStore {
         serde_json::to_string(&saved).expect("names and numbers can always be written")
     }
 
-    /// Takes back what [`CollateralStore::save`] wrote. Collateral that has ended meanwhile is left out;
-    /// its numbers count all the same.
+    /// Restores the output of [`CollateralStore::save`]. Expired collateral is skipped, but its
+    /// version numbers still prevent rollback.
     pub fn restore(&self, saved: &str, now: DateTime<Utc>) -> Result<(), Refusal> {
         let saved: Saved = serde_json::from_str(saved)
             .map_err(|why| Refusal::Malformed(format!("saved collateral: {why}")))?;
@@ -236,7 +241,8 @@ impl CollateralStore {
     }
 }
 
-/// What must not go back, by the name under which it is remembered.
+/// Returns, for each part of the collateral, its key in `State::seen`, its version number and its
+/// name in errors.
 fn numbers_of(collateral: &Collateral) -> [(String, u64, &'static str); 4] {
     let numbers = collateral.numbers();
     let (family, authority) = (collateral.family(), &collateral.key().1);

@@ -1,41 +1,41 @@
-//! [`verify`]: whether a quote comes from a genuine processor that is in order.
+//! [`verify`]: checks a quote's signatures, collateral and security requirements.
 
 use {
     super::{
         Collateral, Measurements, Quote, Requirements, TrustAnchor,
         explain::{check_signature, explain},
-        signatures::Remembering,
+        signatures::CachingVerifier,
     },
     crate::Refusal,
     chrono::{DateTime, Utc},
     dcap_qvl::{PckCertFlag, QuotePolicy, verify::QuoteVerifier},
 };
 
-/// What is certain about a guest whose quote was accepted.
+/// The verified claims of a quote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Claims {
-    /// What runs in the guest.
+    /// The guest's measurement registers.
     pub measurements: Measurements,
-    /// What the guest has asked the processor to sign.
+    /// The data that the guest asked the processor to sign.
     pub report_data: [u8; 64],
     /// The guest's attributes, as the TDX module defines them.
     pub attributes: u64,
     /// The family of processors (FMSPC), in hexadecimal digits.
     pub family: String,
-    /// The processor's own id (PPID), in hexadecimal digits.
+    /// The processor's unique id (PPID), in hexadecimal.
     pub processor: String,
-    /// Whether two guests can share a core; `None` if the processor's certificate does not say it.
+    /// Whether simultaneous multithreading is enabled, if the processor's certificate specifies it.
     pub multithreading: Option<bool>,
-    /// Security advisories that concern the machine in the state that it is in.
+    /// The ids of the security advisories that apply to the machine.
     pub advisories: Vec<String>,
-    /// Until when this holds: then the collateral ends by which it was judged, or a period of grace.
+    /// When the collateral or the grace period for updates expires, whichever is first.
     pub until: DateTime<Utc>,
 }
 
-/// Whether a quote comes from a genuine processor that meets the requirements.
+/// Verifies that a quote comes from a genuine processor and meets `requirements`.
 ///
-/// A pure function: it opens no connection and reads no clock. The same input gives the same answer.
+/// This function is deterministic: it does no I/O and reads no clock.
 pub fn verify(
     quote: &Quote,
     collateral: &Collateral,
@@ -44,12 +44,13 @@ pub fn verify(
     requirements: &Requirements,
 ) -> Result<Claims, Refusal> {
     collateral.check_time(now)?;
-    // Damaged quotes cost a single check.
+    // Reject corrupt quotes after a single signature check.
     check_signature(quote)?;
     let seconds = u64::try_from(now.timestamp()).unwrap_or_default();
-    // Only signatures, dates, revocation and levels: the rest is judged below, by name.
+    // Let `dcap-qvl` check only signatures, dates, revocation and TCB levels. The remaining checks
+    // follow below, where they produce typed refusals.
     let everything = QuotePolicy::claims_only(seconds);
-    let verifier = QuoteVerifier::<Remembering>::new_with_config(anchor.der().to_vec());
+    let verifier = QuoteVerifier::<CachingVerifier>::new_with_config(anchor.der().to_vec());
     let claims = verifier
         .verify_with_policy(quote.as_bytes(), collateral.source(), seconds, &everything)
         .map_err(|why| explain(quote, collateral, anchor, now, &format!("{why:#}")))?;

@@ -1,6 +1,6 @@
-//! Writes the part of a processor's certificate that says what the processor is.
+//! Encodes the SGX extension of a processor's certificate.
 
-/// 1.2.840.113741.1.13.1, under which Intel names everything here.
+/// OID 1.2.840.113741.1.13.1, the prefix of all fields in the extension.
 const SGX: [u8; 9] = [0x2a, 0x86, 0x48, 0x86, 0xf8, 0x4d, 0x01, 0x0d, 0x01];
 pub(super) const EXTENSION: [u64; 7] = [1, 2, 840, 113_741, 1, 13, 1];
 
@@ -11,7 +11,7 @@ const IDENTIFIER: u8 = 6;
 const ENUMERATED: u8 = 10;
 const SEQUENCE: u8 = 0x30;
 
-/// What a certificate says about a processor.
+/// The processor properties that the extension records.
 pub(super) struct Processor {
     pub(super) id: [u8; 16],
     pub(super) family: [u8; 6],
@@ -30,7 +30,7 @@ fn item(tag: u8, content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A value under Intel's name and these numbers.
+/// Encodes a field whose OID is `SGX` followed by `numbers`.
 fn named(numbers: &[u8], value: &[u8]) -> Vec<u8> {
     let name = item(IDENTIFIER, &[&SGX[..], numbers].concat());
     item(SEQUENCE, &[&name[..], value].concat())
@@ -42,7 +42,7 @@ impl Processor {
         let mut levels: Vec<u8> = versions.collect();
         levels.extend(named(&[2, 17], &item(INTEGER, &[11])));
         levels.extend(named(&[2, 18], &item(OCTETS, &[self.firmware; 16])));
-        // Like real servers: several sockets, keys kept by the vendor, two threads a core.
+        // Set the flags that real servers have: dynamic platform, cached keys and multithreading.
         let flags = (1..=3).flat_map(|n| named(&[7, n], &item(BOOLEAN, &[0xff])));
         let flags: Vec<u8> = flags.collect();
         let parts = [

@@ -1,4 +1,4 @@
-//! [`Device`]: signs what it is told to.
+//! [`Device`]: a simulated TDX processor.
 
 use {
     super::{
@@ -25,12 +25,12 @@ use {
     ring::digest::{SHA256, digest},
 };
 
-/// No injected memory faults; everything else is off.
+/// Default guest attributes: only `SEPT_VE_DISABLE` is set.
 const ATTRIBUTES: u64 = 1 << 28;
-/// Defines what the processor offers to the guest.
+/// The extended processor features available to the guest (XFAM).
 const FEATURES: [u8; 8] = [0xe7, 0x02, 0x06, 0, 0, 0, 0, 0];
 
-/// A processor in software, with one guest that has whatever measurements it is given.
+/// A simulated processor with one guest, whose measurements can be set freely.
 pub struct Device {
     vendor: Vendor,
     serial: u64,
@@ -71,13 +71,12 @@ impl Device {
         }
     }
 
-    /// Who has made it.
+    /// Returns the vendor that created this device.
     pub const fn vendor(&self) -> &Vendor {
         &self.vendor
     }
 
-    /// A ticket for whoever has this key, as a peer in the guest would make it for itself: good from now on for a
-    /// day.
+    /// Creates an encoded ticket for `peer`, valid for one day from `now`.
     pub fn ticket(&self, peer: [u8; 32], network: Digest, now: DateTime<Utc>) -> Vec<u8> {
         let (ends, origin) = (now + TimeDelta::days(1), KeyOrigin::Provided);
         let statement = Statement::new(peer, network, now, now, ends, origin);
@@ -86,33 +85,33 @@ impl Device {
         ticket.expect("its quotes are short").encode()
     }
 
-    /// The number of its certificate, by which it can be revoked.
+    /// Returns the serial number of the device's certificate, for use in revocation lists.
     pub const fn serial(&self) -> u64 {
         self.serial
     }
 
-    /// What MRTD of its guest is.
+    /// Sets the guest's MRTD.
     #[must_use]
     pub fn with_mrtd(mut self, mrtd: impl IntoMeasurement) -> Self {
         self.measurements[0] = mrtd.into_measurement();
         self
     }
 
-    /// What one of the registers RTMR0 to RTMR3 of its guest is.
+    /// Sets the guest's RTMR with the given index (0 to 3).
     #[must_use]
     pub fn with_rtmr(mut self, index: usize, rtmr: impl IntoMeasurement) -> Self {
         self.measurements[index + 1] = rtmr.into_measurement();
         self
     }
 
-    /// The attributes of its guest, as the TDX module defines them.
+    /// Sets the guest's attributes, as the TDX module defines them.
     #[must_use]
     pub const fn with_attributes(mut self, attributes: u64) -> Self {
         self.attributes = attributes;
         self
     }
 
-    /// Gives it a quoting enclave by another signer or of another version.
+    /// Sets the signer and version of the quoting enclave.
     #[must_use]
     pub const fn with_enclave(mut self, signer: [u8; 32], version: u16) -> Self {
         self.enclave_signer = signer;
@@ -120,12 +119,12 @@ impl Device {
         self
     }
 
-    /// The signer and version of the quoting enclave that devices have at first.
+    /// Returns the default signer and version of the quoting enclave.
     pub const fn genuine_enclave() -> ([u8; 32], u16) {
         (ENCLAVE_SIGNER, 4)
     }
 
-    /// A quote about its guest that covers these bytes.
+    /// Produces a quote that carries `report_data`.
     pub fn quote(&self, report_data: &[u8; 64]) -> Vec<u8> {
         let header = Header {
             version: 4,
@@ -136,7 +135,7 @@ impl Device {
             qe_vendor_id: INTEL_QE_VENDOR_ID,
             user_data: [0; 20],
         };
-        // The second number is the version of the TDX module, the first that of its security.
+        // Byte 0 is the TDX module's security version, and byte 1 its major version.
         let mut module = [3; 16];
         module[..2].copy_from_slice(&[4, 1]);
         let [mrtd, rtmr0, rtmr1, rtmr2, rtmr3] = self.measurements.map(|one| *one.as_bytes());
@@ -175,13 +174,13 @@ impl Device {
         quote.encode()
     }
 
-    /// Both coordinates, without the byte that says so.
+    /// Returns the key's two coordinates, without the SEC 1 prefix byte.
     fn enclave_public_key(&self) -> [u8; 64] {
         let key = self.enclave_key.public_key_raw();
-        key[1..].try_into().expect("it has 65 bytes")
+        key[1..].try_into().expect("a P-256 point has 65 bytes")
     }
 
-    /// The processor's word for the quoting enclave.
+    /// Builds the quoting enclave's report and signs it with the processor's key.
     fn vouch(&self) -> QEReportCertificationData {
         let extra = vec![0x20; 32];
         let named = [&self.enclave_public_key()[..], &extra].concat();
@@ -206,7 +205,7 @@ impl Device {
         let report = report.encode();
         QEReportCertificationData {
             qe_report_signature: sign(&self.key, &report),
-            qe_report: report.try_into().expect("it has 384 bytes"),
+            qe_report: report.try_into().expect("an enclave report has 384 bytes"),
             qe_auth_data: Data::new(extra),
             certification_data: CertificationData {
                 cert_type: 5,

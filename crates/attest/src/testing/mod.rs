@@ -1,9 +1,9 @@
-//! A vendor of processors in software, for tests and examples on machines without the hardware.
+//! A simulated processor vendor, for tests and examples on machines without TDX.
 //!
-//! A [`Vendor`] has a root of its own, publishes [`Collateral`](crate::tdx::Collateral), and makes
-//! [`Device`]s that sign whatever measurements they are told to. None of this protects anything. What
-//! it signs is accepted only by policies that trust its root by name
-//! ([`TrustAnchor::Test`](crate::tdx::TrustAnchor::Test)).
+//! A [`Vendor`] has its own root certificate, publishes [`Collateral`](crate::tdx::Collateral) and
+//! creates [`Device`]s that sign arbitrary measurements. This provides no security. Only policies
+//! that explicitly trust the vendor's root ([`TrustAnchor::Test`](crate::tdx::TrustAnchor::Test))
+//! accept the evidence.
 
 mod der;
 mod device;

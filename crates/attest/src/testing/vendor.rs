@@ -1,4 +1,4 @@
-//! [`Vendor`]: a root certificate, and whom it certifies.
+//! [`Vendor`]: issues certificates and collateral for simulated processors.
 
 use {
     super::{Device, der},
@@ -23,36 +23,36 @@ use {
 
 /// The family that all devices belong to.
 pub(super) const FAMILY: [u8; 6] = [0x50, 0x80, 0x6f, 0, 0, 0];
-/// Who has signed the quoting enclave.
+/// The signer identity (MRSIGNER) of the quoting enclave.
 pub(super) const ENCLAVE_SIGNER: [u8; 32] = [0xdc; 32];
 const AUTHORITY_SERIAL: u64 = 2;
 
-/// A vendor of processors that exist in software only. Clones are the same vendor.
+/// A vendor of simulated processors. Clones share their keys.
 #[derive(Clone)]
 pub struct Vendor(Arc<Inner>);
 
 struct Inner {
     root: CertifiedIssuer<'static, KeyPair>,
     authority: CertifiedIssuer<'static, KeyPair>,
-    /// Signs what is published.
+    /// Signs the TCB info and the quoting enclave's identity.
     publisher: CertifiedIssuer<'static, KeyPair>,
     next_serial: AtomicU64,
 }
 
-/// What a vendor publishes about its processors.
+/// The contents of the collateral that a vendor publishes.
 #[derive(Clone, Debug)]
 pub struct Publication {
-    /// From when on it is good.
+    /// The start of the validity period.
     pub starts: DateTime<Utc>,
-    /// Until when it is good.
+    /// The end of the validity period.
     pub ends: DateTime<Utc>,
-    /// Grows with each publication.
+    /// The version number, which should increase with each publication.
     pub number: u32,
     /// The state of processors whose firmware has at least the version [`Publication::firmware`].
     pub status: TcbStatus,
-    /// The lowest version of firmware that is listed at all.
+    /// The lowest firmware version listed.
     pub firmware: u8,
-    /// The lowest version of the quoting enclave that is listed at all.
+    /// The lowest quoting enclave version listed.
     pub enclave: u16,
     /// Serial numbers of processors that are revoked ([`Device::serial`]).
     pub revoked: Vec<u64>,
@@ -61,7 +61,8 @@ pub struct Publication {
 }
 
 impl Publication {
-    /// All is well, from an hour before this time until 30 days after.
+    /// Creates a publication that reports devices as up to date, valid from one hour before `now`
+    /// until 30 days after.
     pub fn at(now: DateTime<Utc>) -> Self {
         Self {
             starts: now - TimeDelta::hours(1),
@@ -76,7 +77,7 @@ impl Publication {
     }
 }
 
-/// Keys and certificates of our own making, on a machine that has random numbers.
+/// Panic message for key and certificate generation, which fails only without system entropy.
 const WORKS: &str = "certificates of our own can be made";
 
 fn named(name: &str) -> CertificateParams {
@@ -96,13 +97,13 @@ fn authority(name: &str, serial: u64) -> CertificateParams {
     params
 }
 
-/// A signature with both numbers in full, as Intel's formats have it.
+/// Signs `message` and returns fixed-width `r` and `s`, as Intel's formats require.
 pub(super) fn sign(key: &KeyPair, message: &[u8]) -> [u8; 64] {
     let random = SystemRandom::new();
     let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
     let key = EcdsaKeyPair::from_pkcs8(algorithm, key.serialized_der(), &random).expect(WORKS);
     let signature = key.sign(&random, message).expect(WORKS);
-    signature.as_ref().try_into().expect("it has 64 bytes")
+    signature.as_ref().try_into().expect("a P-256 signature has 64 bytes")
 }
 
 impl Default for Vendor {
@@ -112,7 +113,7 @@ impl Default for Vendor {
 }
 
 impl Vendor {
-    /// A vendor with new keys, unlike all others.
+    /// Creates a vendor with fresh random keys.
     pub fn new() -> Self {
         let key = || KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect(WORKS);
         let root = authority("Root of a vendor in software", 1);
@@ -131,18 +132,18 @@ impl Vendor {
         }))
     }
 
-    /// What a policy must trust to accept this vendor's devices.
+    /// Returns the trust anchor that a policy needs to accept this vendor's devices.
     pub fn anchor(&self) -> TrustAnchor {
         TrustAnchor::Test(self.0.root.der().to_vec())
     }
 
-    /// A new processor.
+    /// Creates a simulated processor.
     pub fn device(&self) -> Device {
         let serial = self.0.next_serial.fetch_add(1, Ordering::Relaxed);
         Device::new(self.clone(), serial)
     }
 
-    /// A certificate for a processor, with those above it, in PEM form.
+    /// Issues a processor certificate and returns its full chain in PEM.
     pub(super) fn certify(&self, serial: u64, processor: &der::Processor, key: &KeyPair) -> String {
         let mut params = named("A processor in software");
         params.serial_number = Some(serial.into());
@@ -153,7 +154,7 @@ impl Vendor {
         pem(&[own.der(), self.0.authority.der(), self.0.root.der()])
     }
 
-    /// Publishes what is known about the processors.
+    /// Signs `publication` and returns it as collateral.
     pub fn publish(&self, publication: &Publication) -> Collateral {
         let Inner {
             root,
@@ -200,7 +201,7 @@ fn revocations(
     serials: &[u64],
     issuer: &CertifiedIssuer<'_, impl SigningKey>,
 ) -> Vec<u8> {
-    // To the day, and wider than the other parts, so that those decide.
+    // Round outwards to whole days, so that the other parts determine the collateral's validity.
     let day =
         |time: DateTime<Utc>| date_time_ymd(time.year(), time.month() as u8, time.day() as u8);
     let starts = day(publication.starts - TimeDelta::days(1));
@@ -225,7 +226,7 @@ fn date(time: DateTime<Utc>) -> String {
     time.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
-/// Which state a processor with which firmware is in.
+/// Builds the TCB info JSON, which maps firmware versions to a security status.
 fn levels(publication: &Publication) -> String {
     let zeros = "00".repeat(48);
     let versions = |first: [u8; 2]| -> Vec<_> {
@@ -265,7 +266,7 @@ fn levels(publication: &Publication) -> String {
     .to_string()
 }
 
-/// Which quoting enclave is genuine.
+/// Builds the JSON identity of the genuine quoting enclave.
 fn enclave(publication: &Publication) -> String {
     json!({
         "id": "TD_QE", "version": 2,
