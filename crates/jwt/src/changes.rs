@@ -1,4 +1,4 @@
-//! [`Changes`]: tells those who rely on an answer that it may be another one now.
+//! [`Changes`]: notifies listeners that earlier validation results may be stale.
 
 use {
     core::{
@@ -9,10 +9,11 @@ use {
     std::sync::{Arc, Weak},
 };
 
-/// What is called at a change. It must not block, and is called in the thread that makes the change.
+/// A change callback. It runs on the thread that makes the change and must not block.
 pub type Listener = dyn Fn() + Send + Sync;
 
-/// Says when what something answers may have changed. All clones are one.
+/// Notifies listeners when a source, such as a key set or revocation list, changes. Clones share
+/// their state.
 ///
 /// First make the change, then call [`Changes::tell`].
 #[derive(Clone)]
@@ -25,27 +26,27 @@ struct Source {
 }
 
 impl Changes {
-    /// For something that has not changed yet.
+    /// Creates a notifier with a change count of zero.
     pub fn new() -> Self {
         Self(Arc::new([Arc::default()]))
     }
 
-    /// For something that never changes.
+    /// Creates a notifier that never fires.
     pub fn never() -> Self {
         Self(Arc::new([]))
     }
 
-    /// For something that changes with either of the two.
+    /// Returns a notifier that fires whenever `self` or `other` does.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         Self(self.0.iter().chain(&*other.0).cloned().collect())
     }
 
-    /// Tells everybody who relies on it that it has changed.
+    /// Records a change and calls all listeners.
     pub fn tell(&self) {
         for source in &*self.0 {
             source.count.fetch_add(1, Ordering::AcqRel);
-            // Called without the lock: a listener may listen to something else.
+            // Release the lock before the calls, because a listener may register listeners.
             let listeners = source.listeners.lock().clone();
             for listener in listeners.iter().filter_map(Weak::upgrade) {
                 listener();
@@ -53,7 +54,7 @@ impl Changes {
         }
     }
 
-    /// How often it has changed.
+    /// Returns the number of changes so far.
     pub fn count(&self) -> u64 {
         let counts = self.0.iter();
         counts.fold(0, |sum, source| {
@@ -61,7 +62,7 @@ impl Changes {
         })
     }
 
-    /// Calls `listener` after each change, as long as somebody keeps it.
+    /// Calls `listener` after each change, until its last `Arc` is dropped.
     pub fn listen(&self, listener: &Arc<Listener>) {
         for source in &*self.0 {
             let mut listeners = source.listeners.lock();

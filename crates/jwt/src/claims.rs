@@ -1,4 +1,4 @@
-//! [`Claims`]: what a token says, before anybody has judged it.
+//! [`Claims`]: a token's parsed claims, before policy checks.
 
 use {
     crate::{keys::public_key, refusal::Refusal},
@@ -7,37 +7,37 @@ use {
     serde_json::{Map, Value, json},
 };
 
-/// Whom a token admits.
+/// The party that a token admits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// The holder of this Ed25519 key, in the claim `sub` as 64 hexadecimal digits, or in `cnf`
-    /// (RFC 7800) where `sub` says something else.
+    /// The holder of this Ed25519 key. The key comes from the `cnf` claim (RFC 7800) if present,
+    /// and otherwise from `sub`, as 64 hexadecimal digits.
     Peer([u8; 32]),
-    /// Whoever has the token.
+    /// Anyone who presents the token.
     Bearer,
 }
 
-/// What a token says. Times are whole seconds since 1970, and claims of the wrong type are errors.
+/// The claims of a token. Times are whole Unix seconds, and a claim of the wrong type is an error.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Claims {
-    /// `iss`: who has made it.
+    /// The issuer (`iss`).
     pub issuer: Option<String>,
-    /// `sub`: whom it is about.
+    /// The subject (`sub`).
     pub subject: Option<String>,
-    /// `aud`: who is to check it.
+    /// The intended recipients (`aud`).
     pub audience: Vec<String>,
-    /// `exp`: the end.
+    /// The expiry time (`exp`).
     pub expires: Option<DateTime<Utc>>,
-    /// `nbf`: the start.
+    /// The start of the validity period (`nbf`).
     pub not_before: Option<DateTime<Utc>>,
-    /// `iat`: when it was made.
+    /// The issue time (`iat`).
     pub issued: Option<DateTime<Utc>>,
-    /// `jti`: tells it apart from others of the issuer.
+    /// The token's id (`jti`), unique per issuer.
     pub id: Option<String>,
-    /// Whom it admits.
+    /// The party that the token admits.
     pub admits: Subject,
-    /// All claims, also the ones above.
+    /// All claims, including those above.
     pub all: Map<String, Value>,
 }
 
@@ -56,7 +56,7 @@ impl Claims {
             let Some(value) = all.get(name) else {
                 return Ok(None);
             };
-            // Not negative, and no fraction: nobody makes such tokens but by mistake or on purpose.
+            // Reject negative and fractional times, which suggest a faulty or malicious issuer.
             let seconds = value
                 .as_u64()
                 .and_then(|seconds| i64::try_from(seconds).ok());
@@ -97,13 +97,13 @@ impl Claims {
         })
     }
 
-    /// The claim `cnf` that has a token admit the holder of an Ed25519 key.
+    /// Builds a `cnf` claim that binds a token to the Ed25519 key `peer`.
     pub fn confirmation(peer: &[u8; 32]) -> Value {
         json!({ "jwk": public_key(peer) })
     }
 }
 
-/// The key in a claim `cnf`.
+/// Extracts the Ed25519 key from a `cnf` claim.
 fn confirmed(confirmation: &Value) -> Option<[u8; 32]> {
     let key = confirmation.get("jwk")?;
     let says = |name: &str, value: &str| key.get(name).and_then(Value::as_str) == Some(value);
@@ -114,7 +114,7 @@ fn confirmed(confirmation: &Value) -> Option<[u8; 32]> {
     x.try_into().ok()
 }
 
-/// The key that a subject is, if it is one.
+/// Parses a `sub` claim as a peer's key in hexadecimal.
 fn peer(subject: &str) -> Option<[u8; 32]> {
     let key = data_encoding::HEXLOWER_PERMISSIVE.decode(subject.as_bytes());
     key.ok()?.try_into().ok()

@@ -7,24 +7,23 @@ use {
     serde_json::{Map, Value, json},
 };
 
-/// Bytes of the longest token that is read.
+/// Maximum token size in bytes.
 pub const MAX_TOKEN: usize = 16 << 10;
 
-/// What a token says, whoever has made it. Nothing of it is proven: it is for people who want to know what
-/// they have.
+/// The unverified contents of a token, for inspection only.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Unproven {
-    /// `alg`: how it says that it is signed.
+    /// The signature algorithm named in the header (`alg`).
     pub algorithm: String,
-    /// `kid`: which key it says has signed it.
+    /// The key id named in the header (`kid`).
     pub key: Option<String>,
-    /// What it says.
+    /// The token's claims.
     pub claims: Claims,
 }
 
 impl Unproven {
-    /// Reads a token without any check of its signature.
+    /// Parses a token without verifying its signature.
     pub fn read(token: &[u8]) -> Result<Self, Refusal> {
         let token = Compact::parse(token)?;
         Ok(Self {
@@ -35,12 +34,12 @@ impl Unproven {
     }
 }
 
-/// A token that was taken apart. None of it is to be believed before the signature was checked.
+/// A token split into its parts, which are untrusted until the signature is verified.
 #[derive(Debug)]
 pub(crate) struct Compact<'a> {
     pub(crate) algorithm: String,
     pub(crate) key: Option<String>,
-    /// What is signed.
+    /// The signed bytes: `header.claims`.
     pub(crate) message: &'a [u8],
     claims: &'a [u8],
     pub(crate) signature: Vec<u8>,
@@ -56,7 +55,7 @@ impl<'a> Compact<'a> {
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
             return Err(Refusal::malformed(
-                "it has no three parts with dots between them",
+                "expected three dot-separated parts",
             ));
         };
         let mut fields = object("header", header)?;
@@ -67,17 +66,17 @@ impl<'a> Compact<'a> {
         let mut text = |name: &str| match fields.remove(name) {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
-            Some(_) => Err(Refusal::malformed(format_args!("`{name}` is no text"))),
+            Some(_) => Err(Refusal::malformed(format_args!("`{name}` is not a string"))),
         };
         if let Some(kind) = text("typ")? {
-            // Media types, without regard to case (RFC 7515, section 4.1.9; RFC 9068).
+            // `typ` is a case-insensitive media type (RFC 7515, section 4.1.9; RFC 9068).
             let short = kind.to_ascii_lowercase();
             let short = short.strip_prefix("application/").unwrap_or(&short);
             if !["jwt", "at+jwt"].contains(&short) {
                 return Err(Refusal::OtherType(kind));
             }
         }
-        let algorithm = text("alg")?.ok_or_else(|| Refusal::malformed("it names no algorithm"))?;
+        let algorithm = text("alg")?.ok_or_else(|| Refusal::malformed("missing `alg` header"))?;
         Ok(Self {
             algorithm,
             key: text("kid")?,
@@ -102,7 +101,7 @@ fn object(what: &str, part: &[u8]) -> Result<Map<String, Value>, Refusal> {
     object.map_err(|why| Refusal::malformed(format_args!("the {what}: {why}")))
 }
 
-/// A token that says `claims`, in compact form.
+/// Signs `claims` with `key` and returns the token in compact form.
 pub fn sign(key: &SigningKey, claims: &Map<String, Value>) -> String {
     let mut header = json!({ "alg": key.algorithm(), "typ": "JWT" });
     if let Some(id) = key.id() {

@@ -1,7 +1,7 @@
-//! Reads JSON objects in which each name stands once.
+//! Parses JSON objects and rejects duplicate keys.
 //!
-//! Parsers differ in which of two equal names they take. Whoever signs a token may then have meant
-//! something else than what is read (RFC 7515, section 4).
+//! Parsers disagree on which duplicate wins, so a verifier could read a different value than the
+//! signer intended (RFC 7515, section 4).
 
 use {
     core::fmt,
@@ -13,10 +13,10 @@ use {
     std::collections::HashSet,
 };
 
-/// An object, as JSON says it, with unique names at every depth.
+/// Parses a JSON object, rejecting duplicate keys at any depth.
 pub(crate) fn object(text: &[u8]) -> Result<Map<String, Value>, serde_json::Error> {
-    // Apart from reading the values: how numbers are read depends on features of `serde_json` that any
-    // crate of the program can turn on.
+    // Check for duplicates in a separate pass and let `serde_json` build the values. Its handling
+    // of numbers depends on features that any crate in the program can enable.
     serde_json::from_slice::<Checked>(text)?;
     serde_json::from_slice(text)
 }
@@ -29,7 +29,7 @@ impl<'de> Deserialize<'de> for Checked {
     }
 }
 
-/// A value with unique names.
+/// A visitor that fails on duplicate keys and discards the values.
 struct Unique;
 
 impl<'de> DeserializeSeed<'de> for Unique {
@@ -81,7 +81,7 @@ impl<'de> Visitor<'de> for Unique {
         while let Some(name) = map.next_key::<String>()? {
             map.next_value_seed(Self)?;
             if let Some(name) = names.replace(name) {
-                let twice = format_args!("`{name}` stands there twice");
+                let twice = format_args!("`{name}` appears twice");
                 return Err(de::Error::custom(twice));
             }
         }
@@ -108,7 +108,7 @@ mod tests {
         ] {
             let refused = object(twice.as_bytes()).expect_err("twice");
             assert!(
-                refused.to_string().contains("`a` stands there twice"),
+                refused.to_string().contains("`a` appears twice"),
                 "{refused}"
             );
         }

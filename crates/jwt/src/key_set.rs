@@ -1,4 +1,4 @@
-//! [`KeySet`]: keys that can be replaced while tokens are checked (RFC 7517).
+//! [`KeySet`]: verification keys that can be rotated at run time (RFC 7517).
 
 use {
     crate::{Changes, EdDsa, Es256, Es256k, Es384, Es512, VerifyingKey, json, keys::secret},
@@ -9,44 +9,44 @@ use {
     std::{collections::BTreeSet, sync::Arc},
 };
 
-/// Keys of one set.
+/// Maximum number of keys in a set.
 pub const MAX_KEYS: usize = 32;
-/// Bytes of a set as text.
+/// Maximum size of a key set's text, in bytes.
 const MAX_TEXT: usize = 256 << 10;
 
-/// Why a text is no set of keys.
+/// An error while parsing a key set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeySetError {
-    /// It is too long.
-    #[error("the key set has {0} bytes, and may have {MAX_TEXT}")]
+    /// The text is too long.
+    #[error("the key set has {0} bytes; the limit is {MAX_TEXT}")]
     TooLarge(usize),
-    /// It has too many keys.
-    #[error("the key set has {0} keys, and may have {MAX_KEYS}")]
+    /// The set has too many keys.
+    #[error("the key set has {0} keys; the limit is {MAX_KEYS}")]
     TooMany(usize),
-    /// It is no JSON object with a list `keys`.
-    #[error("it is no key set (JWKS): {0}")]
+    /// The text is neither a JSON object with a `keys` array nor a single key.
+    #[error("invalid key set (JWKS): {0}")]
     Malformed(String),
-    /// A key is not what it says.
+    /// A key is invalid.
     #[error("the key {key}: {why}")]
     Key {
-        /// Its id, or its place if it has none.
+        /// The key's id, or its position (starting at 1) if it has no id.
         key: String,
-        /// What is wrong.
+        /// The reason why the key is invalid.
         why: &'static str,
     },
     /// Two keys have the same id.
     #[error("two keys have the id {0:?}")]
     Twice(String),
-    /// There is no key in it that can check tokens.
-    #[error("the key set has no key that can be used; it has {0:?}")]
+    /// No key in the set can verify tokens.
+    #[error("the key set has no usable key; skipped {0:?}")]
     Useless(Vec<String>),
 }
 
-/// A named set of keys. All clones are one set: where one gets other keys, all have them.
+/// A named set of verification keys. Clones share their keys and see every replacement.
 ///
-/// To replace a key without an interruption, first give the new one to all who check tokens, then sign
-/// with it, and remove the old one when the last token that it has signed is over.
+/// To rotate a key without downtime, first distribute the new key to all verifiers, then start
+/// signing with it. Remove the old key once its last token has expired.
 #[derive(Clone)]
 pub struct KeySet {
     name: Arc<str>,
@@ -55,11 +55,11 @@ pub struct KeySet {
 }
 
 impl KeySet {
-    /// Reads a set of keys (JWKS), or a single key as [`VerifyingKey::from_text`] does. Keys for other purposes
-    /// and of other algorithms are left out of a set.
+    /// Parses a key set (JWKS), or a single key as [`VerifyingKey::from_text`] does. Keys in a set
+    /// that have another purpose or an unsupported type are skipped.
     ///
-    /// Policies with sets of the same name are the same, whatever keys are in them: so the name is
-    /// known to all, and has to be the same on all nodes.
+    /// A policy's signature covers the set's name but not its keys. The name is therefore public
+    /// and must be the same on all nodes.
     pub fn new(name: &str, jwks: &str) -> Result<Self, KeySetError> {
         let keys = read(jwks)?;
         Ok(Self {
@@ -69,7 +69,7 @@ impl KeySet {
         })
     }
 
-    /// Puts other keys in the place of all. If the text is no set of keys, they stay as they are.
+    /// Replaces all keys. On error, the current keys stay in place.
     pub fn replace(&self, jwks: &str) -> Result<(), KeySetError> {
         let keys = read(jwks)?;
         {
@@ -80,7 +80,7 @@ impl KeySet {
         Ok(())
     }
 
-    /// Tells when the keys are replaced.
+    /// Returns a notifier that fires when the keys are replaced.
     pub const fn changes(&self) -> &Changes {
         &self.changes
     }
@@ -90,7 +90,7 @@ impl KeySet {
         &self.name
     }
 
-    /// How often the keys were replaced on this node, and one more.
+    /// Returns a local version number, which starts at 1 and increases with each replacement.
     pub fn version(&self) -> u64 {
         self.keys.read().0
     }
@@ -122,7 +122,7 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
     if jwks.len() > MAX_TEXT {
         return Err(KeySetError::TooLarge(jwks.len()));
     }
-    // As editors save it.
+    // Some editors add a byte order mark.
     let text = jwks.trim_start_matches('\u{feff}').trim();
     if !text.starts_with(['{', '[']) && !text.is_empty() {
         let key = VerifyingKey::from_text(text);
@@ -134,7 +134,7 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
     let set = json::object(text.as_bytes());
     let set = set.map_err(|why| KeySetError::Malformed(why.to_string()))?;
     let Some(Value::Array(all)) = set.get("keys") else {
-        return Err(KeySetError::Malformed("it has no list `keys`".into()));
+        return Err(KeySetError::Malformed("missing `keys` array".into()));
     };
     if all.len() > MAX_KEYS {
         return Err(KeySetError::TooMany(all.len()));
@@ -142,7 +142,7 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
     let (mut keys, mut others, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (nth, key) in (1..).zip(all) {
         let Value::Object(fields) = key else {
-            return Err(KeySetError::Malformed(format!("key {nth} is no object")));
+            return Err(KeySetError::Malformed(format!("key {nth} is not an object")));
         };
         let id = fields.get("kid").and_then(Value::as_str);
         if let Some(id) = id
@@ -168,9 +168,9 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
     Ok(keys)
 }
 
-/// Why a key cannot check tokens.
+/// The reason why a key cannot verify tokens.
 pub(crate) enum Unusable {
-    /// It is for something else.
+    /// The key has another purpose or an unsupported type.
     Other(String),
     Wrong(&'static str),
 }
@@ -178,33 +178,33 @@ pub(crate) enum Unusable {
 impl Unusable {
     pub(crate) const fn text(&self) -> &'static str {
         match self {
-            Self::Other(_) => "it is for something else than to check tokens",
+            Self::Other(_) => "unsupported key type or purpose",
             Self::Wrong(why) => why,
         }
     }
 }
 
-/// Reads one key.
+/// Parses a single JWK.
 pub(crate) fn one(fields: &Map<String, Value>) -> Result<VerifyingKey, Unusable> {
     let text = |name: &str| fields.get(name).and_then(Value::as_str);
     let bytes = |name: &str| {
         let decoded = text(name).and_then(|text| BASE64.decode(text.as_bytes()).ok());
         decoded.ok_or(Unusable::Wrong(
-            "a part of it is missing, or is no base64url",
+            "a field is missing or is not valid base64url",
         ))
     };
     if let Some(purpose) = text("use").filter(|purpose| *purpose != "sig") {
-        return Err(Unusable::Other(format!("a key to {purpose:?}")));
+        return Err(Unusable::Other(format!("a key with `use` {purpose:?}")));
     }
     if let Some(Value::Array(operations)) = fields.get("key_ops")
         && !operations.iter().any(|operation| operation == "verify")
     {
-        return Err(Unusable::Other("a key that is not to verify".into()));
+        return Err(Unusable::Other("a key without `verify` in `key_ops`".into()));
     }
-    let kind = text("kty").ok_or(Unusable::Wrong("it has no type (`kty`)"))?;
+    let kind = text("kty").ok_or(Unusable::Wrong("missing key type (`kty`)"))?;
     if kind != "oct" && fields.contains_key("d") {
         return Err(Unusable::Wrong(
-            "it is a private key; those who check tokens need the public one",
+            "found a private key, but verification needs the public key",
         ));
     }
     let algorithm = text("alg");
@@ -219,7 +219,7 @@ pub(crate) fn one(fields: &Map<String, Value>) -> Result<VerifyingKey, Unusable>
         }
         ("OKP", Some("Ed25519")) => {
             let key = bytes("x")?.try_into();
-            let key = key.map_err(|_| Unusable::Wrong("the key has another length"))?;
+            let key = key.map_err(|_| Unusable::Wrong("the key has the wrong length"))?;
             (EdDsa::new(key).into(), "EdDSA")
         }
         ("EC", Some(curve)) => {
@@ -232,17 +232,17 @@ pub(crate) fn one(fields: &Map<String, Value>) -> Result<VerifyingKey, Unusable>
                 other => return Err(Unusable::Other(format!("a key of the curve {other:?}"))),
             };
             (
-                key.ok_or(Unusable::Wrong("it is no point of its curve"))?,
+                key.ok_or(Unusable::Wrong("the point is not on the curve"))?,
                 name,
             )
         }
         (kind, _) => return Err(Unusable::Other(format!("a key of the type {kind:?}"))),
     };
-    // RFC 9864 gives EdDSA with this curve a name of its own.
+    // RFC 9864 defines the algorithm name `Ed25519` for EdDSA on this curve.
     let is_its_own = |named| named == name || (name == "EdDSA" && named == "Ed25519");
     match algorithm {
         Some(named) if !is_its_own(named) => Err(Unusable::Wrong(
-            "its type and its algorithm do not go together",
+            "the algorithm does not match the key type",
         )),
         _ => Ok(key),
     }

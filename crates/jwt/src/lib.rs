@@ -1,13 +1,14 @@
 //! JSON Web Tokens (RFC 7519) in compact form (RFC 7515) that admit the holder of a key.
 //!
-//! A [`Jwt`] is a policy: which keys sign tokens, and what a token has to say. [`Jwt::check`] decides
-//! about one token. Tokens are public, so a token admits only the peer that it names, and the caller
-//! has made sure that the peer holds its key.
+//! A [`Jwt`] is a policy that lists the trusted keys and the required claims. [`Jwt::check`]
+//! validates a token against it, and [`sign`] issues tokens. Tokens are public, so a token admits
+//! only the peer that it names. The caller must authenticate that peer's key.
 //!
-//! Each key has one algorithm. What a token says about its own algorithm can only be refused, and there
-//! are no unsigned tokens. [`sign`] makes tokens.
+//! Each key has a fixed algorithm. Tokens that name another algorithm are rejected, as are unsigned
+//! tokens.
 //!
-//! Nothing here does I/O or reads a clock, but `random` of the signing keys asks the operating system.
+//! This crate does no I/O and reads no clock, except that key generation uses the operating
+//! system's entropy.
 
 mod changes;
 mod claims;

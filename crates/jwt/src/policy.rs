@@ -1,4 +1,4 @@
-//! [`Jwt`]: which tokens admit a peer.
+//! [`Jwt`]: the admission policy for JSON Web Tokens.
 
 use {
     crate::{
@@ -14,14 +14,15 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// How far the clocks of those who make tokens and of those who check them may be apart.
+/// The tolerated clock skew between issuers and verifiers.
 ///
-/// The end of a token is never put off by more than a tenth of the time that it is good for.
+/// The leeway after expiry is capped at a tenth of the token's lifetime, if the token has an `iat`
+/// claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leeway {
-    /// How long before its start a token is good.
+    /// How long before its start time a token is accepted.
     pub start: Duration,
-    /// How long after its end a token is good.
+    /// How long after its expiry a token is accepted.
     pub end: Duration,
 }
 
@@ -36,13 +37,13 @@ impl Default for Leeway {
     }
 }
 
-/// Admits peers that have a token which one of its keys has signed, and which says what is asked for.
+/// Admits peers whose token is signed by a trusted key and has the required claims.
 ///
-/// Tokens stand in discovery entries, where all can read them, so do not put secrets into them. A token
-/// admits only the peer that it belongs to: the one whose id is its subject (`sub`), or whose key it
-/// confirms (`cnf`).
+/// Tokens are published in discovery entries, which every peer can read, so they must not contain
+/// secrets. A token admits only the peer named by its subject (`sub`) or its confirmation key
+/// (`cnf`).
 ///
-/// A token needs an end, unless [`Jwt::allow_non_expiring`] says otherwise.
+/// A token must have an expiry time, unless [`Jwt::allow_non_expiring`] is set.
 #[derive(Clone, Debug)]
 pub struct Jwt {
     keys: Vec<VerifyingKey>,
@@ -52,7 +53,7 @@ pub struct Jwt {
     audiences: BTreeSet<String>,
     subject: Option<String>,
     claims: BTreeMap<String, Value>,
-    is_endless_allowed: bool,
+    is_non_expiring_allowed: bool,
     are_bearers_allowed: bool,
     max_lifetime: Option<Duration>,
     max_age: Option<Duration>,
@@ -76,7 +77,7 @@ impl Jwt {
             audiences: BTreeSet::new(),
             subject: None,
             claims: BTreeMap::new(),
-            is_endless_allowed: false,
+            is_non_expiring_allowed: false,
             are_bearers_allowed: false,
             max_lifetime: None,
             max_age: None,
@@ -84,13 +85,13 @@ impl Jwt {
         }
     }
 
-    /// Accepts tokens that this key has signed.
+    /// Creates a policy that accepts tokens signed by `key`.
     pub fn with_key(key: impl Into<VerifyingKey>) -> Self {
         Self::new().add_key(key)
     }
 
-    /// Accepts tokens that a key of this set has signed. The keys can be replaced while it is in use, see
-    /// [`KeySet`].
+    /// Creates a policy that accepts tokens signed by any key in a [`KeySet`], which can be updated
+    /// at run time.
     pub fn with_jwks(keys: KeySet) -> Self {
         Self {
             set: Some(keys),
@@ -98,102 +99,105 @@ impl Jwt {
         }
     }
 
-    /// Accepts tokens that this key has signed, besides the others'. What this policy protects gets
-    /// another id, so all nodes need the same keys; use [`Jwt::with_jwks`] for keys that change.
+    /// Also accepts tokens signed by `key`.
+    ///
+    /// The keys affect the id of the resource that this policy protects, so all nodes need the same
+    /// keys. Use [`Jwt::with_jwks`] for keys that rotate.
     #[must_use]
     pub fn add_key(mut self, key: impl Into<VerifyingKey>) -> Self {
         self.keys.push(key.into());
         self
     }
 
-    /// Refuses what is on this list, besides what is on others. The list can change while it is in use. It
-    /// is no part of the policy's signature, so each node can have its own.
+    /// Adds a revocation list, which can be updated at run time.
+    ///
+    /// The list is not part of the policy's signature, so each node can have its own.
     #[must_use]
     pub fn with_revocations(mut self, revocations: Revocations) -> Self {
         self.revocations.push(revocations);
         self
     }
 
-    /// Accepts only tokens about this subject (`sub`). They belong to the peer whose key they confirm
-    /// (`cnf`).
+    /// Requires this subject (`sub`). Tokens then identify their peer with the `cnf` claim.
     #[must_use]
     pub fn require_subject(mut self, subject: impl Into<String>) -> Self {
         self.subject = Some(subject.into());
         self
     }
 
-    /// Accepts only tokens that say this.
+    /// Requires the claim `name` to equal `value`.
     #[must_use]
     pub fn require_claim(mut self, name: impl Into<String>, value: impl Into<Value>) -> Self {
         self.claims.insert(name.into(), value.into());
         self
     }
 
-    /// Accepts tokens without an end (`exp`), too.
+    /// Also accepts tokens without an expiry time (`exp`).
     #[must_use]
     pub const fn allow_non_expiring(mut self) -> Self {
-        self.is_endless_allowed = true;
+        self.is_non_expiring_allowed = true;
         self
     }
 
-    /// Accepts tokens that name no peer, too. Everybody in the network can read such a token, and use it.
+    /// Also accepts tokens that name no peer. Any peer in the network can copy and use such a
+    /// token.
     #[must_use]
     pub const fn allow_bearers(mut self) -> Self {
         self.are_bearers_allowed = true;
         self
     }
 
-    /// Accepts only tokens of this issuer (`iss`), or of another one that is allowed.
+    /// Adds an allowed issuer (`iss`). If none is added, every issuer is accepted.
     #[must_use]
     pub fn allow_issuer(mut self, issuer: impl Into<String>) -> Self {
         self.issuers.insert(issuer.into());
         self
     }
 
-    /// Accepts only tokens for this audience (`aud`), or for another one that is allowed.
+    /// Adds an allowed audience (`aud`). If none is added, every audience is accepted.
     #[must_use]
     pub fn allow_audience(mut self, audience: impl Into<String>) -> Self {
         self.audiences.insert(audience.into());
         self
     }
 
-    /// Accepts only tokens that are good for at most so long, from when they were made (`iat`) to their
-    /// end.
+    /// Rejects tokens whose lifetime, from `iat` to `exp`, exceeds `duration`.
     #[must_use]
     pub const fn max_lifetime(mut self, duration: Duration) -> Self {
         self.max_lifetime = Some(duration);
         self
     }
 
-    /// Accepts tokens only for so long after they were made (`iat`).
+    /// Treats tokens as expired once `duration` has passed since they were issued (`iat`).
     #[must_use]
     pub const fn max_age(mut self, duration: Duration) -> Self {
         self.max_age = Some(duration);
         self
     }
 
-    /// How far clocks may be apart.
+    /// Sets the tolerated clock skew.
     #[must_use]
     pub const fn with_leeway(mut self, leeway: Leeway) -> Self {
         self.leeway = leeway;
         self
     }
 
-    /// The set of keys that can change, if there is one.
+    /// Returns the policy's key set, if it has one.
     pub const fn key_set(&self) -> Option<&KeySet> {
         self.set.as_ref()
     }
 
-    /// Tells when the policy may decide otherwise about the same token.
+    /// Returns a notifier that fires when the key set or a revocation list changes.
     pub fn changes(&self) -> Changes {
         let set = self.set.iter().map(KeySet::changes);
         let all = set.chain(self.revocations.iter().map(Revocations::changes));
         all.fold(Changes::never(), |all, one| all.and(one))
     }
 
-    /// The same for policies that ask for the same. Keys of a set do not count, only its name does.
+    /// Returns a fingerprint that is equal for policies with the same rules. A key set contributes
+    /// only its name.
     pub fn signature(&self) -> UniqueId {
-        // Each part with its length, so that no two policies are written the same way.
+        // Prefix each part with its length to keep the encoding unambiguous.
         let mut signature = Self::CLASS;
         let mut add = |name: &str, part: &[u8]| {
             signature = signature
@@ -221,7 +225,7 @@ impl Jwt {
             add("claim", name.as_bytes());
             add("value", value.to_string().as_bytes());
         }
-        add("endless", &[u8::from(self.is_endless_allowed)]);
+        add("endless", &[u8::from(self.is_non_expiring_allowed)]);
         add("bearers", &[u8::from(self.are_bearers_allowed)]);
         let seconds = |limit: Option<Duration>| {
             limit
@@ -233,7 +237,8 @@ impl Jwt {
         signature
     }
 
-    /// Whether a token admits the peer with this key, and until when; `None` if it never ends.
+    /// Checks that `token` admits `peer`. Returns the expiry time including leeway, or `None` if
+    /// the token never expires.
     pub fn check(
         &self,
         token: &[u8],
@@ -253,7 +258,8 @@ impl Jwt {
         self.check_times(&claims, now)
     }
 
-    /// What a token says, if a key has signed it. Whether it is good is another question.
+    /// Verifies the token's signature and returns its claims, without checking them against the
+    /// policy.
     pub fn read(&self, token: &[u8]) -> Result<Claims, Refusal> {
         let token = Compact::parse(token)?;
         self.check_signature(&token)?;
@@ -342,7 +348,7 @@ impl Jwt {
         }
         let issued = || claims.issued.ok_or_else(|| Refusal::Missing("iat".into()));
         let lifetime = |end: DateTime<Utc>| Ok::<_, Refusal>(end - issued()?);
-        if claims.expires.is_none() && !self.is_endless_allowed {
+        if claims.expires.is_none() && !self.is_non_expiring_allowed {
             return Err(Refusal::Missing("exp".into()));
         }
         if let Some(max) = self.max_lifetime {
@@ -361,7 +367,7 @@ impl Jwt {
         let Some(expired) = claims.expires.into_iter().chain(by_age).min() else {
             return Ok(None);
         };
-        // Who makes tokens for three seconds does not mean sixty-three.
+        // Cap the leeway, so that a 3-second token is not accepted for 63 seconds.
         let tenth = lifetime(expired).map_or(TimeDelta::MAX, |lifetime| lifetime / 10);
         let end = later(expired, self.leeway.end.min(tenth).max(TimeDelta::zero()));
         if end <= now {

@@ -1,87 +1,87 @@
-//! [`Refusal`]: why a token does not admit a peer.
+//! [`Refusal`]: reasons for rejecting a token.
 
 use {
     chrono::{DateTime, Utc},
     core::fmt,
 };
 
-/// Why a token does not admit a peer.
+/// The reason why a peer's token was rejected.
 ///
-/// This is for the operator of the node that refuses. It is not sent to the peer, which may be an
+/// The reason is meant for the local operator. A node does not send it to the peer, which may be an
 /// attacker.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It is longer than [`MAX_TOKEN`](crate::MAX_TOKEN).
-    #[error("the token has {0} bytes, and may have {max}", max = crate::MAX_TOKEN)]
+    /// The token is longer than [`MAX_TOKEN`](crate::MAX_TOKEN).
+    #[error("the token has {0} bytes; the limit is {max}", max = crate::MAX_TOKEN)]
     TooLarge(usize),
-    /// It is no token in compact form.
-    #[error("it is no token: {0}")]
+    /// The input is not a JWT in compact form.
+    #[error("malformed JWT: {0}")]
     Malformed(String),
-    /// It has extensions that must be understood and are not (`crit`).
+    /// The token has unsupported critical extensions (`crit`).
     #[error("the token has critical extensions, which are not supported")]
     Critical,
-    /// It is a token for another purpose (`typ`).
-    #[error("the token is of the type {0:?}")]
+    /// The token's type (`typ`) is not supported.
+    #[error("unsupported token type {0:?}")]
     OtherType(String),
-    /// It was signed with another algorithm than the key's.
-    #[error("the token says that it is signed with {0:?}, and no key is for that")]
+    /// No candidate key uses the token's algorithm (`alg`).
+    #[error("no key matches the token's algorithm {0:?}")]
     Algorithm(String),
-    /// It was signed by a key that is not in the key set (`kid`).
+    /// No trusted key has the token's key id (`kid`).
     #[error("there is no key with the id {0:?}")]
     UnknownKey(String),
-    /// No key has made the signature.
+    /// The signature matches no trusted key.
     #[error("the signature is wrong")]
     Signature,
-    /// A claim has no value that it can have.
-    #[error("the claim `{claim}` is {value}")]
+    /// A claim is malformed or differs from the required value.
+    #[error("the claim `{claim}` is {value}, which is not allowed")]
     Claim {
-        /// Its name.
+        /// The claim's name.
         claim: String,
-        /// What it says.
+        /// The claim's value, as JSON.
         value: String,
     },
     /// A claim that the policy needs is missing.
     #[error("the token has no claim `{0}`")]
     Missing(String),
-    /// It is good no more.
-    #[error("the token has expired at {expired}, and it is {now}")]
+    /// The token has expired.
+    #[error("the token has expired at {expired} (current time: {now})")]
     Expired {
-        /// When it has expired.
+        /// The token's expiry time.
         expired: DateTime<Utc>,
-        /// When it was checked.
+        /// The time of the check.
         now: DateTime<Utc>,
     },
-    /// It is not good yet.
-    #[error("the token is good from {starts} on, and it is {now}")]
+    /// The token is not valid yet.
+    #[error("the token is not valid before {starts} (current time: {now})")]
     TooEarly {
-        /// When it starts.
+        /// The time at which the token becomes valid.
         starts: DateTime<Utc>,
-        /// When it was checked.
+        /// The time of the check.
         now: DateTime<Utc>,
     },
-    /// It is good for longer than the policy allows.
-    #[error("the token is good for {0} s, which is longer than allowed")]
+    /// The token's lifetime, given in seconds, is longer than the policy allows.
+    #[error("the token is valid for {0} s, which is longer than allowed")]
     TooLong(i64),
-    /// Another issuer has made it.
-    #[error("the issuer is {0:?}")]
+    /// The token's issuer is not allowed.
+    #[error("the issuer is {0:?}, which is not allowed")]
     Issuer(String),
-    /// It is for somebody else to check.
-    #[error("the audience is {0:?}")]
+    /// None of the token's audiences is allowed.
+    #[error("the audience is {0:?}, which is not allowed")]
     Audience(Vec<String>),
-    /// It is about another subject.
-    #[error("the subject is {0:?}")]
+    /// The token's subject differs from the required one.
+    #[error("the subject is {0:?}, which is not allowed")]
     Subject(String),
-    /// It belongs to another peer, or to none.
+    /// The token names a different peer, or no peer.
     #[error("the token does not belong to this peer")]
     OtherPeer,
-    /// It is on a [list](crate::Revocations).
+    /// A [revocation list](crate::Revocations) rejects the token.
     #[error("the token was revoked: {0}")]
     Revoked(String),
 }
 
 impl Refusal {
-    /// A word for the kind of reason, for metrics.
+    /// Returns the metric label for this kind of refusal.
     pub const fn label(&self) -> &'static str {
         match self {
             Self::TooLarge(_) => "too_large",

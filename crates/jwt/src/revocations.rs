@@ -1,4 +1,4 @@
-//! [`Revocations`]: tickets that are good no more, though they say otherwise.
+//! [`Revocations`]: invalidates tickets before they expire.
 
 use {
     crate::{Changes, Claims, Refusal},
@@ -9,12 +9,12 @@ use {
     std::{collections::BTreeMap, sync::Arc},
 };
 
-/// Revocations of one list.
+/// Maximum number of entries in a revocation list.
 pub const MAX_REVOCATIONS: usize = 100_000;
-/// What stands between what is revoked and the time up to which it is.
+/// Separates the target from the cutoff time in the text format.
 const BEFORE: &str = " issued before ";
 
-/// What a revocation is about.
+/// The target of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Revoked {
@@ -24,8 +24,8 @@ pub enum Revoked {
     Peer([u8; 32]),
     /// All tickets of this issuer (`iss`).
     Issuer(String),
-    /// All tickets with evidence of the processor with this id, in hexadecimal digits of lower case. JSON Web
-    /// Tokens have none.
+    /// All attestation tickets from the processor with this id, in lower-case hexadecimal. Does not
+    /// apply to JSON Web Tokens.
     Processor(String),
 }
 
@@ -40,21 +40,21 @@ impl fmt::Display for Revoked {
     }
 }
 
-/// One entry of a list of revocations.
+/// An entry of a revocation list.
 ///
-/// As text, it is `token ID`, `peer KEY`, `issuer NAME` or `processor ID`, and may end with `issued before TIME`, such as
-/// `peer 3b6a…29 issued before 2026-12-01T00:00:00Z`.
+/// The text format is `token ID`, `peer KEY`, `issuer NAME` or `processor ID`, optionally followed
+/// by `issued before TIME`. For example: `peer 3b6a…29 issued before 2026-12-01T00:00:00Z`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Revocation {
-    /// What is revoked.
+    /// The target of the revocation.
     pub what: Revoked,
-    /// Tickets that were issued at this time or later are good. Without it, none is, nor will be. A ticket
-    /// that does not say when it was issued counts as an old one.
+    /// If set, tickets issued at or after this time stay valid. Tickets without an issue time are
+    /// always revoked.
     pub issued_before: Option<DateTime<Utc>>,
 }
 
 impl Revocation {
-    /// Revokes what there is and whatever will be issued.
+    /// Revokes all existing and future tickets that match `what`.
     pub const fn of(what: Revoked) -> Self {
         Self {
             what,
@@ -62,7 +62,7 @@ impl Revocation {
         }
     }
 
-    /// Revokes only what was issued before this time.
+    /// Limits the revocation to tickets issued before `time`.
     #[must_use]
     pub const fn issued_before(mut self, time: DateTime<Utc>) -> Self {
         self.issued_before = Some(time);
@@ -83,25 +83,25 @@ impl fmt::Display for Revocation {
     }
 }
 
-/// Why a text is no list of revocations.
+/// An error while parsing or replacing a revocation list.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RevocationsError {
-    /// A line is no revocation.
+    /// A line is malformed.
     #[error("line {line}: {why}")]
     Line {
-        /// Its number, from 1 on.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong.
+        /// The reason why the line is invalid.
         why: &'static str,
     },
-    /// There are too many.
-    #[error("there are {0} revocations, and may be {MAX_REVOCATIONS}")]
+    /// The list has more than [`MAX_REVOCATIONS`] entries.
+    #[error("there are {0} revocations; the limit is {MAX_REVOCATIONS}")]
     TooMany(usize),
 }
 
-/// Takes `issued before TIME` off the end of a revocation. A time after anything else is an error: as a part
-/// of the name, it would have the revocation be about nobody.
+/// Splits off a trailing `issued before TIME`. Any other trailing time is an error, because it
+/// would become part of the name and the entry would silently match nothing.
 fn split_time(text: &str) -> Result<(&str, Option<DateTime<Utc>>), &'static str> {
     fn split(text: &str) -> Option<(&str, &str)> {
         text.trim_end().rsplit_once(char::is_whitespace)
@@ -114,16 +114,16 @@ fn split_time(text: &str) -> Result<(&str, Option<DateTime<Utc>>), &'static str>
     let issued = before.and_then(|(rest, _)| split(rest));
     let Some((what, _)) = issued.filter(|(_, word)| word.eq_ignore_ascii_case("issued")) else {
         return match time {
-            Ok(_) => Err("what stands before the time is not `issued before`"),
+            Ok(_) => Err("the time must be preceded by `issued before`"),
             Err(_) => Ok((text, None)),
         };
     };
-    let time = time.map_err(|_| "the time is not like 2026-12-31T23:59:59Z")?;
+    let time = time.map_err(|_| "expected a time like 2026-12-31T23:59:59Z")?;
     let time = time.to_utc();
     if (0..=9999).contains(&time.year()) {
         Ok((what, Some(time)))
     } else {
-        Err("the time is not in a year of four digits")
+        Err("the year must have four digits")
     }
 }
 
@@ -135,7 +135,7 @@ impl FromStr for Revocation {
         let (kind, name) = what
             .trim()
             .split_once(char::is_whitespace)
-            .ok_or("it is not `token`, `peer`, `issuer` or `processor` with a name after it")?;
+            .ok_or("expected `token`, `peer`, `issuer` or `processor`, followed by a name")?;
         let name = name.trim_start();
         let what = match kind {
             "token" => Revoked::Token(name.into()),
@@ -150,7 +150,7 @@ impl FromStr for Revocation {
                 let id = id.map_err(|_| "a processor's id consists of hexadecimal digits")?;
                 Revoked::Processor(HEXLOWER.encode(&id))
             }
-            _ => return Err("it begins with none of `token`, `peer`, `issuer` and `processor`"),
+            _ => return Err("expected `token`, `peer`, `issuer` or `processor`"),
         };
         Ok(Self {
             what,
@@ -159,7 +159,7 @@ impl FromStr for Revocation {
     }
 }
 
-/// A list of revocations that can change while it is used. All clones are one list.
+/// A revocation list that can be updated at run time. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Revocations {
     list: Arc<RwLock<List>>,
@@ -169,20 +169,21 @@ pub struct Revocations {
 #[derive(Default)]
 struct List {
     revoked: BTreeMap<Revoked, Option<DateTime<Utc>>>,
-    /// Why nobody is admitted.
+    /// If set, all tickets are rejected with this reason.
     closed: Option<String>,
 }
 
 impl Revocations {
-    /// An empty list.
+    /// Creates an empty list.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Reads one revocation a line. Empty lines count for nothing, nor do those that begin with `#`. A comment
-    /// behind a revocation is an error: it could be a part of the name.
+    /// Parses one revocation per line, skipping empty lines and lines that start with `#`.
+    ///
+    /// A trailing comment is an error, because it could be part of the name.
     pub fn parse(text: &str) -> Result<Vec<Revocation>, RevocationsError> {
-        // As editors save it.
+        // Some editors add a byte order mark.
         let text = text.trim_start_matches('\u{feff}');
         let lines = (1..).zip(text.lines().map(str::trim));
         let lines = lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'));
@@ -190,7 +191,7 @@ impl Revocations {
             let has_comment = text.contains(" #") || text.contains("\t#");
             let read = match text.chars().next_back() {
                 _ if has_comment => Err("a comment needs a line of its own"),
-                Some(',' | ';') => Err("it ends with a comma or a semicolon"),
+                Some(',' | ';') => Err("the line ends with a comma or a semicolon"),
                 _ => text.parse(),
             };
             read.map_err(|why| RevocationsError::Line { line, why })
@@ -202,8 +203,8 @@ impl Revocations {
         Ok(read)
     }
 
-    /// Adds a revocation. It takes the place of one of the same token, peer or issuer. Tells whether there
-    /// was room for it.
+    /// Adds a revocation, replacing any entry with the same target. Returns `false` if the list is
+    /// full.
     #[must_use = "a revocation for which there was no room has no effect"]
     pub fn add(&self, revocation: Revocation) -> bool {
         let Revocation {
@@ -221,7 +222,7 @@ impl Revocations {
         true
     }
 
-    /// Takes a revocation back, and tells whether there was one.
+    /// Removes a revocation and returns whether it existed.
     pub fn remove(&self, what: &Revoked) -> bool {
         let was_there = self.list.write().revoked.remove(what).is_some();
         if was_there {
@@ -230,7 +231,7 @@ impl Revocations {
         was_there
     }
 
-    /// Puts these in the place of all. Of two about the same, the one that revokes more counts.
+    /// Replaces all entries. If two entries have the same target, the broader one wins.
     pub fn replace(
         &self,
         revocations: impl IntoIterator<Item = Revocation>,
@@ -251,29 +252,29 @@ impl Revocations {
         Ok(())
     }
 
-    /// Refuses everybody until the list is [replaced](Revocations::replace): for a list that cannot be
-    /// read, where that is worse than to admit nobody.
+    /// Rejects all tickets until the list is [replaced](Revocations::replace). Use this to fail
+    /// closed when the list cannot be loaded.
     pub fn refuse_all(&self, why: impl Into<String>) {
         self.list.write().closed = Some(why.into());
         self.changes.tell();
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.list.read().revoked.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the list has no entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Tells when the list changes.
+    /// Returns a notifier that fires when the list changes.
     pub const fn changes(&self) -> &Changes {
         &self.changes
     }
 
-    /// Whether tickets of this kind are good that were issued at this time, or at an unknown one.
+    /// Checks that `what` is not revoked. `issued` is the ticket's issue time, if known.
     pub fn check(&self, what: &Revoked, issued: Option<DateTime<Utc>>) -> Result<(), Refusal> {
         let list = self.list.read();
         if let Some(why) = &list.closed {

@@ -1,4 +1,4 @@
-//! ECDSA (RFC 7518, section 3.4; RFC 8812): signatures are two numbers of the curve's length.
+//! ECDSA keys (RFC 7518, section 3.4; RFC 8812). A signature is fixed-width `r` followed by `s`.
 
 use {
     super::{SigningAlgorithm, SigningKey, VerifyingAlgorithm, VerifyingKey, hex, random},
@@ -13,20 +13,20 @@ macro_rules! ecdsa {
         pub struct $public([u8; $point]);
 
         impl $public {
-            /// From its bytes. If they are no point of the curve, it checks no signature.
+            /// Creates a key from a compressed point. An invalid point rejects all signatures.
             pub const fn new(key: [u8; $point]) -> Self {
                 Self(key)
             }
 
-            /// From hexadecimal digits.
+            /// Parses a key from hexadecimal.
             ///
             /// # Panics
-            /// If they are not as many as the key has, or none.
+            /// Panics if `input` has the wrong length or is not hexadecimal.
             pub const fn hex(input: &str) -> Self {
                 Self(hex(input))
             }
 
-            /// From the coordinates; `None` if they are no point of the curve.
+            /// Creates a key from coordinates, or returns `None` if they are not on the curve.
             pub(crate) fn from_coordinates(x: &[u8], y: &[u8]) -> Option<Self> {
                 if x.len() != $point - 1 || y.len() != $point - 1 {
                     return None;
@@ -54,8 +54,8 @@ macro_rules! ecdsa {
         impl VerifyingAlgorithm for Point<$curve::ecdsa::VerifyingKey> {
             fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
                 let signature = $curve::ecdsa::Signature::from_slice(signature);
-                // Each signature has a twin that says the same. Issuers make either, and some libraries
-                // check only one.
+                // Both (r, s) and (r, -s) are valid and issuers produce either, but some curve
+                // libraries accept only the low `s`.
                 let signature = signature.map(|signature| signature.normalize_s());
                 let key = self.0.as_ref().zip(signature.ok());
                 key.is_some_and(|(key, signature)| key.verify(message, &signature).is_ok())
@@ -67,36 +67,36 @@ macro_rules! ecdsa {
         pub struct $signing($curve::ecdsa::SigningKey);
 
         impl $signing {
-            /// From the secret number, its first byte first.
+            /// Creates a key from its big-endian secret scalar.
             ///
             /// # Panics
-            /// If it is zero, or not less than the order of the curve.
+            /// Panics if the scalar is zero or not less than the order of the curve.
             pub fn from_bytes(bytes: [u8; $scalar]) -> Self {
                 let key = Self::from_secret(&bytes);
                 key.expect("a secret key is more than zero and less than the curve's order")
             }
 
-            /// From the secret number, if it is one.
+            /// Creates a key from a secret scalar, or returns `None` if the scalar is invalid.
             pub(crate) fn from_secret(bytes: &[u8]) -> Option<Self> {
                 $curve::ecdsa::SigningKey::from_slice(bytes).ok().map(Self)
             }
 
-            /// A new one.
+            /// Generates a random key.
             pub fn random() -> Self {
                 loop {
                     let mut bytes = random::<$scalar>();
-                    // 521 bits are one more than 65 bytes.
+                    // A P-521 scalar uses only one bit of its first byte.
                     if $scalar == 66 {
                         bytes[0] &= 1;
                     }
-                    // Almost all numbers are keys.
+                    // Retry in the rare case that the scalar is out of range.
                     if let Ok(key) = $curve::ecdsa::SigningKey::from_slice(&bytes) {
                         return Self(key);
                     }
                 }
             }
 
-            /// The key that checks its signatures.
+            /// Returns the corresponding public key.
             pub fn verifying_key(&self) -> $public {
                 let point = self.0.verifying_key().to_sec1_point(true);
                 let bytes = point.as_bytes().try_into();
@@ -133,5 +133,5 @@ ecdsa! {
     Es512, Es512SigningKey, p521, 67, 66, "ES512";
 }
 
-/// A public key, made ready; `None` if it is none.
+/// A decoded public key, or `None` if its bytes were invalid.
 struct Point<K>(Option<K>);

@@ -13,15 +13,15 @@ use {
 pub struct EdDsa([u8; 32]);
 
 impl EdDsa {
-    /// From its bytes. If they are no key, it checks no signature.
+    /// Creates a key from its bytes. An invalid key rejects all signatures.
     pub const fn new(key: [u8; 32]) -> Self {
         Self(key)
     }
 
-    /// From hexadecimal digits.
+    /// Parses a key from hexadecimal.
     ///
     /// # Panics
-    /// If they are not 64 hexadecimal digits.
+    /// Panics if `input` is not 64 hexadecimal digits.
     pub const fn hex(input: &str) -> Self {
         Self(hex(input))
     }
@@ -30,7 +30,7 @@ impl EdDsa {
         self.0
     }
 
-    /// The key as it stands in a [key set](crate::KeySet), in JSON.
+    /// Returns the key as a JWK with the given id, for use in a [key set](crate::KeySet).
     pub fn to_jwk(&self, id: &str) -> String {
         let mut key = public_key(&self.0);
         key["use"] = "sig".into();
@@ -39,7 +39,7 @@ impl EdDsa {
     }
 }
 
-/// A public key in JSON (RFC 8037, section 2).
+/// Encodes a public key as a JWK (RFC 8037, section 2).
 pub(crate) fn public_key(key: &[u8; 32]) -> Value {
     json!({ "kty": "OKP", "crv": "Ed25519", "x": BASE64URL_NOPAD.encode(key) })
 }
@@ -54,7 +54,7 @@ impl From<EdDsa> for VerifyingKey {
     }
 }
 
-/// The public key, made ready; `None` if it is none.
+/// A decoded public key, or `None` if its bytes were invalid.
 struct Point(Option<ed25519_dalek::VerifyingKey>);
 
 impl VerifyingAlgorithm for Point {
@@ -62,7 +62,7 @@ impl VerifyingAlgorithm for Point {
         let Ok(signature) = Signature::from_slice(signature) else {
             return false;
         };
-        // Strictly: with a weak key, one signature would be good for many messages.
+        // Strict verification rejects weak keys, for which one signature matches many messages.
         let key = self.0.as_ref();
         key.is_some_and(|key| key.verify_strict(message, &signature).is_ok())
     }
@@ -73,12 +73,12 @@ impl VerifyingAlgorithm for Point {
 pub struct EdDsaSigningKey(ed25519_dalek::SigningKey);
 
 impl EdDsaSigningKey {
-    /// From the 32 secret bytes.
+    /// Creates a key from its 32 secret bytes.
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(ed25519_dalek::SigningKey::from_bytes(&bytes))
     }
 
-    /// A new one.
+    /// Generates a random key.
     pub fn random() -> Self {
         Self::from_bytes(random())
     }
@@ -87,7 +87,7 @@ impl EdDsaSigningKey {
         self.0.to_bytes()
     }
 
-    /// The key that checks its signatures.
+    /// Returns the corresponding public key.
     pub fn verifying_key(&self) -> EdDsa {
         EdDsa(self.0.verifying_key().to_bytes())
     }

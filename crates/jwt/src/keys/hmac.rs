@@ -1,4 +1,4 @@
-//! HMAC with SHA-2 (RFC 7518, section 3.2). Whoever can check such a token can also make one.
+//! HMAC with SHA-2 (RFC 7518, section 3.2). Anyone who can verify these tokens can also issue them.
 
 use {
     super::{SigningAlgorithm, SigningKey, VerifyingAlgorithm, VerifyingKey, hex},
@@ -9,20 +9,20 @@ use {
 
 macro_rules! hmac {
     ($($name:ident, $hash:ty, $bytes:literal, $alg:literal;)*) => { $(
-        #[doc = concat!("A secret for `", $alg, "`. Whoever has it can sign tokens and check them.")]
+        #[doc = concat!("A shared secret for `", $alg, "`, which both signs and verifies tokens.")]
         #[derive(Clone, Copy, PartialEq, Eq, Hash)]
         pub struct $name([u8; $bytes]);
 
         impl $name {
-            /// From its bytes.
+            /// Creates a secret from its bytes.
             pub const fn new(secret: [u8; $bytes]) -> Self {
                 Self(secret)
             }
 
-            /// From hexadecimal digits.
+            /// Parses a secret from hexadecimal.
             ///
             /// # Panics
-            /// If they are not as many as the secret has, or none.
+            /// Panics if `input` has the wrong length or is not hexadecimal.
             pub const fn hex(input: &str) -> Self {
                 Self(hex(input))
             }
@@ -61,12 +61,12 @@ hmac! {
     Hs512, Sha512, 64, "HS512";
 }
 
-/// A key of any length, made ready.
+/// An HMAC state initialized with a key of any length.
 struct Secret<D: EagerHash>(Hmac<D>);
 
 impl<D: EagerHash> Secret<D> {
     fn new(secret: &[u8]) -> Self {
-        Self(Hmac::new_from_slice(secret).expect("it may have any length"))
+        Self(Hmac::new_from_slice(secret).expect("HMAC accepts keys of any length"))
     }
 }
 
@@ -83,7 +83,7 @@ impl<D: EagerHash> SigningAlgorithm for Secret<D> {
 
 impl<D: EagerHash> VerifyingAlgorithm for Secret<D> {
     fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
-        // In constant time, and only in its full length.
+        // `verify_slice` compares in constant time and rejects truncated tags.
         self.0
             .clone()
             .chain_update(message)
@@ -92,7 +92,8 @@ impl<D: EagerHash> VerifyingAlgorithm for Secret<D> {
     }
 }
 
-/// A secret from a file, to sign with.
+/// Creates a signing key. Returns `None` for an unknown algorithm or a secret shorter than the
+/// hash.
 pub(super) fn signing_secret(algorithm: &str, secret: &[u8]) -> Option<SigningKey> {
     let (key, bytes) = match algorithm {
         "HS256" => (
@@ -112,7 +113,8 @@ pub(super) fn signing_secret(algorithm: &str, secret: &[u8]) -> Option<SigningKe
     (secret.len() >= bytes).then_some(key)
 }
 
-/// A secret from a key set, which has at least the length of its algorithm's hash.
+/// Creates a verifying key. Returns `None` for an unknown algorithm or a secret shorter than the
+/// hash.
 pub(crate) fn secret(algorithm: &str, secret: &[u8]) -> Option<VerifyingKey> {
     let (key, bytes) = match algorithm {
         "HS256" => (

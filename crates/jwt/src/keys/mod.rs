@@ -1,4 +1,4 @@
-//! Keys. Each has one algorithm, whatever a token says.
+//! Signing and verifying keys. Each key has a fixed algorithm, which a token cannot override.
 
 mod ecdsa;
 mod eddsa;
@@ -18,15 +18,15 @@ pub use {
 use {core::fmt, mosaik_primitives::Digest, std::sync::Arc};
 pub(crate) use {eddsa::public_key, hmac::secret};
 
-/// Makes signatures. Implement it for keys that are kept elsewhere, for example in a hardware module.
+/// Signs messages. Implement this trait for external keys, such as those in a hardware module.
 pub trait SigningAlgorithm {
-    /// The signature of a message, in the form that the algorithm has in tokens (RFC 7518, section 3).
+    /// Signs `message` and returns the signature in its JWS encoding (RFC 7518, section 3).
     fn sign(&self, message: &[u8]) -> Vec<u8>;
 }
 
 /// Checks signatures.
 pub trait VerifyingAlgorithm {
-    /// Whether the key that this stands for has made the signature of a message. Must not panic.
+    /// Returns whether `signature` is this key's signature of `message`. Must not panic.
     fn verify(&self, message: &[u8], signature: &[u8]) -> bool;
 }
 
@@ -39,7 +39,8 @@ pub struct SigningKey {
 }
 
 impl SigningKey {
-    /// A key of an algorithm of the program's own, with its name (`alg`).
+    /// Creates a key for a custom algorithm. `algorithm_name` becomes the `alg` header of its
+    /// tokens.
     pub fn custom(
         key: impl SigningAlgorithm + Send + Sync + 'static,
         algorithm_name: &'static str,
@@ -51,8 +52,7 @@ impl SigningKey {
         }
     }
 
-    /// Names the key in the tokens that it signs (`kid`), so that they are found to be its own where
-    /// there are several.
+    /// Sets the key id (`kid`) written to tokens, which lets verifiers choose among several keys.
     #[must_use]
     pub fn with_id(mut self, id: &str) -> Self {
         self.id = Some(id.into());
@@ -64,7 +64,7 @@ impl SigningKey {
         self.algorithm
     }
 
-    /// The key's name.
+    /// Returns the key id (`kid`), if set.
     pub fn id(&self) -> Option<&str> {
         self.id.as_deref()
     }
@@ -94,8 +94,9 @@ pub struct VerifyingKey {
 }
 
 impl VerifyingKey {
-    /// A key of an algorithm of the program's own, with its name (`alg`). `key_material` tells it apart
-    /// from other keys, also on other nodes; nobody can get it back from what it is used for.
+    /// Creates a key for a custom algorithm, whose `alg` header is `algorithm_name`.
+    ///
+    /// `key_material` identifies the key across nodes. Only its hash is kept, so it may be secret.
     pub fn custom(
         algo: impl VerifyingAlgorithm + Send + Sync + 'static,
         key_material: impl AsRef<[u8]>,
@@ -110,7 +111,7 @@ impl VerifyingKey {
         }
     }
 
-    /// Has the key check only tokens that name it (`kid`).
+    /// Restricts the key to tokens with this key id (`kid`).
     #[must_use]
     pub fn with_id(mut self, id: &str) -> Self {
         self.id = Some(id.into());
@@ -122,12 +123,12 @@ impl VerifyingKey {
         self.algorithm
     }
 
-    /// The key's name.
+    /// Returns the key id (`kid`), if set.
     pub fn id(&self) -> Option<&str> {
         self.id.as_deref()
     }
 
-    /// The same for equal keys, and different for others.
+    /// Returns a hash of the algorithm name and the key material.
     pub(crate) const fn fingerprint(&self) -> &Digest {
         &self.fingerprint
     }
@@ -147,7 +148,7 @@ impl fmt::Debug for VerifyingKey {
     }
 }
 
-/// The bytes of a key in hexadecimal digits, at compile time where it is called there.
+/// Decodes a hexadecimal key, and panics on invalid input. Usable in constants.
 const fn hex<const N: usize>(text: &str) -> [u8; N] {
     const fn digit(byte: u8) -> u8 {
         match byte {
@@ -158,7 +159,7 @@ const fn hex<const N: usize>(text: &str) -> [u8; N] {
         }
     }
     let text = text.as_bytes();
-    assert!(text.len() == 2 * N, "the key has another length");
+    assert!(text.len() == 2 * N, "the key has the wrong length");
     let mut bytes = [0; N];
     let mut at = 0;
     while at < N {
@@ -168,7 +169,7 @@ const fn hex<const N: usize>(text: &str) -> [u8; N] {
     bytes
 }
 
-/// Bytes that nobody can guess.
+/// Returns cryptographically secure random bytes.
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the operating system provides entropy");

@@ -1,4 +1,4 @@
-//! Keys as people keep them in files: in JSON (JWK), in PEM, or as hexadecimal digits.
+//! Parses key files in JWK, PEM or hexadecimal format.
 
 use {
     super::{
@@ -10,24 +10,25 @@ use {
     serde_json::{Map, Value},
 };
 
-/// What precedes the 32 bytes of a public Ed25519 key (RFC 8410, section 4).
+/// DER prefix of the 32 bytes of an Ed25519 public key (RFC 8410, section 4).
 const PUBLIC: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
-/// What precedes those of a secret one, after its length and its version (section 7). More may follow.
+/// DER bytes between the version and the 32 bytes of a secret key (RFC 8410, section 7). Optional
+/// fields may follow the key.
 const SECRET: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-/// Why a text is no key. It never says what the text is, which may be a secret.
+/// An error while parsing a key. The message never quotes the input, which may be secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is no key that can be used: {0}")]
+#[error("invalid key: {0}")]
 pub struct KeyError(&'static str);
 
-const NO_KEY: KeyError = KeyError("it is neither a JWK nor PEM nor 64 hexadecimal digits");
-const PART: KeyError = KeyError("a part of it is missing, or is no base64url");
-const RANGE: KeyError = KeyError("the number is no secret key of its curve");
-const PAIR: KeyError = KeyError("its secret and its public part do not belong together");
+const NO_KEY: KeyError = KeyError("expected a JWK, PEM or 64 hexadecimal digits");
+const PART: KeyError = KeyError("a field is missing or is not valid base64url");
+const RANGE: KeyError = KeyError("the secret scalar is out of range for the curve");
+const PAIR: KeyError = KeyError("the secret and public parts do not match");
 
 impl SigningKey {
-    /// Reads a secret key from the text of a file: in JSON (a JWK, of any algorithm), or an Ed25519 key in
-    /// PEM, as `openssl genpkey -algorithm ed25519` writes it, or as 64 hexadecimal digits.
+    /// Parses a secret key: a JWK of any supported algorithm, or an Ed25519 key as 64 hexadecimal
+    /// digits or in PEM (from `openssl genpkey -algorithm ed25519`).
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
         let text = trimmed(text);
         if !text.starts_with('{') {
@@ -37,7 +38,7 @@ impl SigningKey {
             })?;
             return Ok(EdDsaSigningKey::from_bytes(key).into());
         }
-        let fields = json::object(text.as_bytes()).map_err(|_| KeyError("it is no JSON object"))?;
+        let fields = json::object(text.as_bytes()).map_err(|_| KeyError("not a JSON object"))?;
         let key = secret(&fields)?;
         let id = fields.get("kid").and_then(Value::as_str);
         Ok(match id {
@@ -48,21 +49,21 @@ impl SigningKey {
 }
 
 impl VerifyingKey {
-    /// Reads a public key from the text of a file: in JSON (a JWK, of any algorithm, or the secret of an
-    /// HMAC), or an Ed25519 key in PEM or as 64 hexadecimal digits.
+    /// Parses a verifying key: a JWK with a public key or an HMAC secret, or an Ed25519 public key
+    /// as 64 hexadecimal digits or in PEM.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
         let text = trimmed(text);
         if !text.starts_with('{') {
             let key = pem_or_hex(text, "PUBLIC KEY", |bytes| bytes.strip_prefix(PUBLIC))?;
             return Ok(EdDsa::new(key).into());
         }
-        let fields = json::object(text.as_bytes()).map_err(|_| KeyError("it is no JSON object"))?;
+        let fields = json::object(text.as_bytes()).map_err(|_| KeyError("not a JSON object"))?;
         key_set::one(&fields).map_err(|why| KeyError(why.text()))
     }
 }
 
 impl EdDsaSigningKey {
-    /// The secret key in JSON, with its id, as [`SigningKey::from_text`] reads it. Keep it to yourself.
+    /// Exports the key as a JWK for [`SigningKey::from_text`]. The output must be kept secret.
     pub fn to_secret_jwk(&self, id: &str) -> String {
         let mut key = super::public_key(&self.verifying_key().to_bytes());
         key["d"] = BASE64URL_NOPAD.encode(&self.to_bytes()).into();
@@ -71,12 +72,12 @@ impl EdDsaSigningKey {
     }
 }
 
-/// As editors save it.
+/// Strips a byte order mark and surrounding whitespace.
 fn trimmed(text: &str) -> &str {
     text.trim_start_matches('\u{feff}').trim()
 }
 
-/// Ed25519 keys. `key` finds one in what PEM contains.
+/// Decodes an Ed25519 key from hexadecimal or PEM. `key` locates the key in the DER bytes.
 fn pem_or_hex(
     text: &str,
     label: &str,
@@ -89,10 +90,10 @@ fn pem_or_hex(
     let (found, rest) = rest.split_once("-----").ok_or(NO_KEY)?;
     if found != label {
         return Err(match found {
-            "PUBLIC KEY" => KeyError("it is a public key, and a secret one is needed"),
-            "PRIVATE KEY" => KeyError("it is a secret key, and the public one is needed"),
-            "ENCRYPTED PRIVATE KEY" => KeyError("it is encrypted"),
-            _ => KeyError("it is PEM of something else; write it as a JWK"),
+            "PUBLIC KEY" => KeyError("found a public key, but a secret one is needed"),
+            "PRIVATE KEY" => KeyError("found a secret key, but the public one is needed"),
+            "ENCRYPTED PRIVATE KEY" => KeyError("encrypted keys are not supported"),
+            _ => KeyError("unsupported PEM label; convert the key to a JWK"),
         });
     }
     let (body, _) = rest.split_once("-----END ").ok_or(NO_KEY)?;
@@ -104,7 +105,7 @@ fn pem_or_hex(
     ))
 }
 
-/// A secret key in JSON (RFC 7518, section 6; RFC 8037, section 2).
+/// Parses a secret JWK (RFC 7518, section 6; RFC 8037, section 2).
 fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
     let text = |name: &str| fields.get(name).and_then(Value::as_str);
     let bytes = |name: &str| {
@@ -113,12 +114,12 @@ fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
     };
     if fields.contains_key("keys") {
         return Err(KeyError(
-            "it is a key set for those who check tickets, and a secret key is needed",
+            "found a key set for verifying tickets, but a secret key is needed",
         ));
     }
-    let kind = text("kty").ok_or(KeyError("it has no type (`kty`)"))?;
+    let kind = text("kty").ok_or(KeyError("missing key type (`kty`)"))?;
     if kind != "oct" && !fields.contains_key("d") {
-        return Err(KeyError("it is a public key, and a secret one is needed"));
+        return Err(KeyError("found a public key, but a secret one is needed"));
     }
     let is_for = |algorithm: &str| text("alg").is_none_or(|named| named == algorithm);
     macro_rules! curve {
@@ -135,7 +136,7 @@ fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
         ("oct", _) => {
             let named = text("alg").ok_or(KeyError("a secret needs its algorithm (`alg`)"))?;
             let key = signing_secret(named, &bytes("k")?);
-            let short = KeyError("the secret is too short for its algorithm, or that is unknown");
+            let short = KeyError("the secret is too short for its algorithm, or `alg` is unknown");
             (key.ok_or(short)?, true)
         }
         ("OKP", Some("Ed25519")) => {
@@ -150,10 +151,10 @@ fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
         ("EC", Some("secp256k1")) => curve!(Es256kSigningKey, Es256k, "ES256K"),
         ("EC", Some("P-384")) => curve!(Es384SigningKey, Es384, "ES384"),
         ("EC", Some("P-521")) => curve!(Es512SigningKey, Es512, "ES512"),
-        _ => return Err(KeyError("its type or its curve is not supported")),
+        _ => return Err(KeyError("the key type or curve is not supported")),
     };
     if !fits {
-        return Err(KeyError("its type and its algorithm do not go together"));
+        return Err(KeyError("the algorithm does not match the key type"));
     }
     Ok(key)
 }
