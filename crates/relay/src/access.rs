@@ -1,4 +1,4 @@
-//! [`Access`]: who may use a relay, and whom each client reaches.
+//! [`Access`]: admits clients and assigns each to a network.
 
 use {
     chrono::{DateTime, Utc},
@@ -6,37 +6,36 @@ use {
     mosaik_primitives::{Digest, relay},
 };
 
-/// Who may use a relay.
+/// A relay's access policy.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub enum Access {
-    /// Everybody. Nodes of mosaik reach the members of their own network only. Clients that do not say
-    /// which network they belong to reach each other.
+    /// Admits every client. A mosaik node reaches only members of its own network. Clients that
+    /// name no network share a default one.
     #[default]
     Everyone,
-    /// Whoever knows the id of one of these networks.
+    /// Admits clients that know the id of one of these networks.
     Networks(Vec<Digest>),
-    /// Whoever has a ticket that this policy accepts, and that is for one of these networks by its audience
-    /// (`aud`). Without networks, all are allowed, and each audience is one.
+    /// Admits clients with a valid ticket. The ticket's audience (`aud`) selects the network.
     Tickets {
-        /// Which tickets are good.
+        /// The policy that validates tickets.
         policy: Box<Jwt>,
-        /// The allowed networks.
+        /// The allowed networks. If empty, every audience is allowed and forms its own network.
         networks: Vec<Digest>,
     },
 }
 
-/// What was decided about a client.
+/// The result of admitting a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Admission {
-    /// Clients reach those with the same one.
+    /// The client's network. A client can reach only clients in the same network.
     pub(crate) network: Digest,
-    /// The end of the ticket.
+    /// When the client's ticket expires, if ever.
     pub(crate) until: Option<DateTime<Utc>>,
 }
 
 impl Access {
-    /// Decides about the holder of a key, who shows a token or none. Says why a client is refused.
+    /// Admits `peer` based on its bearer token, or returns the reason for rejecting it.
     pub(crate) fn admit(
         &self,
         token: Option<&str>,
@@ -84,7 +83,7 @@ impl Access {
         }
     }
 
-    /// Tells when clients may have to be judged again.
+    /// Returns a notifier that fires when connected clients must be revalidated.
     pub(crate) fn changes(&self) -> Changes {
         match self {
             Self::Tickets { policy, .. } => policy.changes(),
@@ -93,7 +92,7 @@ impl Access {
     }
 }
 
-/// A token that nodes of mosaik show where the program gives them none.
+/// Parses a network pass: the token, derived from the network id, that nodes send by default.
 fn pass(token: &str) -> Option<Digest> {
     let is_pass = token.len() == 64 && token.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_pass.then(|| Digest::from(token))

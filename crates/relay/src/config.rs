@@ -1,4 +1,4 @@
-//! [`Config`]: what a relay is told before it starts.
+//! Relay configuration, limits and start-up errors.
 
 use {
     crate::Access,
@@ -9,31 +9,31 @@ use {
     },
 };
 
-/// How a relay runs.
+/// The configuration of a relay.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// Where it listens. With port 0, on any free port.
+    /// The address to listen on. Port 0 selects a free port.
     pub address: SocketAddr,
-    /// The certificate and its key. Without them the relay speaks plain HTTP, and whoever is on the path can
+    /// The TLS certificate and key. Without them, the relay serves plain HTTP and eavesdroppers can
     /// read tokens.
     pub tls: Option<TlsFiles>,
-    /// Where nodes ask by QUIC for the address that others see them at, which they need to reach each other
-    /// through NAT. It needs [`Config::tls`].
+    /// The address for QUIC address discovery, from which nodes learn their public address for NAT
+    /// traversal. Requires [`Config::tls`].
     pub address_discovery: Option<SocketAddr>,
-    /// Where metrics are served, at `GET /metrics`.
+    /// The address on which to serve `GET /metrics`.
     pub metrics: Option<SocketAddr>,
-    /// The URLs by which nodes know the relay. If there are any, a node's signature is good for this relay
-    /// only; otherwise another relay that the node uses could pass for the node here.
+    /// The relay's public URLs. If any are set, handshake signatures are bound to this relay.
+    /// Otherwise, another relay that a node uses could impersonate the node here.
     pub urls: Vec<String>,
-    /// Who may use it.
+    /// The access policy.
     pub access: Access,
-    /// How much of it.
+    /// Connection and bandwidth limits.
     pub limits: Limits,
 }
 
 impl Default for Config {
-    /// Plain HTTP on a free port of loopback, for everybody.
+    /// Serves plain HTTP on a free loopback port and admits every client.
     fn default() -> Self {
         Self {
             address: (Ipv4Addr::LOCALHOST, 0).into(),
@@ -47,31 +47,31 @@ impl Default for Config {
     }
 }
 
-/// A certificate chain and its private key, both in PEM. They are read again when they change.
+/// PEM files with a certificate chain and its private key. The relay reloads them when they change.
 #[derive(Clone, Debug)]
 pub struct TlsFiles {
-    /// The certificate, followed by those that vouch for it.
+    /// The certificate chain, leaf first.
     pub certificates: PathBuf,
     /// The private key.
     pub key: PathBuf,
 }
 
-/// Bounds on what clients can make a relay do.
+/// Limits on the resources that clients can use.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Connections at one time, all clients together.
+    /// Maximum number of concurrent connections.
     pub connections: usize,
-    /// Connections at one time from one IP address, or from one IPv6 network of 64 bits.
+    /// Maximum number of concurrent connections per IPv4 address or IPv6 /64 prefix.
     pub connections_per_address: usize,
-    /// New connections per second, all clients together. Those that come faster wait.
+    /// Maximum number of connections accepted per second. Excess connections wait.
     pub accepts_per_second: NonZeroU32,
-    /// Bytes per second that one client may send. The relay reads no faster. Unlimited if `None`.
+    /// Maximum send rate per client, enforced by delaying reads. Unlimited if `None`.
     pub bytes_per_second: Option<NonZeroU32>,
-    /// Clients of one network at one time. As many as there may be if `None`.
+    /// Maximum number of concurrent clients per network. If `None`, only the other limits apply.
     pub connections_per_network: Option<usize>,
-    /// Bytes per second that the clients of one network may send together. The relay reads them no faster,
-    /// and drops what is more than a second's worth above that. Unlimited if `None`.
+    /// Maximum combined send rate of a network's clients. The relay delays reads, and drops
+    /// messages once the network is a second's worth of bytes over the limit. Unlimited if `None`.
     pub bytes_per_second_per_network: Option<NonZeroU32>,
 }
 
@@ -97,7 +97,7 @@ pub enum Error {
     Listen {
         /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The certificate or its key cannot be used.
@@ -105,13 +105,13 @@ pub enum Error {
     Certificate {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// The reason why the file is unusable.
         why: String,
     },
-    /// Telling nodes their addresses needs a certificate, because it is done by QUIC.
+    /// Address discovery uses QUIC and therefore needs a TLS certificate.
     #[error("address discovery needs a certificate")]
     AddressDiscovery,
-    /// This is no URL of a relay.
-    #[error("{0:?} is no URL of a relay: it looks like https://relay.example.com")]
+    /// An entry of [`Config::urls`] is not a valid relay URL.
+    #[error("{0:?} is not a relay URL; expected a URL like https://relay.example.com")]
     Url(String),
 }

@@ -1,20 +1,21 @@
-//! Finds out who a client is: it signs a challenge with the key that is its id.
+//! Authenticates a client, which signs a random challenge with its identity key.
 //!
-//! From version 3 of the protocol on, the signature covers the relay's URL as well. Without that, another
-//! relay that the client uses could pass the challenge on, and receive here what is meant for the client.
+//! Since protocol version 3, the signature also covers the relay's URL. Otherwise, another relay
+//! that the client uses could forward our challenge to it and then receive the client's traffic
+//! here.
 
 use {
     crate::{
         access::Admission,
         server::Shared,
         session::{Socket, next, write},
-        share::Share,
+        share::QuotaPermit,
     },
     bytes::{BufMut, Bytes, BytesMut},
     iroh_base::{PublicKey, Signature},
 };
 
-/// The versions of the protocol, by the names that clients offer.
+/// A relay protocol version, negotiated as a WebSocket subprotocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Version {
     One,
@@ -29,11 +30,11 @@ impl Version {
         ("iroh-relay-v1", Self::One),
     ];
 
-    /// The newest of those offered that can be spoken. The third one needs to know the relay's URL.
+    /// Picks the newest supported version among those offered. Version 3 requires configured URLs.
     pub(crate) fn choose(offered: &str, has_urls: bool) -> Option<Self> {
         let offered: Vec<&str> = offered.split(',').map(str::trim).collect();
         let spoken = Self::NAMES.into_iter().filter(|(_, version)| {
-            // With URLs, nothing less: otherwise whoever passes on a challenge would offer less.
+            // With URLs configured, accept only version 3 to prevent downgrade attacks.
             has_urls == (*version == Self::Three)
         });
         let mut common = spoken.filter(|(name, _)| offered.contains(name));
@@ -48,34 +49,34 @@ impl Version {
     }
 }
 
-/// The first byte of each message.
+/// Message types, sent as the first byte.
 const CHALLENGE: u8 = 0;
 const ANSWER: u8 = 1;
 const CONFIRMED: u8 = 2;
 const DENIED: u8 = 3;
-/// What the client signs is derived with these.
+/// BLAKE3 contexts for deriving the message that the client signs.
 const CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
 const CONTEXT_WITH_URL: &str = "iroh-relay handshake v3 challenge signature";
-/// The answer: its kind, the key, the length of the signature, the signature.
+/// Size of the client's response: message type, key, signature length and signature.
 const ANSWER_BYTES: usize = 1 + 32 + 1 + 64;
-/// Bytes of a reason, whose length then takes one byte.
+/// Maximum size of a denial reason, chosen so that its length prefix fits in one byte.
 const REASON_BYTES: usize = 127;
 
-/// Why there is no client at the end of a handshake.
+/// The reason why a handshake did not admit a client.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum NoClient {
-    /// It is not who it says it is, or it is gone.
+pub(crate) enum HandshakeError {
+    /// The client disconnected or failed to authenticate.
     Failed,
-    /// It may not use this relay.
+    /// The access policy or the network's client limit rejected the client.
     Refused,
 }
 
-/// Asks a client who it is, and tells it whether it is let in.
+/// Authenticates a client, checks its access and sends it the result.
 pub(crate) async fn handshake(
     socket: &mut Socket,
     shared: &Shared,
     token: Option<&str>,
-) -> Result<([u8; 32], Admission, Share), NoClient> {
+) -> Result<([u8; 32], Admission, QuotaPermit), HandshakeError> {
     let challenge = mosaik_primitives::Digest::random();
     let challenge = &challenge.as_bytes()[..16];
     let mut question = BytesMut::with_capacity(1 + challenge.len());
@@ -83,27 +84,27 @@ pub(crate) async fn handshake(
     question.put_slice(challenge);
     let asked = write(socket, question.freeze()).await;
     let answer = match asked {
-        Ok(()) => next(socket).await.ok_or(NoClient::Failed)?,
-        Err(_) => return Err(NoClient::Failed),
+        Ok(()) => next(socket).await.ok_or(HandshakeError::Failed)?,
+        Err(_) => return Err(HandshakeError::Failed),
     };
     let Some(peer) = signer(&answer, challenge, &shared.urls) else {
         deny(socket, "signature invalid").await;
-        return Err(NoClient::Failed);
+        return Err(HandshakeError::Failed);
     };
     let admitted = shared.admit(token, &peer).and_then(|admission| {
-        let share = shared.shares.enter(admission.network);
+        let share = shared.quotas.enter(admission.network);
         let share = share.ok_or("this relay serves too many nodes of the network already")?;
         Ok((admission, share))
     });
     match admitted {
         Ok((admission, share)) => {
             let told = write(socket, Bytes::from_static(&[CONFIRMED])).await;
-            told.map_err(|_| NoClient::Failed)?;
+            told.map_err(|_| HandshakeError::Failed)?;
             Ok((peer, admission, share))
         }
         Err(why) => {
             deny(socket, &why).await;
-            Err(NoClient::Refused)
+            Err(HandshakeError::Refused)
         }
     }
 }
@@ -114,11 +115,11 @@ async fn deny(socket: &mut Socket, why: &str) {
     denial.put_u8(DENIED);
     denial.put_u8(end as u8);
     denial.put_slice(&why.as_bytes()[..end]);
-    // Whoever has gone needs no reason.
+    // Best effort: the client may have disconnected.
     let _ = write(socket, denial.freeze()).await;
 }
 
-/// The key that has signed the challenge, if one has.
+/// Verifies a challenge response and returns the client's key.
 fn signer(answer: &[u8], challenge: &[u8], urls: &[String]) -> Option<[u8; 32]> {
     if answer.len() != ANSWER_BYTES || answer[0] != ANSWER || answer[33] != 64 {
         return None;

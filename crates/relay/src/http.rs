@@ -1,10 +1,10 @@
-//! What a relay answers over HTTP, and the way from there to a WebSocket.
+//! The relay's HTTP routes and the WebSocket upgrade.
 
 use {
     crate::{
         access::Access,
-        handshake::{NoClient, Version, handshake},
-        server::{Guest, Shared},
+        handshake::{HandshakeError, Version, handshake},
+        server::{SharedPermit, Shared},
         session::{self, Client, MESSAGE_BYTES, Socket},
         tickets,
     },
@@ -32,25 +32,25 @@ use {
 
 pub(crate) type Body = Full<Bytes>;
 
-/// How long a client may take to say who it is.
-pub(crate) const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Added to a client's key before it is hashed (RFC 6455, section 1.3).
+/// Timeout for each stage of connection set-up: TLS, HTTP and client authentication.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// GUID appended to `Sec-WebSocket-Key` before hashing (RFC 6455, section 1.3).
 const WEBSOCKET: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// Asks a server for an answer that no portal makes up.
+/// Headers of the challenge with which clients detect captive portals.
 const CHALLENGE: &str = "x-iroh-challenge";
 const RESPONSE: &str = "x-iroh-response";
 
-/// Answers one request.
+/// Routes a request and returns the response.
 pub(crate) fn answer(
     request: Request<Incoming>,
     shared: &Arc<Shared>,
-    guest: &Guest,
+    permit: &SharedPermit,
 ) -> Response<Body> {
     let is_get = request.method() == Method::GET;
     let response = match request.uri().path() {
-        "/relay" if is_get => return upgrade(request, shared, guest),
+        "/relay" if is_get => return upgrade(request, shared, permit),
         TICKET_PATH if request.method() == Method::POST => {
-            return match take_ticket(request.headers(), shared) {
+            return match renew_ticket(request.headers(), shared) {
                 Ok(()) => with(text(StatusCode::NO_CONTENT, ""), ""),
                 Err((status, why)) => with(text(status, "text/plain"), why),
             };
@@ -78,7 +78,7 @@ fn with(response: Builder, body: impl Into<Bytes>) -> Response<Body> {
     response.expect("headers are checked where they come from a request")
 }
 
-/// Shows that nothing on the way answers in the relay's place.
+/// Echoes the client's challenge to show that no captive portal intercepted the request.
 fn no_content(headers: &HeaderMap) -> Builder {
     let response = text(StatusCode::NO_CONTENT, "");
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
@@ -90,24 +90,24 @@ fn no_content(headers: &HeaderMap) -> Builder {
     }
 }
 
-/// What a client asks for in its request.
-struct Asked {
+/// The validated parameters of a WebSocket upgrade request.
+struct UpgradeRequest {
     accept: String,
     version: Version,
     token: Option<String>,
 }
 
-impl Asked {
+impl UpgradeRequest {
     fn read(headers: &HeaderMap, has_urls: bool) -> Result<Self, (StatusCode, &'static str)> {
         let get = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
         let bad = |why| (StatusCode::BAD_REQUEST, why);
         if !get(UPGRADE).is_some_and(|what| what.eq_ignore_ascii_case("websocket")) {
-            return Err(bad("this is for WebSockets"));
+            return Err(bad("expected a WebSocket upgrade"));
         }
         if get(SEC_WEBSOCKET_VERSION) != Some("13") {
-            return Err(bad("the WebSocket version is 13"));
+            return Err(bad("the WebSocket version must be 13"));
         }
-        let key = get(SEC_WEBSOCKET_KEY).ok_or(bad("there is no Sec-WebSocket-Key"))?;
+        let key = get(SEC_WEBSOCKET_KEY).ok_or(bad("missing Sec-WebSocket-Key header"))?;
         let offered: Vec<&str> = headers
             .get_all(SEC_WEBSOCKET_PROTOCOL)
             .iter()
@@ -133,19 +133,19 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Takes a new ticket of a client, if it is good.
-fn take_ticket(headers: &HeaderMap, shared: &Shared) -> Result<(), (StatusCode, String)> {
+/// Validates and stores a client's renewed ticket.
+fn renew_ticket(headers: &HeaderMap, shared: &Shared) -> Result<(), (StatusCode, String)> {
     let bad = |why: &str| (StatusCode::BAD_REQUEST, why.to_owned());
-    let ticket = bearer(headers).ok_or(bad("there is no ticket"))?;
+    let ticket = bearer(headers).ok_or(bad("missing bearer ticket"))?;
     let proof = headers
         .get(TICKET_PROOF)
         .and_then(|value| value.to_str().ok());
     let client = proof.and_then(|proof| tickets::owner(ticket, proof));
-    let client = client.ok_or(bad("it is not shown whose ticket this is"))?;
+    let client = client.ok_or(bad("missing or invalid proof of ticket ownership"))?;
     let now = Utc::now();
     let admitted = shared.access.admit(Some(ticket), &client, now);
     let admission = admitted.map_err(|why| (StatusCode::FORBIDDEN, why))?;
-    // Others are let in by what they show first, which does not end.
+    // Under the other access policies, admission never expires and there is nothing to store.
     if matches!(shared.access, Access::Tickets { .. }) {
         let ticket = ticket.to_owned();
         shared.tickets.keep(client, ticket, admission.until, now);
@@ -154,9 +154,9 @@ fn take_ticket(headers: &HeaderMap, shared: &Shared) -> Result<(), (StatusCode, 
     Ok(())
 }
 
-/// Agrees to speak the relay's protocol, and does so in a task of its own.
-fn upgrade(request: Request<Incoming>, shared: &Arc<Shared>, guest: &Guest) -> Response<Body> {
-    let asked = match Asked::read(request.headers(), !shared.urls.is_empty()) {
+/// Accepts a WebSocket upgrade and spawns a task to serve the client.
+fn upgrade(request: Request<Incoming>, shared: &Arc<Shared>, permit: &SharedPermit) -> Response<Body> {
+    let asked = match UpgradeRequest::read(request.headers(), !shared.urls.is_empty()) {
         Ok(asked) => asked,
         Err((status, why)) => return with(text(status, "text/plain"), why),
     };
@@ -165,28 +165,28 @@ fn upgrade(request: Request<Incoming>, shared: &Arc<Shared>, guest: &Guest) -> R
         .header(CONNECTION, "upgrade")
         .header(SEC_WEBSOCKET_ACCEPT, &asked.accept)
         .header(SEC_WEBSOCKET_PROTOCOL, asked.version.name());
-    let (shared, guest) = (Arc::clone(shared), guest.clone());
+    let (shared, permit) = (Arc::clone(shared), permit.clone());
     let tasks = shared.tasks.clone();
     tasks.spawn(async move {
-        let entering = tokio::time::timeout(HANDSHAKE, enter(request, asked, &shared));
+        let entering = tokio::time::timeout(HANDSHAKE_TIMEOUT, enter(request, asked, &shared));
         match shared.closing.run_until_cancelled(entering).await {
             Some(Ok(Ok((socket, client)))) => session::serve(socket, client, shared).await,
-            Some(Ok(Err(NoClient::Refused))) => shared.metrics.refused_clients_total.add(1),
+            Some(Ok(Err(HandshakeError::Refused))) => shared.metrics.refused_clients_total.add(1),
             Some(_) => shared.metrics.failed_handshakes_total.add(1),
             None => {}
         }
-        drop(guest);
+        drop(permit);
     });
     with(response, "")
 }
 
 async fn enter(
     request: Request<Incoming>,
-    asked: Asked,
+    asked: UpgradeRequest,
     shared: &Shared,
-) -> Result<(Socket, Client), NoClient> {
+) -> Result<(Socket, Client), HandshakeError> {
     let upgraded = hyper::upgrade::on(request).await;
-    let upgraded = TokioIo::new(upgraded.map_err(|_| NoClient::Failed)?);
+    let upgraded = TokioIo::new(upgraded.map_err(|_| HandshakeError::Failed)?);
     let limits = Limits::default().max_payload_len(Some(MESSAGE_BYTES));
     let mut socket = ServerBuilder::new().limits(limits).serve(upgraded);
     let token = asked.token.as_deref();

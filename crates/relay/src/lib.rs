@@ -1,19 +1,18 @@
-//! A relay: carries datagrams between nodes that cannot reach each other directly.
+//! A relay server that forwards datagrams between nodes that cannot connect directly.
 //!
-//! A node keeps one WebSocket connection to its relay, and proves with a signature that it holds the key
-//! of the id under which it is reached. What two nodes say to each other is encrypted between them; the
-//! relay sees who talks to whom, and how much. It speaks the protocol of iroh-relay (versions 1 to 3), so
-//! that every iroh endpoint can use it.
+//! A node keeps one WebSocket connection to its relay and authenticates by signing a challenge.
+//! Traffic is encrypted end to end; the relay sees only which nodes communicate and how much. The
+//! server implements the iroh-relay protocol (versions 1 to 3), so any iroh endpoint can use it.
 //!
-//! **Networks are separate**: each connection belongs to one, and a datagram reaches only members of its
-//! sender's network. [`Access`] says which there are and who is let in. Admission is judged again when a
-//! ticket ends, and when keys or revocations change.
+//! **Networks are isolated**: each connection belongs to one network, and a datagram reaches only
+//! members of its sender's network. [`Access`] defines the networks and the clients to admit.
+//! Clients are revalidated when their ticket expires and when keys or revocations change.
 //!
-//! The parts: `server` accepts connections and speaks HTTP, `handshake` finds out who comes,
-//! `session` serves one client, `registry` knows where each client is, `observe` tells nodes their
-//! public addresses, `share` bounds what one network uses, `tickets` takes new tickets of clients.
+//! Internally, `server` accepts connections, `http` routes requests, `handshake` authenticates
+//! clients, `session` serves one client, `registry` routes messages, `observe` reports public
+//! addresses to nodes, `share` enforces per-network quotas, and `tickets` stores renewed tickets.
 //!
-//! Not here: which relay a node uses, and when it uses another one. That is the node's affair.
+//! Relay selection and failover are left to the nodes.
 
 mod access;
 mod config;

@@ -1,4 +1,4 @@
-//! What a relay counts, and how it is shown: in the text format of Prometheus.
+//! The relay's metrics, exported in the Prometheus text format.
 
 use {
     core::{
@@ -8,7 +8,7 @@ use {
     std::sync::Arc,
 };
 
-/// Defines the counters, so that none is forgotten where they are shown.
+/// Generates `Metrics` and its exporter from one list. Doc comments become the help texts.
 macro_rules! counters {
     ($($(#[doc = $help:literal])+ $name:ident,)*) => {
         /// The counters of one relay.
@@ -18,7 +18,7 @@ macro_rules! counters {
         }
 
         impl Metrics {
-            /// All counters as text.
+            /// Renders all metrics in the Prometheus text format.
             pub(crate) fn show(&self) -> String {
                 let mut text = String::new();
                 $(
@@ -30,7 +30,7 @@ macro_rules! counters {
                         text,
                         "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}"
                     );
-                    written.expect("a string takes everything");
+                    written.expect("writing to a String cannot fail");
                 )*
                 text
             }
@@ -39,37 +39,37 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Connections that there are, clients or not.
+    /// Open connections, including unauthenticated ones.
     connections,
     /// Clients that are connected.
     clients,
     /// Connections that were accepted.
     accepted_total,
-    /// Connections that were closed at once because there were too many.
+    /// Connections closed immediately because a connection limit was reached.
     refused_connections_total,
-    /// Clients that were refused, or whose admission ended.
+    /// Clients rejected at the handshake or on revalidation.
     refused_clients_total,
-    /// Connections that ended before it was known who they are.
+    /// Connections that closed or timed out before authenticating.
     failed_handshakes_total,
     /// Bytes that clients have sent to others.
     received_bytes_total,
-    /// Bytes that were handed on.
+    /// Bytes forwarded to clients.
     sent_bytes_total,
-    /// Messages for nobody who is here and in the sender's network.
+    /// Messages whose recipient is not connected in the sender's network.
     unroutable_total,
-    /// Messages that were dropped because their receiver takes them too slowly.
+    /// Messages dropped because the recipient's queue was full.
     overflowed_total,
-    /// Messages that are none of the protocol's; they are ignored.
+    /// Malformed or unknown messages, which are ignored.
     malformed_total,
-    /// How often a client was read more slowly because it sends too much, or its network does.
+    /// Reads delayed because a client or its network exceeded a rate limit.
     throttled_total,
-    /// Messages that were dropped because their network sends too much.
+    /// Messages dropped because their network exceeded its rate limit.
     dropped_total,
-    /// Tickets that clients have shown in the place of the one they had.
+    /// Renewed tickets accepted from clients.
     renewed_tickets_total,
 }
 
-/// A number that many tasks change.
+/// An atomic counter or gauge.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -83,7 +83,7 @@ impl Counter {
     }
 }
 
-/// Counts one as long as it lives.
+/// A guard that increments a gauge and decrements it on drop.
 #[derive(Debug)]
 pub(crate) struct Counted(Arc<Metrics>, fn(&Metrics) -> &Counter);
 

@@ -1,7 +1,7 @@
-//! Tells nodes the address that they have outside of their own network.
+//! QUIC address discovery, which reports to nodes their public address.
 //!
-//! A node connects by QUIC, and the transport tells it in a frame of its own where its packets come from.
-//! Nothing else is served there.
+//! A node connects over QUIC and receives a frame with the source address of its packets. The
+//! endpoint serves nothing else.
 
 use {
     crate::{config::Error, server::Shared},
@@ -12,13 +12,13 @@ use {
 };
 
 const PROTOCOL: &[u8] = b"/iroh-qad/0";
-/// Nodes stay connected, to learn when their address changes, and say something every 25 s.
-const IDLE: Duration = Duration::from_secs(35);
-/// With more connections than one in so many of those allowed, who comes has to show first that it receives
-/// what is sent to its address.
-const TRUSTED: usize = 8;
+/// Nodes stay connected to learn of address changes, and send a keep-alive every 25 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
+/// Once the connection count exceeds the limit divided by this value, new clients must validate
+/// their source address with a QUIC retry.
+const UNVALIDATED_DIVISOR: usize = 8;
 
-/// Binds the socket.
+/// Binds the QUIC endpoint for address discovery.
 pub(crate) fn bind(address: SocketAddr, mut tls: rustls::ServerConfig) -> Result<Endpoint, Error> {
     tls.alpn_protocols = vec![PROTOCOL.to_vec()];
     let crypto = QuicServerConfig::try_from(tls).map_err(|_| Error::AddressDiscovery)?;
@@ -28,15 +28,15 @@ pub(crate) fn bind(address: SocketAddr, mut tls: rustls::ServerConfig) -> Result
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
-        .max_idle_timeout(IDLE.try_into().ok())
+        .max_idle_timeout(IDLE_TIMEOUT.try_into().ok())
         .send_observed_address_reports(true);
     config.transport_config(Arc::new(transport));
     Endpoint::server(config, address).map_err(|source| Error::Listen { address, source })
 }
 
-/// Serves it until the relay closes.
+/// Accepts connections until the relay shuts down.
 pub(crate) async fn serve(endpoint: Endpoint, shared: Arc<Shared>) {
-    let places = Arc::new(Semaphore::new(shared.limits.connections));
+    let permits = Arc::new(Semaphore::new(shared.limits.connections));
     loop {
         let incoming = tokio::select! {
             () = shared.closing.cancelled() => break,
@@ -45,13 +45,13 @@ pub(crate) async fn serve(endpoint: Endpoint, shared: Arc<Shared>) {
         let Some(incoming) = incoming else {
             return;
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             incoming.refuse();
             continue;
         };
-        let used = shared.limits.connections - places.available_permits();
-        if used > shared.limits.connections / TRUSTED && !incoming.remote_address_validated() {
-            // Fails only for addresses that are validated.
+        let used = shared.limits.connections - permits.available_permits();
+        if used > shared.limits.connections / UNVALIDATED_DIVISOR && !incoming.remote_address_validated() {
+            // `retry` fails only if the address is already validated.
             let _ = incoming.retry();
             continue;
         }
@@ -59,7 +59,7 @@ pub(crate) async fn serve(endpoint: Endpoint, shared: Arc<Shared>) {
             if let Ok(connection) = incoming.await {
                 connection.closed().await;
             }
-            drop(place);
+            drop(permit);
         });
     }
     endpoint.close(VarInt::from_u32(0), b"closed");

@@ -1,4 +1,4 @@
-//! [`Registry`]: where each client is, and the way to it.
+//! [`Registry`]: routes messages to the queues of connected clients.
 
 use {
     crate::metrics::Metrics,
@@ -10,56 +10,55 @@ use {
     tokio::sync::mpsc,
 };
 
-/// Messages that wait for one client, and their bytes. Those that follow are dropped, as datagrams are
-/// anywhere else on their way.
-const QUEUED: usize = 512;
-const QUEUED_BYTES: usize = 1 << 20;
-/// Connections of one client at one time: it connects anew before the relay knows that the last
-/// connection is dead.
-const SAME: usize = 4;
+/// Limits of a client's outgoing queue. Excess messages are dropped, as datagrams may be.
+const MAX_QUEUED_MESSAGES: usize = 512;
+const MAX_QUEUED_BYTES: usize = 1 << 20;
+/// A client may reconnect before the relay notices that its previous connection is dead, so allow a
+/// few connections at once.
+const MAX_CONNECTIONS_PER_CLIENT: usize = 4;
 
-/// Whom a client is known as: its network, and its key.
+/// A client's routing address: its network and its public key.
 pub(crate) type Name = (Digest, [u8; 32]);
 
 /// All clients of a relay.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    /// The last connection of each is the one that receives.
+    /// Each client's connections, oldest first. Only the newest receives messages.
     clients: RwLock<HashMap<Name, Vec<Arc<Mailbox>>>>,
     next: AtomicU64,
 }
 
-/// What waits to be written to one client.
+/// The sending end of one connection's outgoing queue.
 #[derive(Debug)]
 struct Mailbox {
     number: u64,
-    sender: mpsc::Sender<Post>,
+    sender: mpsc::Sender<Outgoing>,
     bytes: Arc<AtomicUsize>,
 }
 
-/// Something for a client.
+/// An item in a connection's outgoing queue.
 #[derive(Debug)]
-pub(crate) enum Post {
-    /// A message as it is to be written.
+pub(crate) enum Outgoing {
+    /// An encoded message, ready to be written.
     Message(Bytes),
-    /// Whether this is the connection that receives.
+    /// Reports whether this connection is now the one that receives the client's messages.
     Active(bool),
 }
 
-/// The receiving end of a mailbox; the client is gone when it is dropped.
+/// The receiving end of a mailbox. Dropping it unregisters the connection.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Registration {
     registry: Arc<Registry>,
     name: Name,
     number: u64,
-    receiver: mpsc::Receiver<Post>,
+    receiver: mpsc::Receiver<Outgoing>,
     bytes: Arc<AtomicUsize>,
 }
 
 impl Registry {
-    /// Adds a client, which receives from now on what is sent to its name.
-    pub(crate) fn enter(self: &Arc<Self>, name: Name) -> Place {
-        let (sender, receiver) = mpsc::channel(QUEUED);
+    /// Registers a connection, which from now on receives the messages sent to `name`.
+    pub(crate) fn enter(self: &Arc<Self>, name: Name) -> Registration {
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED_MESSAGES);
         let bytes = Arc::new(AtomicUsize::new(0));
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let mailbox = Arc::new(Mailbox {
@@ -70,16 +69,16 @@ impl Registry {
         let mut clients = self.clients.write();
         let same = clients.entry(name).or_default();
         if let Some(last) = same.last() {
-            // One that has no room for it is about to end.
-            let _ = last.sender.try_send(Post::Active(false));
+            // Best effort: a connection with a full queue is probably about to close.
+            let _ = last.sender.try_send(Outgoing::Active(false));
         }
-        if same.len() >= SAME {
-            // Its session ends with its mailbox.
+        if same.len() >= MAX_CONNECTIONS_PER_CLIENT {
+            // Dropping the oldest mailbox ends its session.
             same.remove(0);
         }
         same.push(mailbox);
         drop(clients);
-        Place {
+        Registration {
             registry: Arc::clone(self),
             name,
             number,
@@ -88,12 +87,12 @@ impl Registry {
         }
     }
 
-    /// Whether a client is here.
+    /// Returns whether the client is connected.
     pub(crate) fn has(&self, name: &Name) -> bool {
         self.clients.read().contains_key(name)
     }
 
-    /// Hands a message to a client, if it is here and takes it.
+    /// Queues a message for a client. Drops it if the client is not connected or its queue is full.
     pub(crate) fn send(&self, to: &Name, message: Bytes, metrics: &Metrics) {
         let clients = self.clients.read();
         let Some(mailbox) = clients.get(to).and_then(|same| same.last()) else {
@@ -102,7 +101,7 @@ impl Registry {
         };
         let len = message.len();
         let queued = mailbox.bytes.fetch_add(len, Ordering::Relaxed);
-        if queued + len > QUEUED_BYTES || mailbox.sender.try_send(Post::Message(message)).is_err() {
+        if queued + len > MAX_QUEUED_BYTES || mailbox.sender.try_send(Outgoing::Message(message)).is_err() {
             mailbox.bytes.fetch_sub(len, Ordering::Relaxed);
             metrics.overflowed_total.add(1);
         } else {
@@ -111,30 +110,30 @@ impl Registry {
     }
 }
 
-impl Place {
-    /// What is next for the client; `None` if it has too many connections, and this is the oldest.
-    pub(crate) async fn next(&mut self) -> Option<Post> {
+impl Registration {
+    /// Waits for the next item. Returns `None` if newer connections have evicted this one.
+    pub(crate) async fn next(&mut self) -> Option<Outgoing> {
         let post = self.receiver.recv().await;
         self.taken(post.as_ref());
         post
     }
 
-    /// The next that is there already.
-    pub(crate) fn try_next(&mut self) -> Option<Post> {
-        // That there is nothing more, ever, is seen by whoever waits for it.
+    /// Returns the next item if one is already queued.
+    pub(crate) fn try_next(&mut self) -> Option<Outgoing> {
+        // A closed queue is detected by the following call to `next`.
         let post = self.receiver.try_recv().ok();
         self.taken(post.as_ref());
         post
     }
 
-    fn taken(&self, post: Option<&Post>) {
-        if let Some(Post::Message(message)) = post {
+    fn taken(&self, post: Option<&Outgoing>) {
+        if let Some(Outgoing::Message(message)) = post {
             self.bytes.fetch_sub(message.len(), Ordering::Relaxed);
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         let mut clients = self.registry.clients.write();
         let Some(same) = clients.get_mut(&self.name) else {
@@ -145,8 +144,8 @@ impl Drop for Place {
         match same.last() {
             None => drop(clients.remove(&self.name)),
             Some(last) if was_last => {
-                // One that has no room for it is about to end.
-                let _ = last.sender.try_send(Post::Active(true));
+                // Best effort: a connection with a full queue is probably about to close.
+                let _ = last.sender.try_send(Outgoing::Active(true));
             }
             Some(_) => {}
         }
@@ -167,12 +166,12 @@ mod tests {
         let mut first = registry.enter(name("a", 1));
         let mut other = registry.enter(name("b", 1));
         let mut second = registry.enter(name("a", 1));
-        assert!(matches!(first.next().await, Some(Post::Active(false))));
+        assert!(matches!(first.next().await, Some(Outgoing::Active(false))));
         registry.send(&name("a", 1), Bytes::from_static(b"x"), &metrics);
-        assert!(matches!(second.next().await, Some(Post::Message(_))));
+        assert!(matches!(second.next().await, Some(Outgoing::Message(_))));
         assert!(first.try_next().is_none() && other.try_next().is_none());
         drop(second);
-        assert!(matches!(first.next().await, Some(Post::Active(true))));
+        assert!(matches!(first.next().await, Some(Outgoing::Active(true))));
         drop(first);
         registry.send(&name("a", 1), Bytes::from_static(b"x"), &metrics);
         assert_eq!(metrics.unroutable_total.get(), 1);
@@ -183,27 +182,27 @@ mod tests {
     #[test]
     fn a_client_that_takes_nothing_holds_a_bounded_number_of_bytes() {
         let (registry, metrics) = (Arc::new(Registry::default()), Metrics::default());
-        let mut place = registry.enter(name("a", 1));
+        let mut registration = registry.enter(name("a", 1));
         let message = Bytes::from(vec![0; 60_000]);
         for _ in 0..100 {
             registry.send(&name("a", 1), message.clone(), &metrics);
         }
-        let held = QUEUED_BYTES / message.len();
+        let held = MAX_QUEUED_BYTES / message.len();
         assert_eq!(metrics.overflowed_total.get(), 100 - held as u64);
-        assert!((0..held).all(|_| place.try_next().is_some()));
-        assert!(place.try_next().is_none());
+        assert!((0..held).all(|_| registration.try_next().is_some()));
+        assert!(registration.try_next().is_none());
         registry.send(&name("a", 1), message, &metrics);
-        assert!(place.try_next().is_some(), "there is room again");
+        assert!(registration.try_next().is_some(), "there is room again");
     }
 
     #[tokio::test]
     async fn a_client_that_connects_again_and_again_has_a_few_connections() {
         let registry = Arc::new(Registry::default());
-        let mut places: Vec<_> = (0..10).map(|_| registry.enter(name("a", 1))).collect();
-        let (old, new) = places.split_at_mut(10 - SAME);
-        for place in old {
-            assert!(matches!(place.next().await, Some(Post::Active(false))));
-            assert!(place.next().await.is_none(), "it is told to end");
+        let mut registrations: Vec<_> = (0..10).map(|_| registry.enter(name("a", 1))).collect();
+        let (old, new) = registrations.split_at_mut(10 - MAX_CONNECTIONS_PER_CLIENT);
+        for registration in old {
+            assert!(matches!(registration.next().await, Some(Outgoing::Active(false))));
+            assert!(registration.next().await.is_none(), "it is told to end");
         }
         assert!(new[0].try_next().is_some() && new[0].try_next().is_none());
     }

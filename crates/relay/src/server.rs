@@ -1,15 +1,15 @@
-//! [`Relay`]: accepts connections, within limits.
+//! [`Relay`]: starts the listeners and enforces connection limits.
 
 use {
     crate::{
         access::{Access, Admission},
         config::{Config, Error, Limits},
-        http::{self, HANDSHAKE},
+        http::{self, HANDSHAKE_TIMEOUT},
         metrics::{Counted, Metrics},
         observe,
-        rate::Allowance,
+        rate::TokenBucket,
         registry::Registry,
-        share::Shares,
+        share::Quotas,
         tickets::Tickets,
         tls::Certificate,
     },
@@ -35,30 +35,30 @@ use {
     tokio_util::{sync::CancellationToken, task::TaskTracker},
 };
 
-/// Bytes of a request's headers, of which tickets are the largest part.
+/// Maximum size of a request's headers, which must be large enough for a ticket.
 const HEADER_BYTES: usize = 32 << 10;
-/// How long nothing is accepted after the system has refused to.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay before retrying after `accept` fails.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What all tasks of a relay use.
+/// State shared by all tasks of a relay.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) access: Access,
     pub(crate) limits: Limits,
-    /// As clients sign them.
+    /// The relay's URLs, in the canonical form that clients sign.
     pub(crate) urls: Vec<String>,
     pub(crate) registry: Arc<Registry>,
-    pub(crate) shares: Arc<Shares>,
+    pub(crate) quotas: Arc<Quotas>,
     pub(crate) tickets: Tickets,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) closing: CancellationToken,
     pub(crate) tasks: TaskTracker,
-    /// Connections by where they come from.
-    guests: Mutex<HashMap<IpAddr, usize>>,
+    /// Number of open connections per IPv4 address or IPv6 /64 prefix.
+    per_address: Mutex<HashMap<IpAddr, usize>>,
 }
 
 impl Shared {
-    /// Decides about a client by the ticket that it has connected with, or the one that it has shown since.
+    /// Admits a client by the token that it connected with, or else by its renewed ticket.
     pub(crate) fn admit(
         &self,
         token: Option<&str>,
@@ -76,7 +76,7 @@ impl Shared {
     }
 }
 
-/// A running relay. It ends when this is dropped.
+/// A running relay. Dropping it shuts the relay down.
 #[derive(Debug)]
 pub struct Relay {
     address: SocketAddr,
@@ -86,7 +86,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Starts a relay. It serves when this returns.
+    /// Starts a relay and returns once it is listening.
     pub async fn start(config: Config) -> Result<Self, Error> {
         let urls: Result<Vec<_>, _> = config.urls.iter().map(|url| canonical(url)).collect();
         let shared = Arc::new(Shared {
@@ -94,12 +94,12 @@ impl Relay {
             limits: config.limits,
             urls: urls?,
             registry: Arc::default(),
-            shares: Arc::new(Shares::new(config.limits)),
+            quotas: Arc::new(Quotas::new(config.limits)),
             tickets: Tickets::new(config.limits.connections),
             metrics: Arc::default(),
             closing: CancellationToken::new(),
             tasks: TaskTracker::new(),
-            guests: Mutex::default(),
+            per_address: Mutex::default(),
         });
         let certificate = config.tls.map(Certificate::load).transpose()?;
         let tls = certificate.as_ref().map(Certificate::config).transpose()?;
@@ -144,17 +144,17 @@ impl Relay {
         self.shared.tasks.spawn(until_closed);
     }
 
-    /// Where it listens.
+    /// Returns the address on which the relay listens.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where nodes learn their addresses.
+    /// Returns the address of the address discovery endpoint, if enabled.
     pub const fn address_discovery(&self) -> Option<SocketAddr> {
         self.address_discovery
     }
 
-    /// Where metrics are served.
+    /// Returns the address of the metrics endpoint, if enabled.
     pub const fn metrics(&self) -> Option<SocketAddr> {
         self.metrics
     }
@@ -189,28 +189,28 @@ async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error>
         .map_err(|source| Error::Listen { address, source })
 }
 
-/// The place of one connection among those that are allowed. The last of its clones gives it back.
-pub(crate) type Guest = Arc<Seat>;
+/// Counts a connection against the limits until the last clone is dropped.
+pub(crate) type SharedPermit = Arc<ConnectionPermit>;
 
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct ConnectionPermit {
     from: IpAddr,
     shared: Arc<Shared>,
     _permit: OwnedSemaphorePermit,
     _counted: Counted,
 }
 
-impl Seat {
-    /// `None` if there are too many from there.
-    fn take(from: IpAddr, shared: &Arc<Shared>, permit: OwnedSemaphorePermit) -> Option<Guest> {
+impl ConnectionPermit {
+    /// Acquires a permit, or returns `None` if `from` has reached its connection limit.
+    fn take(from: IpAddr, shared: &Arc<Shared>, permit: OwnedSemaphorePermit) -> Option<SharedPermit> {
         let from = origin(from);
-        let mut guests = shared.guests.lock();
-        let held = guests.entry(from).or_default();
+        let mut per_address = shared.per_address.lock();
+        let held = per_address.entry(from).or_default();
         if *held >= shared.limits.connections_per_address.max(1) {
             return None;
         }
         *held += 1;
-        drop(guests);
+        drop(per_address);
         Some(Arc::new(Self {
             from,
             shared: Arc::clone(shared),
@@ -220,19 +220,20 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut guests = self.shared.guests.lock();
-        if let Some(held) = guests.get_mut(&self.from) {
+        let mut per_address = self.shared.per_address.lock();
+        if let Some(held) = per_address.get_mut(&self.from) {
             *held -= 1;
             if *held == 0 {
-                guests.remove(&self.from);
+                per_address.remove(&self.from);
             }
         }
     }
 }
 
-/// What one customer of a provider has: an IPv4 address, or an IPv6 network of 64 bits.
+/// Returns the key for per-address limits: the IPv4 address, or the IPv6 /64 prefix, which
+/// typically belongs to one subscriber.
 fn origin(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {
@@ -244,27 +245,27 @@ fn origin(address: IpAddr) -> IpAddr {
 }
 
 async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, shared: Arc<Shared>) {
-    let places = Arc::new(Semaphore::new(shared.limits.connections));
-    let mut rate = Allowance::new(shared.limits.accepts_per_second, Instant::now());
+    let permits = Arc::new(Semaphore::new(shared.limits.connections));
+    let mut rate = TokenBucket::new(shared.limits.accepts_per_second, Instant::now());
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Either that one client has gone, or the process has too many files open.
-                tracing::debug!(%error, "nobody was accepted");
-                tokio::time::sleep(PAUSE).await;
+                // The client disconnected, or the process ran out of file descriptors.
+                tracing::debug!(%error, "failed to accept a connection");
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
         shared.metrics.accepted_total.add(1);
-        let permit = Arc::clone(&places).try_acquire_owned().ok();
-        match permit.and_then(|permit| Seat::take(from.ip(), &shared, permit)) {
-            Some(guest) => {
+        let permit = Arc::clone(&permits).try_acquire_owned().ok();
+        match permit.and_then(|permit| ConnectionPermit::take(from.ip(), &shared, permit)) {
+            Some(permit) => {
                 let (tls, shared) = (tls.clone(), Arc::clone(&shared));
                 let tasks = shared.tasks.clone();
                 let closing = shared.closing.clone();
                 tasks.spawn(async move {
-                    let served = Box::pin(serve(stream, tls, shared, guest));
+                    let served = Box::pin(serve(stream, tls, shared, permit));
                     closing.run_until_cancelled_owned(served).await
                 });
             }
@@ -276,25 +277,25 @@ async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, shared: Arc<Sha
     }
 }
 
-async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, shared: Arc<Shared>, guest: Guest) {
-    // It only makes things faster.
+async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, shared: Arc<Shared>, permit: SharedPermit) {
+    // `TCP_NODELAY` is best effort.
     let _ = stream.set_nodelay(true);
     match tls {
-        None => speak(stream, shared, guest).await,
-        Some(tls) => match timeout(HANDSHAKE, tls.accept(stream)).await {
-            Ok(Ok(stream)) => speak(stream, shared, guest).await,
+        None => serve_http(stream, shared, permit).await,
+        Some(tls) => match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+            Ok(Ok(stream)) => serve_http(stream, shared, permit).await,
             _ => shared.metrics.failed_handshakes_total.add(1),
         },
     }
 }
 
-/// Answers one request of a connection.
-async fn speak<S>(stream: S, shared: Arc<Shared>, guest: Guest)
+/// Serves a single HTTP request on the connection.
+async fn serve_http<S>(stream: S, shared: Arc<Shared>, permit: SharedPermit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let answer = |request: Request<Incoming>| {
-        let response = http::answer(request, &shared, &guest);
+        let response = http::answer(request, &shared, &permit);
         core::future::ready(Ok::<Response<http::Body>, Infallible>(response))
     };
     respond(stream, answer).await;
@@ -308,13 +309,13 @@ where
 {
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HANDSHAKE)
+        .header_read_timeout(HANDSHAKE_TIMEOUT)
         .keep_alive(false)
         .max_buf_size(HEADER_BYTES)
         .serve_connection(TokioIo::new(stream), service_fn(answer))
         .with_upgrades();
-    if let Ok(Err(error)) = timeout(HANDSHAKE, connection).await {
-        tracing::debug!(%error, "a request was not answered");
+    if let Ok(Err(error)) = timeout(HANDSHAKE_TIMEOUT, connection).await {
+        tracing::debug!(%error, "failed to serve an HTTP request");
     }
 }
 
@@ -322,10 +323,10 @@ async fn serve_metrics(listener: TcpListener, shared: Arc<Shared>) {
     loop {
         let accepted: io::Result<_> = listener.accept().await;
         let Ok((stream, _)) = accepted else {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
-        // One after another: whoever measures does so now and then.
+        // Scrapes are infrequent, so serve them one at a time.
         respond(stream, |request| {
             let is_asked = request.uri().path() == "/metrics";
             let response = if is_asked {

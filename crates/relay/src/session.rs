@@ -1,14 +1,14 @@
-//! Serves one client: reads what it sends to others, and writes what others send to it.
+//! Serves one admitted client, forwarding messages in both directions.
 
 use {
     crate::{
         access::Admission,
         handshake::Version,
         metrics::Counted,
-        rate::Allowance,
-        registry::{Place, Post, Registry},
+        rate::TokenBucket,
+        registry::{Registration, Outgoing, Registry},
         server::Shared,
-        share::{Share, Verdict},
+        share::{QuotaPermit, Verdict},
     },
     bytes::{BufMut, Bytes, BytesMut},
     chrono::Utc,
@@ -24,24 +24,24 @@ use {
 /// A client's connection after the upgrade.
 pub(crate) type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
-/// The largest message, which is the largest that clients take.
+/// Maximum message size, equal to the limit that clients enforce.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
-/// Messages written before the client is read again.
+/// Maximum number of messages written in one batch, so that reads are not starved.
 const BATCH: usize = 64;
-/// A client that takes nothing for so long is gone.
+/// Time allowed for a write to a client.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a client's admission is looked at, and whether it is there.
+/// Interval between checks of a client's admission and liveness.
 const TICK: Duration = Duration::from_secs(1);
-/// A client that says nothing is asked after so long, and gone after three times that.
-const ASK_AFTER: Duration = Duration::from_secs(10);
-/// Others that are told when a client goes.
-const TOLD: usize = 1_024;
+/// Idle time after which a client is pinged. It is disconnected after three times as long.
+const PING_AFTER: Duration = Duration::from_secs(10);
+/// Maximum number of peers notified when a client disconnects.
+const MAX_NOTIFIED_PEERS: usize = 1_024;
 
-/// The first byte of each message.
+/// Message types, sent as the first byte.
 mod kind {
     pub(super) const TO_CLIENT: u8 = 4;
     pub(super) const BATCH_TO_CLIENT: u8 = 5;
-    /// What a client receives has the number of what another has sent, and this more.
+    /// Added to the type of a sent message to obtain the type that its recipient sees.
     pub(super) const RECEIVED: u8 = 2;
     pub(super) const GONE: u8 = 8;
     pub(super) const PING: u8 = 9;
@@ -49,7 +49,7 @@ mod kind {
     pub(super) const STATUS: u8 = 13;
 }
 
-/// What a client is told of its connection.
+/// The connection status reported to a client.
 #[derive(Clone, Copy)]
 enum Status {
     Healthy = 0,
@@ -57,10 +57,10 @@ enum Status {
     Throttled = 2,
 }
 
-/// Where a key stands in a message.
+/// Position of the sender's or recipient's key in a message.
 const KEY: core::ops::Range<usize> = 1..33;
 
-/// The next message of a client; `None` when it has gone, or sends what is not spoken here.
+/// Reads the next binary message. Returns `None` on close, on error or on a text message.
 pub(crate) async fn next(socket: &mut Socket) -> Option<Bytes> {
     loop {
         let message = socket.next().await?.ok()?;
@@ -70,7 +70,7 @@ pub(crate) async fn next(socket: &mut Socket) -> Option<Bytes> {
         if message.is_text() || message.is_close() {
             return None;
         }
-        // Answers to pings are written before more are read, or they would pile up.
+        // Flush pongs before reading more pings, so that they cannot pile up.
         timeout(WRITE_TIMEOUT, socket.flush()).await.ok()?.ok()?;
     }
 }
@@ -81,40 +81,40 @@ pub(crate) async fn write(socket: &mut Socket, message: Bytes) -> Result<(), Err
     written.await.unwrap_or(Err(Error::AlreadyClosed))
 }
 
-/// A client that is let in.
+/// An admitted client.
 pub(crate) struct Client {
     pub(crate) key: [u8; 32],
     pub(crate) admission: Admission,
     pub(crate) token: Option<String>,
     pub(crate) version: Version,
-    pub(crate) share: Share,
+    pub(crate) share: QuotaPermit,
 }
 
-/// Serves a client until it goes, or may not stay.
+/// Serves a client until it disconnects or loses its admission.
 pub(crate) async fn serve(mut socket: Socket, client: Client, shared: Arc<Shared>) {
     let _counted = Counted::new(&shared.metrics, |metrics| &metrics.clients);
     let name = (client.admission.network, client.key);
     let session = Session {
-        place: shared.registry.enter(name),
+        registration: shared.registry.enter(name),
         changes: shared.access.changes().count(),
         rate: shared
             .limits
             .bytes_per_second
-            .map(|rate| Allowance::new(rate, Instant::now())),
+            .map(|rate| TokenBucket::new(rate, Instant::now())),
         sent_to: HashSet::new(),
         heard: Instant::now(),
-        asked: false,
+        pinged: false,
         client,
         shared: &shared,
     };
     let sent_to = session.run(&mut socket).await;
-    // It may have gone already.
+    // Best effort: the client may have disconnected.
     let _ = timeout(WRITE_TIMEOUT, socket.close()).await;
-    tell_gone(&shared.registry, name, sent_to, &shared);
+    notify_disconnect(&shared.registry, name, sent_to, &shared);
 }
 
-/// Tells those who heard from a client that it has gone, unless it is here by another connection.
-fn tell_gone(
+/// Notifies a client's recipients that it has disconnected, unless it has another connection.
+fn notify_disconnect(
     registry: &Registry,
     name: crate::registry::Name,
     sent_to: HashSet<[u8; 32]>,
@@ -135,18 +135,18 @@ fn tell_gone(
 struct Session<'s> {
     client: Client,
     shared: &'s Shared,
-    place: Place,
-    /// How often keys and revocations had changed when the client was judged.
+    registration: Registration,
+    /// The access policy's change count when the client was last validated.
     changes: u64,
-    rate: Option<Allowance>,
+    rate: Option<TokenBucket>,
     sent_to: HashSet<[u8; 32]>,
     heard: Instant,
-    /// Whether it was asked since it was last heard.
-    asked: bool,
+    /// Whether the client has been pinged since its last message.
+    pinged: bool,
 }
 
 impl Session<'_> {
-    /// Ends when the client does. Answers to whom it has sent something.
+    /// Runs the session to its end and returns the peers to which the client sent messages.
     async fn run(mut self, socket: &mut Socket) -> HashSet<[u8; 32]> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -156,8 +156,8 @@ impl Session<'_> {
             let paused = resume.is_some();
             let outcome = tokio::select! {
                 () = self.shared.closing.cancelled() => None,
-                _ = ticks.tick() => self.look(socket).await,
-                post = self.place.next() => match post {
+                _ = ticks.tick() => self.check_client(socket).await,
+                post = self.registration.next() => match post {
                     Some(post) => self.write_all(socket, post).await,
                     None => None,
                 },
@@ -166,7 +166,7 @@ impl Session<'_> {
                         resume = self.take(socket, message).await;
                         if resume.is_some() && !was_throttled {
                             was_throttled = true;
-                            self.tell(socket, Status::Throttled).await
+                            self.send_status(socket, Status::Throttled).await
                         } else {
                             Some(())
                         }
@@ -184,8 +184,8 @@ impl Session<'_> {
         }
     }
 
-    /// Looks whether the client is there and may stay. `None` if not; so below.
-    async fn look(&mut self, socket: &mut Socket) -> Option<()> {
+    /// Checks the client's admission and liveness. Returns `None` to end the session.
+    async fn check_client(&mut self, socket: &mut Socket) -> Option<()> {
         let changes = self.shared.access.changes().count();
         let ended = self
             .client
@@ -199,7 +199,7 @@ impl Session<'_> {
                 Ok(admission) if admission.network == self.client.admission.network => {
                     self.client.admission = admission;
                 }
-                // It hears why when it connects again.
+                // The client learns the reason when it reconnects.
                 _ => {
                     self.shared.metrics.refused_clients_total.add(1);
                     return None;
@@ -207,33 +207,33 @@ impl Session<'_> {
             }
         }
         let silent = self.heard.elapsed();
-        if silent >= 3 * ASK_AFTER {
+        if silent >= 3 * PING_AFTER {
             return None;
         }
-        if silent >= ASK_AFTER && !self.asked {
-            self.asked = true;
+        if silent >= PING_AFTER && !self.pinged {
+            self.pinged = true;
             let ping = Bytes::from_static(&[kind::PING, 0, 0, 0, 0, 0, 0, 0, 0]);
             write(socket, ping).await.ok()?;
         }
         Some(())
     }
 
-    /// Writes what waits, without waiting for more.
-    async fn write_all(&mut self, socket: &mut Socket, first: Post) -> Option<()> {
+    /// Writes a batch of already queued messages. Returns `None` on failure or timeout.
+    async fn write_all(&mut self, socket: &mut Socket, first: Outgoing) -> Option<()> {
         let batch = async {
             let mut next = Some(first);
             let mut count = 0;
             while let Some(post) = next {
                 let message = match post {
-                    Post::Message(message) => Some(message),
-                    Post::Active(true) => self.status(Status::Healthy),
-                    Post::Active(false) => self.status(Status::SameId),
+                    Outgoing::Message(message) => Some(message),
+                    Outgoing::Active(true) => self.status(Status::Healthy),
+                    Outgoing::Active(false) => self.status(Status::SameId),
                 };
                 if let Some(message) = message {
                     socket.feed(Message::binary(message)).await.ok()?;
                 }
                 count += 1;
-                next = (count < BATCH).then(|| self.place.try_next()).flatten();
+                next = (count < BATCH).then(|| self.registration.try_next()).flatten();
             }
             socket.flush().await.ok()
         };
@@ -245,21 +245,21 @@ impl Session<'_> {
         (self.client.version > Version::One).then_some(message)
     }
 
-    async fn tell(&self, socket: &mut Socket, status: Status) -> Option<()> {
+    async fn send_status(&self, socket: &mut Socket, status: Status) -> Option<()> {
         match self.status(status) {
             Some(message) => write(socket, message).await.ok(),
             None => Some(()),
         }
     }
 
-    /// Handles one message. Answers until when nothing more is read, if the client sends too much.
+    /// Handles one message. If a rate limit is exceeded, returns when reading may resume.
     async fn take(&mut self, socket: &mut Socket, message: Bytes) -> Option<Instant> {
         self.heard = Instant::now();
-        self.asked = false;
+        self.pinged = false;
         let len = message.len();
         let mut for_network = None;
         match message.first() {
-            // With a byte for congestion, and the length of each datagram where there are several.
+            // An ECN byte follows the key. Batches also have a two-byte segment size.
             Some(&kind::TO_CLIENT) if len > KEY.end => for_network = self.forward(message),
             Some(&kind::BATCH_TO_CLIENT) if len > KEY.end + 2 => {
                 for_network = self.forward(message);
@@ -267,7 +267,7 @@ impl Session<'_> {
             Some(&kind::PING) if len == 9 => {
                 let mut answer = BytesMut::from(message);
                 answer[0] = kind::PONG;
-                // One that is gone is noticed when it is read next.
+                // The next read detects a broken connection.
                 let _ = write(socket, answer.freeze()).await;
             }
             Some(&kind::PONG) if len == 9 => {}
@@ -280,8 +280,8 @@ impl Session<'_> {
         Some(self.heard + wait)
     }
 
-    /// Hands a message on, with the sender's key in the place of the receiver's. Answers how long nothing more
-    /// is read, if the network sends too much.
+    /// Forwards a message, replacing the recipient's key with the sender's. If the network exceeds
+    /// its rate limit, returns how long to pause reading.
     fn forward(&mut self, message: Bytes) -> Option<Duration> {
         self.shared.metrics.received_bytes_total.add(message.len());
         let wait = match self.client.share.take(message.len(), self.heard) {
@@ -295,7 +295,7 @@ impl Session<'_> {
         let mut to = self.client.key;
         to.swap_with_slice(&mut message[KEY]);
         message[0] += kind::RECEIVED;
-        if self.sent_to.len() < TOLD {
+        if self.sent_to.len() < MAX_NOTIFIED_PEERS {
             self.sent_to.insert(to);
         }
         let name = (self.client.admission.network, to);

@@ -1,7 +1,7 @@
-//! [`Shares`]: how much of the relay each network uses, so that none takes all of it.
+//! [`Quotas`]: per-network limits, so that one network cannot monopolize the relay.
 
 use {
-    crate::{config::Limits, rate::Allowance},
+    crate::{config::Limits, rate::TokenBucket},
     core::time::Duration,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
@@ -9,9 +9,9 @@ use {
     tokio::time::Instant,
 };
 
-/// What the networks use that are here.
+/// Tracks the client count and send rate of each connected network.
 #[derive(Debug)]
-pub(crate) struct Shares {
+pub(crate) struct Quotas {
     limits: Limits,
     networks: Mutex<HashMap<Digest, Network>>,
 }
@@ -19,27 +19,27 @@ pub(crate) struct Shares {
 #[derive(Debug)]
 struct Network {
     clients: usize,
-    sends: Option<Arc<Mutex<Allowance>>>,
+    sends: Option<Arc<Mutex<TokenBucket>>>,
 }
 
-/// The part of one client in what its network may use; given back when dropped.
+/// One client's slot in its network's quota, released on drop.
 #[derive(Debug)]
-pub(crate) struct Share {
-    shares: Arc<Shares>,
+pub(crate) struct QuotaPermit {
+    quotas: Arc<Quotas>,
     network: Digest,
-    sends: Option<Arc<Mutex<Allowance>>>,
+    sends: Option<Arc<Mutex<TokenBucket>>>,
 }
 
-/// What becomes of something that a client sends.
+/// The rate limiter's decision about a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It is handed on. Nothing more is read from the client for so long.
+    /// Forward the message, then pause reading for the given time, if any.
     Pass(Option<Duration>),
-    /// The network is so far above its limit that it is dropped.
+    /// Drop the message and pause reading, because the network is far over its limit.
     Drop(Duration),
 }
 
-impl Shares {
+impl Quotas {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -47,14 +47,14 @@ impl Shares {
         }
     }
 
-    /// `None` if the network has too many clients here.
-    pub(crate) fn enter(self: &Arc<Self>, network: Digest) -> Option<Share> {
+    /// Acquires a slot, or returns `None` if the network has reached its client limit.
+    pub(crate) fn enter(self: &Arc<Self>, network: Digest) -> Option<QuotaPermit> {
         let mut networks = self.networks.lock();
         let used = networks.entry(network).or_insert_with(|| Network {
             clients: 0,
             sends: self.limits.bytes_per_second_per_network.map(|rate| {
-                let allowance = Allowance::new(rate, Instant::now());
-                Arc::new(Mutex::new(allowance))
+                let bucket = TokenBucket::new(rate, Instant::now());
+                Arc::new(Mutex::new(bucket))
             }),
         });
         let most = self.limits.connections_per_network;
@@ -62,22 +62,22 @@ impl Shares {
             return None;
         }
         used.clients += 1;
-        Some(Share {
-            shares: Arc::clone(self),
+        Some(QuotaPermit {
+            quotas: Arc::clone(self),
             network,
             sends: used.sends.clone(),
         })
     }
 }
 
-impl Share {
-    /// Takes so many bytes of what the network may send.
+impl QuotaPermit {
+    /// Charges `bytes` against the network's rate limit.
     pub(crate) fn take(&self, bytes: usize, now: Instant) -> Verdict {
         let Some(sends) = &self.sends else {
             return Verdict::Pass(None);
         };
         let mut sends = sends.lock();
-        // A client that were not read for longer would be taken for dead, or take the relay for dead.
+        // Drop messages instead of pausing longer, which could trigger either side's idle timeout.
         match sends.owes(now) {
             Some(wait) if wait >= Duration::from_secs(1) => Verdict::Drop(wait),
             _ => Verdict::Pass(sends.take(bytes, now)),
@@ -85,9 +85,9 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for QuotaPermit {
     fn drop(&mut self) {
-        let mut networks = self.shares.networks.lock();
+        let mut networks = self.quotas.networks.lock();
         if let Some(used) = networks.get_mut(&self.network) {
             used.clients -= 1;
             if used.clients == 0 {
@@ -101,31 +101,31 @@ impl Drop for Share {
 mod tests {
     use {super::*, core::num::NonZeroU32};
 
-    fn shares() -> Arc<Shares> {
+    fn quotas() -> Arc<Quotas> {
         let limits = Limits {
             connections_per_network: Some(2),
             bytes_per_second_per_network: NonZeroU32::new(1_000),
             ..Limits::default()
         };
-        Arc::new(Shares::new(limits))
+        Arc::new(Quotas::new(limits))
     }
 
     #[test]
     fn a_network_has_a_bounded_number_of_clients_whatever_others_have() {
-        let shares = shares();
-        let (one, two) = (shares.enter("a".into()), shares.enter("a".into()));
-        assert!(one.is_some() && shares.enter("a".into()).is_none());
-        assert!(shares.enter("b".into()).is_some());
+        let quotas = quotas();
+        let (one, two) = (quotas.enter("a".into()), quotas.enter("a".into()));
+        assert!(one.is_some() && quotas.enter("a".into()).is_none());
+        assert!(quotas.enter("b".into()).is_some());
         drop(one);
-        assert!(shares.enter("a".into()).is_some(), "there is room again");
+        assert!(quotas.enter("a".into()).is_some(), "there is room again");
         drop(two);
-        assert!(shares.networks.lock().is_empty());
+        assert!(quotas.networks.lock().is_empty());
     }
 
     #[test]
     fn the_clients_of_a_network_together_send_what_is_allowed() {
-        let shares = shares();
-        let clients: Vec<_> = (0..2).filter_map(|_| shares.enter("a".into())).collect();
+        let quotas = quotas();
+        let clients: Vec<_> = (0..2).filter_map(|_| quotas.enter("a".into())).collect();
         let start = Instant::now();
         let mut sent = 0;
         for step in 0..1_000 {
@@ -136,9 +136,9 @@ mod tests {
                 }
             }
         }
-        // In 10 s, with what is there from the start and a second's worth in advance.
+        // 10 s at the allowed rate, plus the initial burst and up to one second of debt.
         assert!((11_000..=12_200).contains(&sent), "{sent}");
-        let other = shares.enter("b".into()).unwrap();
+        let other = quotas.enter("b".into()).unwrap();
         assert_eq!(other.take(1_000, start), Verdict::Pass(None));
     }
 }

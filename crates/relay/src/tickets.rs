@@ -1,8 +1,8 @@
-//! [`Tickets`]: those that clients have shown after they had connected.
+//! [`Tickets`]: stores the tickets that clients renew after connecting.
 //!
-//! The transport of a node shows the same ticket whenever it connects, as long as the node runs. A node that
-//! has a new one shows it by a request of its own. From then on it is good in the place of the other, for the
-//! client's present connection and for those that follow.
+//! iroh sends the same token on every connection for as long as a node runs. A node therefore
+//! submits a renewed ticket in a separate HTTP request. The relay then accepts that ticket in place
+//! of the original, for both current and future connections.
 
 use {
     chrono::{DateTime, Utc},
@@ -27,7 +27,7 @@ struct Ticket {
 }
 
 impl Tickets {
-    /// Keeps so many.
+    /// Creates a store that holds up to `most` tickets.
     pub(crate) fn new(most: usize) -> Self {
         Self {
             most: most.max(1),
@@ -35,14 +35,14 @@ impl Tickets {
         }
     }
 
-    /// The ticket that a client has shown last.
+    /// Returns the client's most recently submitted ticket.
     pub(crate) fn of(&self, client: &[u8; 32]) -> Option<String> {
         let shown = self.shown.lock();
         shown.get(client).map(|ticket| ticket.text.clone())
     }
 
-    /// Keeps a ticket that was found good. Where there are too many, the one that ends first goes: its client
-    /// is refused when it connects next, and shows it again.
+    /// Stores a validated ticket. If the store is full, evicts the ticket that expires first, whose
+    /// client resubmits it after the next rejected connection.
     pub(crate) fn keep(
         &self,
         client: [u8; 32],
@@ -66,7 +66,7 @@ impl Tickets {
     }
 }
 
-/// Whose ticket it is, by what is shown with it.
+/// Verifies `proof`, a hex-encoded key and signature over the ticket, and returns the key.
 pub(crate) fn owner(ticket: &str, proof: &str) -> Option<[u8; 32]> {
     let proof = HEXLOWER_PERMISSIVE.decode(proof.as_bytes()).ok()?;
     let (key, signature) = proof.split_at_checked(32)?;

@@ -14,10 +14,10 @@ use {
     std::{fs, path::Path, sync::Arc},
 };
 
-/// How often the files are looked at.
-const LOOK: Duration = Duration::from_secs(30);
+/// Interval between checks for changed certificate files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The certificate that is shown now.
+/// The certificate currently served, and the files from which it is reloaded.
 #[derive(Debug)]
 pub(crate) struct Certificate {
     files: TlsFiles,
@@ -25,7 +25,7 @@ pub(crate) struct Certificate {
     shown: RwLock<(Contents, Arc<CertifiedKey>)>,
 }
 
-/// What both files contain.
+/// The raw contents of the certificate file and the key file.
 type Contents = (Vec<u8>, Vec<u8>);
 
 impl Certificate {
@@ -52,24 +52,24 @@ impl Certificate {
         Ok(builder.with_no_client_auth().with_cert_resolver(resolver))
     }
 
-    /// Reads the files again whenever they change. The last good certificate is shown until there is
-    /// another.
+    /// Reloads the files when they change. Keeps the previous certificate if the new one is
+    /// invalid.
     pub(crate) async fn renew(self: Arc<Self>) {
         let mut refused = None;
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             let contents = match read(&self.files) {
                 Ok(contents) if contents == self.shown.read().0 => continue,
                 Ok(contents) if refused.as_ref() == Some(&contents) => continue,
                 Ok(contents) => contents,
                 Err(error) => {
-                    tracing::warn!(%error, "the certificate cannot be read again");
+                    tracing::warn!(%error, "failed to reload the certificate");
                     continue;
                 }
             };
             match parse(&self.files, &contents, &self.provider) {
                 Ok(key) => *self.shown.write() = (contents, key),
-                // Perhaps one of the two files is yet to come.
+                // Possibly only one of the two files has been replaced so far.
                 Err(error) => {
                     tracing::warn!(%error, "the new certificate cannot be used");
                     refused = Some(contents);
@@ -114,7 +114,7 @@ fn parse(
     key.map(Arc::new).map_err(|error| wrong(&files.key, &error))
 }
 
-/// Without the mark that some editors put before a text.
+/// Strips a UTF-8 byte order mark.
 fn plain(text: &[u8]) -> &[u8] {
     text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
 }
