@@ -1,4 +1,4 @@
-//! Downloads packages of the distribution with apt, which checks the signed index and each package's digest.
+//! Downloads distribution packages with apt, which verifies the signed index and package digests.
 
 use {
     super::{
@@ -18,19 +18,19 @@ use {
     },
 };
 
-/// How long the index of sources that a build names itself is good.
-const FRESH: Duration = Duration::from_hours(24);
+/// How long the package index of a custom sources list is reused before it is updated.
+const INDEX_MAX_AGE: Duration = Duration::from_hours(24);
 
-/// The packages that apt knows.
+/// Runs apt to find and download packages.
 #[derive(Debug)]
 pub(crate) struct Apt {
-    /// Where packages are kept.
+    /// The cache directory for downloaded packages.
     directory: PathBuf,
     options: Vec<String>,
 }
 
 impl Apt {
-    /// Uses the sources of this machine, or those that a file lists (sources.list(5)).
+    /// Uses the sources.list(5) file `sources` if given, and the host's sources otherwise.
     pub(crate) fn new(directory: &Path, sources: Option<&Path>) -> Result<Self, Error> {
         let make = |path: &Path| fs::create_dir_all(path).map_err(Error::file(path));
         make(directory)?;
@@ -44,7 +44,8 @@ impl Apt {
         if let Some(sources) = sources {
             let list = sources.canonicalize().map_err(Error::file(sources))?;
             let content = fs::read(&list).map_err(Error::file(&list))?;
-            // Each list has an index of its own, so that builds with different ones do not meet.
+            // Keep one index per sources list, so that builds with different lists do not
+            // interfere.
             let name = format!("index-{}", &sha256(&content)[..16]);
             let index = apt.directory.join(name);
             make(&index.join("partial"))?;
@@ -57,7 +58,7 @@ impl Apt {
             ]);
             let updated = index.join("updated");
             let when = fs::metadata(&updated).and_then(|found| found.modified());
-            let is_fresh = when.is_ok_and(|when| when.elapsed().is_ok_and(|age| age < FRESH));
+            let is_fresh = when.is_ok_and(|when| when.elapsed().is_ok_and(|age| age < INDEX_MAX_AGE));
             if !is_fresh {
                 apt.run("apt-get", &["update", "--error-on=any"])?;
                 fs::write(&updated, "").map_err(Error::file(&updated))?;
@@ -77,7 +78,7 @@ impl Apt {
         output(command.current_dir(place).env("LC_ALL", "C"))
     }
 
-    /// The first of these packages that there is.
+    /// Returns the first of `names` that is an available package.
     pub(crate) fn first_of<'n>(&self, names: &[&'n str]) -> Result<&'n str, Error> {
         for name in names {
             let found = self.run("apt-cache", &["pkgnames", name])?;
@@ -91,16 +92,16 @@ impl Apt {
         })
     }
 
-    /// Downloads a package (`name` or `name=version`) unless it is there, and answers where it is.
+    /// Downloads a package (`name` or `name=version`) unless it is cached, and returns its path.
     fn download(&self, name: &str) -> Result<PathBuf, Error> {
-        // Where the package lies already, apt says nothing of it.
+        // Run outside the cache: apt prints no URI if the package is in the working directory.
         let elsewhere = Path::new("/");
         let found = self.run_in(elsewhere, "apt-get", &["--print-uris", "download", name])?;
         let unreadable = || Error::Command {
             command: format!("apt-get --print-uris download {name}"),
-            why: format!("its answer cannot be read: {found}"),
+            why: format!("unexpected output: {found}"),
         };
-        // Four words: 'address' file length SHA256:digest
+        // The output has four fields: 'URI' file length SHA256:digest
         let words: Vec<_> = found.split_whitespace().collect();
         let [_, file, _, digest] = words[..] else {
             return Err(unreadable());
@@ -108,7 +109,7 @@ impl Apt {
         let digest = digest.strip_prefix("SHA256:").ok_or_else(unreadable)?;
         let path = self.directory.join(file);
         if !path.exists() || read_checked(&path, digest).is_err() {
-            // One of the right length apt would keep, whatever is in it.
+            // Remove any corrupt file first, because apt keeps a file that has the right length.
             match fs::remove_file(&path) {
                 Err(why) if why.kind() != ErrorKind::NotFound => {
                     return Err(Error::file(&path)(why));
@@ -121,8 +122,8 @@ impl Apt {
         Ok(path)
     }
 
-    /// Takes the files of a package, and of the packages that it depends on whose names begin with one
-    /// of these prefixes. Answers the package's file name, which has its version.
+    /// Unpacks a package into `files`, along with the dependencies whose names start with a prefix
+    /// in `with`. Returns the package's file name, which includes its version.
     pub(crate) fn take(
         &self,
         name: &str,

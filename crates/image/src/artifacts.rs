@@ -1,4 +1,4 @@
-//! [`BuilderOutput`]: the files of an image, and what they measure.
+//! [`BuilderOutput`]: the files and measurements of an image.
 
 use {
     super::{
@@ -12,17 +12,16 @@ use {
     },
 };
 
-/// An image that was built.
+/// The paths and expected measurements of a built image.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct BuilderOutput {
-    /// The initial file system, with the program.
+    /// The initramfs, which contains the program.
     pub initramfs_path: PathBuf,
     /// The kernel.
     pub kernel_path: PathBuf,
     /// The firmware.
     pub ovmf_path: PathBuf,
-    /// A script that contains the whole image and starts it; without the bundle, the script that starts the
-    /// files beside it.
+    /// The self-extracting launch script, or the plain launch script if bundling is disabled.
     pub bundle_path: PathBuf,
     /// The firmware's measurement.
     pub mrtd: Measurement,
@@ -32,7 +31,7 @@ pub struct BuilderOutput {
     pub rtmr2: Measurement,
 }
 
-/// What an image consists of, and how it is to be started and measured.
+/// An image's contents, with its launch and measurement settings.
 #[derive(Debug)]
 pub(crate) struct Parts {
     pub(crate) name: String,
@@ -92,7 +91,7 @@ impl Parts {
     }
 }
 
-/// Scripts can be run.
+/// Writes a file, and makes it executable if it is a shell script.
 fn write(directory: &Path, name: &str, content: &[u8]) -> Result<(), Error> {
     use std::os::unix::fs::PermissionsExt;
     let path = directory.join(name);
@@ -105,8 +104,8 @@ fn write(directory: &Path, name: &str, content: &[u8]) -> Result<(), Error> {
 }
 
 impl BuilderOutput {
-    /// Tells the program that is being built about its image.
-    pub(crate) fn tell_cargo(&self) {
+    /// Exports the image's paths and measurements as compile-time environment variables.
+    pub(crate) fn export_to_cargo(&self) {
         let path = |path: &Path| path.display().to_string();
         cargo::set("TDX_INITRAMFS_PATH", &path(&self.initramfs_path));
         cargo::set("TDX_KERNEL_PATH", &path(&self.kernel_path));

@@ -1,4 +1,4 @@
-//! [`ImageBuilder`]: what the user says about an image, and the order in which it is put together.
+//! [`ImageBuilder`]: configures and assembles an image.
 
 use {
     super::{
@@ -22,15 +22,16 @@ use {
     },
 };
 
-/// Where the packages of the firmware have it.
+/// Path of the firmware inside the OVMF packages.
 const FIRMWARE: &str = "usr/share/ovmf/OVMF.fd";
 
-/// Builds an image with nothing but the program, what it needs, and busybox from the distribution's packages.
+/// Returns a builder for a minimal image: the program, its libraries and the distribution's
+/// busybox.
 pub fn debian() -> ImageBuilder<Debian> {
     ImageBuilder::on(Debian)
 }
 
-/// Builds an image on Alpine's root file system, version 3.21.0 unless it says otherwise.
+/// Returns a builder for an image based on Alpine's root file system (3.21.0 by default).
 pub fn alpine() -> ImageBuilder<Alpine> {
     ImageBuilder::on(Alpine {
         major: "3.21".to_owned(),
@@ -39,7 +40,7 @@ pub fn alpine() -> ImageBuilder<Alpine> {
     })
 }
 
-/// Builds an image on Ubuntu's base, version 24.04.4 unless it says otherwise.
+/// Returns a builder for an image based on Ubuntu Base (24.04.4 by default).
 pub fn ubuntu() -> ImageBuilder<Ubuntu> {
     ImageBuilder::on(Ubuntu {
         version: "24.04.4".to_owned(),
@@ -47,10 +48,10 @@ pub fn ubuntu() -> ImageBuilder<Ubuntu> {
     })
 }
 
-/// Builds an image. [`build`](Self::build) ends it.
+/// Configures an image. Finish with [`build`](Self::build).
 ///
-/// Environment variables count more than these calls, so that whoever builds a package can change its
-/// image:
+/// Environment variables override the builder's settings, so an image can be changed without
+/// editing the build script:
 ///
 /// | variable | instead of |
 /// |---|---|
@@ -90,20 +91,20 @@ pub struct ImageBuilder<R> {
 }
 
 impl ImageBuilder<Alpine> {
-    /// The release, such as `3.21`.
+    /// Sets the Alpine release, such as `3.21`.
     pub fn with_major_version(mut self, version: impl Into<String>) -> Self {
         self.root.major = version.into();
         self
     }
 
-    /// The version within the release, such as `0`.
+    /// Sets the patch version within the release, such as `0`.
     pub fn with_minor_version(mut self, version: impl Into<String>) -> Self {
         self.root.minor = version.into();
         self
     }
 
-    /// An archive with the root file system. It is checked if its digest is
-    /// [given](Self::with_rootfs_sha256) or lies beside it.
+    /// Uses this root file system archive. It is verified if a digest is
+    /// [set](Self::with_rootfs_sha256) or found in a checksum file next to it.
     pub fn with_custom_minirootfs(mut self, path: impl Into<PathBuf>) -> Self {
         self.root.path = Some(path.into());
         self
@@ -111,14 +112,14 @@ impl ImageBuilder<Alpine> {
 }
 
 impl ImageBuilder<Ubuntu> {
-    /// The release and the version within it, such as `24.04.4`.
+    /// Sets the Ubuntu version, such as `24.04.4`.
     pub fn with_ubuntu_version(mut self, version: impl Into<String>) -> Self {
         self.root.version = version.into();
         self
     }
 
-    /// An archive with the root file system. It is checked if its digest is
-    /// [given](Self::with_rootfs_sha256) or lies beside it.
+    /// Uses this root file system archive. It is verified if a digest is
+    /// [set](Self::with_rootfs_sha256) or found in a checksum file next to it.
     pub fn with_custom_rootfs(mut self, path: impl Into<PathBuf>) -> Self {
         self.root.path = Some(path.into());
         self
@@ -151,20 +152,20 @@ impl<R: Root> ImageBuilder<R> {
         }
     }
 
-    /// The program to run, instead of the one of the package that is being built. The libraries that it needs
-    /// are taken from this machine, unless the root file system has them.
+    /// Sets the executable to run, instead of the current package's binary. Shared libraries that
+    /// the root file system lacks are copied from the host.
     pub fn with_program(mut self, path: impl Into<PathBuf>) -> Self {
         self.program = Some(path.into());
         self
     }
 
-    /// An argument for the program.
+    /// Adds a command-line argument for the program.
     pub fn with_arg(mut self, argument: impl Into<String>) -> Self {
         self.call.arguments.push(argument.into());
         self
     }
 
-    /// Arguments for the program.
+    /// Adds command-line arguments for the program.
     pub fn with_args(mut self, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.call
             .arguments
@@ -172,142 +173,141 @@ impl<R: Root> ImageBuilder<R> {
         self
     }
 
-    /// A variable in the program's environment. Everybody who has the image can read it.
+    /// Sets an environment variable for the program. Anyone with the image can read it.
     pub fn with_env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.call.environment.push((name.into(), value.into()));
         self
     }
 
-    /// A file or a directory of this machine for the guest. `/init`, `/image` and `/app` are the builder's.
+    /// Copies a host file or directory into the guest. `/init`, `/image` and `/app` are reserved.
     pub fn with_extra_file(mut self, from: impl Into<PathBuf>, to: impl Into<String>) -> Self {
         self.extra.push((from.into(), to.into()));
         self
     }
 
-    /// The kernel, instead of the distribution's. It has no modules but those that are given by hand.
+    /// Uses this kernel instead of the distribution's. Its modules must be supplied explicitly.
     pub fn with_custom_vmlinuz(mut self, path: impl Into<PathBuf>) -> Self {
         self.kernel = Some(path.into());
         self
     }
 
-    /// The version in the name of the kernel's package, such as `6.8.0-55` or `6.12.57+deb13`, instead of the
-    /// newest.
+    /// Selects the kernel package by the version in its name, such as `6.8.0-55` or
+    /// `6.12.57+deb13`. The default is the newest.
     pub fn with_kernel_version(mut self, version: impl Into<String>) -> Self {
         self.kernel_version = Some(version.into());
         self
     }
 
-    /// What the version of Ubuntu's package has in addition to that in its name: `57` for 6.8.0-55.57.
+    /// Sets the last component of Ubuntu's kernel package version: `57` for 6.8.0-55.57.
     pub fn with_kernel_abi(mut self, abi: impl Into<String>) -> Self {
         self.kernel_abi = Some(abi.into());
         self
     }
 
-    /// A module that the guest loads, by its name or by the path of its file.
+    /// Adds a kernel module to load at boot, given by name or by file path.
     pub fn with_kernel_module(mut self, module: impl Into<String>) -> Self {
         self.modules.push(module.into());
         self
     }
 
-    /// A directory with modules for the kernel. The guest loads those that are
-    /// [named](Self::with_kernel_module), and what they need.
+    /// Sets a directory to search for kernel modules. The guest loads the
+    /// [requested](Self::with_kernel_module) modules and their dependencies.
     pub fn with_kernel_modules_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.modules_directory = Some(path.into());
         self
     }
 
-    /// The firmware, instead of the distribution's. Say what a guest measures with it:
-    /// [`with_host_profile`](Self::with_host_profile).
+    /// Uses this firmware instead of the distribution's. Also call
+    /// [`with_host_profile`](Self::with_host_profile), so that measurements can be predicted.
     pub fn with_custom_ovmf(mut self, path: impl Into<PathBuf>) -> Self {
         self.firmware = Some(path.into());
         self
     }
 
-    /// The version of the firmware's package, instead of the newest.
+    /// Sets the version of the firmware package. The default is the newest.
     pub fn with_ovmf_version(mut self, version: impl Into<String>) -> Self {
         self.firmware_version = Some(version.into());
         self
     }
 
-    /// What a guest measures depends on the firmware and the host. It is known for packages of OVMF 2025.02 and
-    /// 2026.08.
+    /// Sets the QEMU and firmware combination for which measurements are predicted. It is detected
+    /// automatically for the OVMF 2025.02 and 2026.08 packages.
     pub const fn with_host_profile(mut self, profile: HostProfile) -> Self {
         self.profile = Some(profile);
         self
     }
 
-    /// In which order the host loads the firmware, on which MRTD depends: in one pass unless this says
-    /// otherwise.
+    /// Sets the order in which the host loads firmware pages, which affects MRTD. The default is
+    /// [`PageOrder::OnePass`].
     pub const fn with_page_order(mut self, order: PageOrder) -> Self {
         self.order = order;
         self
     }
 
-    /// A list of apt's sources (sources.list(5)) to take packages from, instead of those of this machine.
+    /// Downloads packages using this sources.list(5) file instead of the host's apt sources.
     pub fn with_apt_sources(mut self, path: impl Into<PathBuf>) -> Self {
         self.sources = Some(path.into());
         self
     }
 
-    /// A directory with the archives that [`alpine`] and [`ubuntu`] need, and their published digests.
+    /// Sets the directory that holds the archives for [`alpine`] and [`ubuntu`], and their checksum
+    /// files.
     pub fn with_downloads(mut self, path: impl Into<PathBuf>) -> Self {
         self.downloads = Some(path.into());
         self
     }
 
-    /// The SHA-256 that the archive with the root file system must have.
+    /// Sets the expected SHA-256 digest of the root file system archive.
     pub fn with_rootfs_sha256(mut self, digest: impl Into<String>) -> Self {
         self.root_digest = Some(digest.into());
         self
     }
 
-    /// A port on the host's loopback that leads to the guest's SSH server.
+    /// Forwards this loopback port on the host to the guest's SSH server.
     pub const fn with_ssh_forward(mut self, port: u16) -> Self {
         self.machine.ssh_port = Some(port);
         self
     }
 
-    /// A public key, or the path of its file. Who has the private key can do anything in the guest. The root
-    /// file system must have OpenSSH or Dropbear.
+    /// Authorizes an SSH public key, given as text or as a file path. The key grants root access to
+    /// the guest. The root file system must include OpenSSH or Dropbear.
     pub fn with_ssh_key(mut self, key: impl Into<String>) -> Self {
         self.ssh_key = Some(key.into());
         self
     }
 
-    /// How many processors the guest has, unless the script is told otherwise: 4.
+    /// Sets the launch script's default number of CPUs (4 if unset).
     pub const fn with_default_cpu_count(mut self, count: usize) -> Self {
         self.machine.cpus = count;
         self
     }
 
-    /// How much memory the guest has, unless the script is told otherwise: `4G`.
+    /// Sets the launch script's default memory size (`4G` if unset).
     pub fn with_default_memory_size(mut self, size: impl Into<String>) -> Self {
         self.machine.memory = size.into();
         self
     }
 
-    /// Writes a script that contains the whole image, which is the default.
+    /// Writes a self-extracting script that contains the whole image. This is the default.
     pub const fn with_bundle_runner(mut self) -> Self {
         self.is_bundled = true;
         self
     }
 
-    /// Writes no script that contains the whole image.
+    /// Skips writing the self-extracting script.
     pub const fn without_bundle_runner(mut self) -> Self {
         self.is_bundled = false;
         self
     }
 
-    /// Where the image is written, instead of `tdx-artifacts` in cargo's directory.
+    /// Sets the output directory. The default is under `tdx-artifacts` in cargo's target directory.
     pub fn with_artifacts_output_path(mut self, path: impl Into<PathBuf>) -> Self {
         self.output = Some(path.into());
         self
     }
 
-    /// Builds the image, for build scripts. There is none if `TDX_IMAGE_SKIP` is set, and while the package is
-    /// being built for its image.
-    ///
-    /// Panics if the image cannot be built; the message says why.
+    /// Builds the image like [`try_build`](Self::try_build), but panics on failure. Intended for
+    /// build scripts.
     pub fn build(self) -> Option<BuilderOutput> {
         match self.try_build() {
             Ok(built) => built,
@@ -315,8 +315,8 @@ impl<R: Root> ImageBuilder<R> {
         }
     }
 
-    /// Builds the image. There is none if `TDX_IMAGE_SKIP` is set, and while a package is being built for its
-    /// image.
+    /// Builds the image. Returns `None` if `TDX_IMAGE_SKIP` is set, or during the nested cargo
+    /// build that compiles the program for the image.
     pub fn try_build(mut self) -> Result<Option<BuilderOutput>, Error> {
         if cargo::is_inner() || settings::is_on("TDX_IMAGE_SKIP") {
             return Ok(None);
@@ -329,7 +329,7 @@ impl<R: Root> ImageBuilder<R> {
                 program.clone()
             }
             (None, Some(script)) => script.build()?,
-            (None, None) => return Err(Error::NoProgram("with_program says it".to_owned())),
+            (None, None) => return Err(Error::NoProgram("call with_program".to_owned())),
         };
         let name = match &script {
             Some(script) => script.package().to_owned(),
@@ -370,7 +370,7 @@ impl<R: Root> ImageBuilder<R> {
         };
         let built = parts.write(&output)?;
         if script.is_some() {
-            built.tell_cargo();
+            built.export_to_cargo();
         }
         Ok(Some(built))
     }
@@ -394,11 +394,11 @@ impl<R: Root> ImageBuilder<R> {
     fn kernel(&self, packages: &mut Packages) -> Result<Kernel, Error> {
         let mut kernel = if let Some(path) = &self.kernel {
             cargo::watch(path);
-            Kernel::by_hand(path)?
+            Kernel::custom(path)?
         } else {
             let apt = packages.apt()?;
             let mut files = Files::default();
-            // Distributions divide it differently.
+            // Distributions split the kernel into packages in different ways.
             let with = &[
                 "linux-image-",
                 "linux-modules-",
@@ -424,11 +424,11 @@ impl<R: Root> ImageBuilder<R> {
             }
             Kernel::packaged(&files)?
         };
-        let by_hand = self.modules.iter().filter(|module| module.contains('/'));
-        let by_hand = by_hand
+        let custom = self.modules.iter().filter(|module| module.contains('/'));
+        let custom = custom
             .map(Path::new)
             .chain(self.modules_directory.as_deref());
-        for path in by_hand {
+        for path in custom {
             cargo::watch(path);
             kernel.add_modules(path)?;
         }
@@ -509,7 +509,7 @@ impl<R: Root> ImageBuilder<R> {
     }
 }
 
-/// Asks apt only if something is not given by hand.
+/// Initializes apt lazily, so that builds that supply all files do not need it.
 struct Packages {
     directory: PathBuf,
     sources: Option<PathBuf>,
@@ -521,6 +521,6 @@ impl Packages {
         if self.apt.is_none() {
             self.apt = Some(Apt::new(&self.directory, self.sources.as_deref())?);
         }
-        Ok(self.apt.as_ref().expect("it was just made"))
+        Ok(self.apt.as_ref().expect("apt was initialized above"))
     }
 }

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts an image that is part of this file. Arguments and settings are those of the script that it contains.
+# Extracts and launches the embedded image. Takes the launch script's arguments and variables.
 set -eu
 directory=$(mktemp -d)
 trap 'rm -rf "$directory"' EXIT
@@ -8,7 +8,7 @@ sh "$directory"/@NAME@-launch-tdx.sh "$@" <&0 &
 guest=$!
 trap 'kill "$guest"' HUP INT TERM
 status=0
-# A signal ends the wait, but not at once the guest.
+# A signal interrupts `wait` before the guest exits, so keep waiting.
 while kill -0 "$guest" 2>/dev/null; do
     wait "$guest" && status=0 || status=$?
 done

@@ -1,4 +1,4 @@
-//! Builds the package of a build script for its image, and talks to cargo.
+//! Build script support: compiles the current package for its image and emits cargo directives.
 
 use {
     super::{Error, command},
@@ -11,48 +11,48 @@ use {
     },
 };
 
-/// Set while a package is built for its image. Its build script must not build another one then.
+/// Set during the nested cargo build, to stop the build script from recursing.
 const INNER: &str = "__TDX_IMAGE_INNER_BUILD";
 
-/// What cargo tells a build script.
+/// The environment that cargo passes to a build script.
 #[derive(Debug)]
 pub(crate) struct Script {
     package: String,
     manifest: PathBuf,
-    /// `target/debug`, or what takes its place.
+    /// The profile's output directory, such as `target/debug`.
     output: PathBuf,
 }
 
-/// Whether this is the build of a program for its image.
+/// Returns whether this is the nested build that compiles the program for the image.
 pub(crate) fn is_inner() -> bool {
     env::var_os(INNER).is_some()
 }
 
-/// Tells cargo something, if this is a build script.
-fn tell(instruction: &str, value: impl Display) {
-    // Programs that `cargo run` starts have only some of them.
+/// Prints a cargo directive if running in a build script.
+fn emit(instruction: &str, value: impl Display) {
+    // Check both variables, because `cargo run` also sets some build script variables.
     if env::var_os("HOST").is_some() && env::var_os("OUT_DIR").is_some() {
         println!("cargo:{instruction}={value}");
     }
 }
 
-/// Has the compiler know a variable.
+/// Sets a compile-time environment variable.
 pub(crate) fn set(name: &str, value: &str) {
-    tell("rustc-env", format_args!("{name}={value}"));
+    emit("rustc-env", format_args!("{name}={value}"));
 }
 
-/// Has cargo build the image again when a file changes.
+/// Makes cargo rebuild the image when a file changes.
 pub(crate) fn watch(path: &Path) {
-    tell("rerun-if-changed", path.display());
+    emit("rerun-if-changed", path.display());
 }
 
-/// Has cargo build the image again when a variable changes.
+/// Makes cargo rebuild the image when an environment variable changes.
 pub(crate) fn watch_variable(name: &str) {
-    tell("rerun-if-env-changed", name);
+    emit("rerun-if-env-changed", name);
 }
 
 impl Script {
-    /// None if this is no build script.
+    /// Reads the environment, or returns `None` outside a build script.
     pub(crate) fn current() -> Option<Self> {
         env::var_os("HOST")?;
         let output = PathBuf::from(env::var_os("OUT_DIR")?);
@@ -68,12 +68,12 @@ impl Script {
         &self.package
     }
 
-    /// Where images are written.
+    /// Returns the default output directory for images.
     pub(crate) fn artifacts(&self) -> PathBuf {
         self.output.join("tdx-artifacts")
     }
 
-    /// Builds the package's program, with the features and the profile that were chosen for it.
+    /// Builds the package's binary with the features and profile of the outer build.
     pub(crate) fn build(&self) -> Result<PathBuf, Error> {
         let var = |name: &str| env::var(name).unwrap_or_default();
         let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -85,7 +85,7 @@ impl Script {
                 "--manifest-path",
             ])
             .arg(&self.manifest)
-            // The outer build holds the lock of its own directory.
+            // Use a separate target directory, because the outer build has locked its own.
             .arg("--target-dir")
             .arg(self.artifacts().join("target"))
             .args([
@@ -94,7 +94,7 @@ impl Script {
                 &var("CARGO_CFG_FEATURE"),
             ])
             .env(INNER, "1")
-            // Those of `cargo clippy`, which builds no program.
+            // Remove the variables of `cargo clippy`, which produces no executable.
             .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .env_remove("CLIPPY_ARGS");
         if var("TARGET") != var("HOST") {
@@ -109,7 +109,7 @@ impl Script {
         Ok(program)
     }
 
-    /// The package's only program, or the one of its name.
+    /// Finds in cargo's output the package's only binary, or the one named after the package.
     fn program(&self, messages: &str) -> Result<PathBuf, Error> {
         let messages = messages.lines().map(serde_json::from_str::<Value>);
         let messages = messages.collect::<Result<Vec<_>, _>>();
@@ -130,19 +130,19 @@ impl Script {
             _ => {
                 let (package, count) = (&self.package, programs.len());
                 let why =
-                    format!("{package} has {count}, and none of its name: with_program names one");
+                    format!("{package} has {count} binaries, none named after it; use with_program");
                 Err(Error::NoProgram(why))
             }
         }
     }
 
-    /// Has cargo build the image again when the program's sources change, those of other packages in the
-    /// workspace included.
+    /// Makes cargo rebuild the image when the program's sources change, including those of
+    /// workspace dependencies.
     fn watch_sources(&self, program: &Path) -> Result<(), Error> {
         let list = program.with_extension("d");
         let content = fs::read_to_string(&list).map_err(Error::file(&list))?;
         let (_, sources) = content.split_once(": ").unwrap_or_default();
-        // A space in a path has a backslash before it.
+        // Spaces in paths are escaped with a backslash.
         for source in sources.trim().replace("\\ ", "\0").split(' ') {
             watch(Path::new(&source.replace('\0', " ")));
         }

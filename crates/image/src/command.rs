@@ -1,11 +1,11 @@
-//! Runs the programs of this machine that the builder needs.
+//! Runs external commands on the host.
 
 use {
     super::Error,
     std::{ffi::OsStr, process::Command},
 };
 
-/// What a program writes to its output. If it fails, the error has what it wrote to the other one.
+/// Runs a command and returns its stdout. On failure, the error includes its stderr.
 pub(crate) fn output(command: &mut Command) -> Result<String, Error> {
     let failed = |command: &Command, why: String| Error::Command {
         command: described(command),
@@ -20,7 +20,7 @@ pub(crate) fn output(command: &mut Command) -> Result<String, Error> {
     String::from_utf8(output.stdout).map_err(|why| failed(command, why.to_string()))
 }
 
-/// The program's name and its arguments, without the options that are the same for each call.
+/// Formats a command for error messages, omitting apt's repetitive `-o` options.
 pub(crate) fn described(command: &Command) -> String {
     let mut words = vec![command.get_program().to_string_lossy()];
     let mut arguments = command.get_args().map(OsStr::to_string_lossy);

@@ -1,11 +1,11 @@
-//! Compresses and decompresses. What a file is compressed with is told by its first bytes.
+//! Compression and decompression. Formats are detected by their magic bytes.
 
 use {
     super::Error,
     std::io::{Read, Write},
 };
 
-/// The content, if it is compressed in a way that is known; otherwise the bytes themselves.
+/// Decompresses gzip, xz or zstd data. Returns any other input unchanged.
 pub(crate) fn unpack(name: &str, bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
     let mut content = Vec::new();
     match bytes[..] {
@@ -34,10 +34,10 @@ pub(crate) fn unpack(name: &str, bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
     Ok(content)
 }
 
-/// Compresses with gzip, which every kernel can read. Without a name or a time, so that the same bytes
-/// give the same result.
+/// Compresses with gzip, which every kernel can read. The header has no file name or timestamp, so
+/// the output is reproducible.
 pub(crate) fn pack(bytes: &[u8]) -> Vec<u8> {
     let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     let written = writer.write_all(bytes).and_then(|()| writer.finish());
-    written.expect("memory takes everything")
+    written.expect("writing to a Vec cannot fail")
 }

@@ -1,5 +1,5 @@
-//! Writes the archive that Linux takes its initial file system from: cpio in the "newc" format
-//! (Linux, Documentation/driver-api/early-userspace/buffer-format.rst).
+//! Writes the initramfs as a cpio archive in the "newc" format (Linux,
+//! Documentation/driver-api/early-userspace/buffer-format.rst).
 
 use super::{
     Error,
@@ -10,10 +10,10 @@ const DIRECTORY: u32 = 0o040_000;
 const FILE: u32 = 0o100_000;
 const LINK: u32 = 0o120_000;
 const DEVICE: u32 = 0o020_000;
-/// The name that ends the archive.
+/// Name of the entry that marks the end of the archive.
 const END: &str = "TRAILER!!!";
 
-/// The archive with these files, the same for the same files.
+/// Serializes `files` into a reproducible archive.
 pub(crate) fn write(files: &Files) -> Result<Vec<u8>, Error> {
     let mut out = Vec::new();
     for (number, (path, entry)) in (1..).zip(files.iter()) {
@@ -38,7 +38,7 @@ fn put(
     device: (u32, u32),
 ) -> Result<(), Error> {
     let length = u32::try_from(content.len());
-    let length = length.map_err(|_| Error::archive(path)("it has 4 GiB or more"))?;
+    let length = length.map_err(|_| Error::archive(path)("the file is 4 GiB or larger"))?;
     let (owner, group, links, time) = (0, 0, 1, 0);
     let (on_major, on_minor, checksum) = (0, 0, 0);
     let fields = [

@@ -1,4 +1,4 @@
-//! SHA-256 digests, by which downloads are checked.
+//! Verifies downloads by their SHA-256 digests.
 
 use {
     super::Error,
@@ -6,12 +6,12 @@ use {
     std::{fs, path::Path},
 };
 
-/// In hexadecimal digits.
+/// Returns the SHA-256 digest of `content` in hexadecimal.
 pub(crate) fn sha256(content: &[u8]) -> String {
     hex::encode(digest(&SHA256, content))
 }
 
-/// Reads a file that must have this digest, in hexadecimal digits of either case.
+/// Reads a file and checks its digest against `expected` (hexadecimal, in either case).
 pub(crate) fn read_checked(path: &Path, expected: &str) -> Result<Vec<u8>, Error> {
     let content = fs::read(path).map_err(Error::file(path))?;
     let found = sha256(&content);
@@ -26,8 +26,7 @@ pub(crate) fn read_checked(path: &Path, expected: &str) -> Result<Vec<u8>, Error
     }
 }
 
-/// Finds the digest of a file in what its makers publish beside it: lines of a digest and a name, as
-/// `sha256sum` writes them, or the digest alone.
+/// Finds the digest of `name` in a checksum file, which holds `sha256sum` output or a bare digest.
 pub(crate) fn published(list: &str, name: &str) -> Option<String> {
     let lines = list.trim_start_matches('\u{feff}').lines();
     let mut lines = lines.map(str::trim).filter(|line| !line.is_empty());

@@ -1,11 +1,11 @@
-//! [`Error`]: why there is no image.
+//! The image builder's [`Error`] type.
 
 use {
     mosaik_attest::Refusal,
     std::{io, path::PathBuf},
 };
 
-/// Why there is no image.
+/// An error while building an image.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -14,28 +14,28 @@ pub enum Error {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying I/O error.
         why: io::Error,
     },
-    /// An archive, a package or a compressed file is damaged, or of no known kind.
+    /// An archive, package or compressed file is corrupt or has an unknown format.
     #[error("{name} cannot be unpacked: {why}")]
     Archive {
-        /// Its name.
+        /// The archive's name.
         name: String,
-        /// What is wrong with it.
+        /// The reason for the failure.
         why: String,
     },
-    /// A file does not have the digest that it should have.
-    #[error("{} has the SHA-256 {found}, and should have {expected}", path.display())]
+    /// A file's digest does not match the expected one.
+    #[error("{} has the SHA-256 {found}, but should have {expected}", path.display())]
     Digest {
         /// The file.
         path: PathBuf,
-        /// What its digest should be.
+        /// The expected digest.
         expected: String,
-        /// What it is.
+        /// The actual digest.
         found: String,
     },
-    /// Nothing says which digest a file should have.
+    /// No expected digest is available for a downloaded file.
     #[error(
         "{0} is used only with its published digest: put {0}.sha256 or SHA256SUMS beside it, or give the digest to \
          with_rootfs_sha256", path.display()
@@ -50,11 +50,11 @@ pub enum Error {
          name their directory in TDX_IMAGE_DOWNLOADS, or the file with {call}"
     )]
     NoRoot {
-        /// Whose it is.
+        /// The distribution's name.
         distribution: &'static str,
         /// The archive's name.
         name: String,
-        /// How to name another one.
+        /// The builder method that sets a custom archive.
         call: &'static str,
     },
     /// A program that the builder needs is not installed, or has failed.
@@ -62,17 +62,17 @@ pub enum Error {
     Command {
         /// The program and its arguments.
         command: String,
-        /// What it wrote, or why it did not start.
+        /// The command's error output, or the reason why it did not start.
         why: String,
     },
-    /// Nothing says which program the guest is to run.
-    #[error("which program is to run in the guest? {0}")]
+    /// The program to run in the guest cannot be determined.
+    #[error("no program to run in the guest: {0}")]
     NoProgram(String),
-    /// Nothing says where the image is to be written.
-    #[error("outside of build scripts, say where to write the image: with_artifacts_output_path")]
+    /// No output directory was set, and the builder is not running in a build script.
+    #[error("outside of build scripts, set the output directory using with_artifacts_output_path")]
     NoDirectory,
     /// The kernel's packages have no kernel, or more than one.
-    #[error("the packages of the kernel have {0} kernels, and should have one")]
+    #[error("the kernel packages contain {0} kernels; expected exactly one")]
     Kernels(usize),
     /// The kernel cannot run in a TDX guest.
     #[error(
@@ -86,7 +86,7 @@ pub enum Error {
     /// A package or a root file system lacks a file that is needed.
     #[error("{whose} has no {path}")]
     Missing {
-        /// What lacks it.
+        /// The package, archive or machine that lacks the file.
         whose: String,
         /// The file.
         path: String,
@@ -98,34 +98,34 @@ pub enum Error {
     )]
     OldLibraries(String),
     /// A path cannot be used in the guest.
-    #[error("{0:?} is no path for a file of the guest")]
+    #[error("{0:?} is not a valid file path in the guest")]
     Path(String),
-    /// It is not known what a guest measures with this firmware.
-    #[error("what a guest measures with the firmware {0} is not known: say it, with_host_profile")]
+    /// Measurements cannot be predicted for this firmware without a host profile.
+    #[error("cannot predict measurements for the firmware {0}; call with_host_profile")]
     UnknownFirmware(String),
     /// The kernel or the firmware cannot be measured.
-    #[error("no measurements: {0}")]
+    #[error("cannot measure the image: {0}")]
     Measure(#[from] Refusal),
-    /// A setting cannot be read.
-    #[error("{name} is {value:?}, and should be {expected}")]
+    /// A setting has an invalid value.
+    #[error("{name} is {value:?}, but should be {expected}")]
     Setting {
-        /// The environment variable or the argument.
+        /// The name of the environment variable or builder method.
         name: &'static str,
-        /// What it says.
+        /// The invalid value.
         value: String,
-        /// What it could say.
+        /// A description of the valid values.
         expected: &'static str,
     },
 }
 
 impl Error {
-    /// For `map_err`: names the file.
+    /// Returns a `map_err` closure that attaches the file's path.
     pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
         move |why| Self::File { path, why }
     }
 
-    /// For `map_err`: names the archive.
+    /// Returns a `map_err` closure that attaches the archive's name.
     pub(crate) fn archive<W: ToString>(name: impl Into<String>) -> impl FnOnce(W) -> Self {
         let name = name.into();
         move |why| Self::Archive {

@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// Links that are followed before a path counts as a circle.
+/// Maximum number of symlinks followed before a path is treated as a loop.
 const MAX_LINKS: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) enum Node {
     Directory,
     File(Vec<u8>),
     Link(String),
-    /// A device that reads and writes characters, with its numbers.
+    /// A character device, with its major and minor numbers.
     Device(u32, u32),
 }
 
@@ -29,14 +29,14 @@ pub(crate) struct Entry {
     pub(crate) node: Node,
 }
 
-/// A file system in memory, by path. Everything belongs to root, and nothing has a time.
+/// An in-memory file system. All entries belong to root and have no timestamps.
 ///
-/// Paths have no slash at the beginning. Every directory is there before what is in it.
+/// Paths have no leading slash. Every directory has an entry, which sorts before its contents.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files(BTreeMap<String, Entry>);
 
 impl Files {
-    /// Takes what is in a tar archive, over what is there.
+    /// Extracts a tar archive, overwriting existing entries.
     pub(crate) fn add_tar(&mut self, name: &str, archive: &[u8]) -> Result<(), Error> {
         let mut archive = tar::Archive::new(archive);
         for entry in archive.entries().map_err(Error::archive(name))? {
@@ -56,7 +56,7 @@ impl Files {
             } else if kind.is_symlink() {
                 self.add(&path, 0o777, Node::Link(target))?;
             } else if kind.is_hard_link() {
-                // Files are small enough to be there twice.
+                // Store hard links as copies, since the files are small.
                 let same = self.get(&target).cloned();
                 let same = same.ok_or_else(|| Error::Missing {
                     whose: name.to_owned(),
@@ -70,19 +70,19 @@ impl Files {
                     .map_err(Error::archive(name))?;
                 self.add(&path, mode, Node::File(content))?;
             }
-            // The guest's kernel makes the devices.
+            // Skip device nodes, which the guest's kernel creates.
         }
         Ok(())
     }
 
-    /// Takes a file of this machine. It can be run in the guest if it can be run here.
+    /// Copies a host file, preserving whether it is executable.
     pub(crate) fn add_file(&mut self, from: &Path, to: &str) -> Result<(), Error> {
         let content = fs::read(from).map_err(Error::file(from))?;
         let mode = if is_executable(from)? { 0o755 } else { 0o644 };
         self.add(to, mode, Node::File(content))
     }
 
-    /// Takes a file, a directory with all that is in it, or what a link leads to.
+    /// Copies a host file or directory recursively, following symlinks.
     pub(crate) fn add_tree(&mut self, from: &Path, to: &str) -> Result<(), Error> {
         if !from.is_dir() {
             return self.add_file(from, to);
@@ -100,7 +100,7 @@ impl Files {
 
     pub(crate) fn add_directory(&mut self, path: &str, mode: u32) -> Result<(), Error> {
         let path = self.real(path)?;
-        // The root itself has no name here.
+        // The root directory has no entry.
         if path.is_empty() {
             return Ok(());
         }
@@ -112,7 +112,7 @@ impl Files {
         Ok(())
     }
 
-    /// Puts something there, instead of what was there, and the directories that it needs.
+    /// Adds or replaces an entry, creating missing parent directories.
     pub(crate) fn add(&mut self, path: &str, mode: u32, node: Node) -> Result<(), Error> {
         let trimmed = path.trim_end_matches('/');
         let (parent, name) = match trimmed.rsplit_once('/') {
@@ -152,7 +152,7 @@ impl Files {
         Ok(())
     }
 
-    /// What is at a path, through links.
+    /// Returns the entry at `path`, following symlinks.
     pub(crate) fn get(&self, path: &str) -> Option<&Entry> {
         self.0.get(&self.real(path).ok()?)
     }
@@ -164,7 +164,7 @@ impl Files {
         }
     }
 
-    /// All files below a path whose names the caller wants, with their contents.
+    /// Returns the relative paths and contents of the files under `below` that match `wanted`.
     pub(crate) fn find<'f>(
         &'f self,
         below: &str,
@@ -184,7 +184,7 @@ impl Files {
         self.0.iter().map(|(path, entry)| (path.as_str(), entry))
     }
 
-    /// The path without links, as far as it is there.
+    /// Resolves symlinks and `..` in a path, which need not exist.
     fn real(&self, path: &str) -> Result<String, Error> {
         let invalid = || Error::Path(path.to_owned());
         let mut left = parts(path).ok_or_else(invalid)?;
@@ -224,7 +224,7 @@ fn join(directory: &str, name: &str) -> String {
     }
 }
 
-/// The parts of a path, the last one first.
+/// Returns the components of a path in reverse order.
 fn parts(path: &str) -> Option<Vec<String>> {
     let mut parts = Vec::new();
     for part in Path::new(path).components() {
@@ -287,7 +287,7 @@ mod tests {
         }
         files.add("d/x", 0o644, file("")).unwrap();
         assert!(files.add("d", 0o644, file("")).is_err(), "d has a file");
-        // As in the guest, nothing is above the root.
+        // As in the guest, `..` at the root stays at the root.
         files.add("../../up", 0o644, file("y")).unwrap();
         assert_eq!(files.content("up"), Some(&b"y"[..]));
     }

@@ -1,4 +1,4 @@
-//! What starts the guest: `/init`, the kernel's modules, and the call of the program.
+//! The guest's boot files: `/init`, the kernel modules and the script that runs the program.
 
 use {
     super::{
@@ -9,17 +9,17 @@ use {
     std::fmt::Write as _,
 };
 
-/// Where a root file system has busybox, or else the package.
+/// Path of busybox, both in the guest and in its package.
 pub(crate) const BUSYBOX: &str = "bin/busybox";
 
-/// What the program is started with.
+/// The program's arguments and environment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Call {
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: Vec<(String, String)>,
 }
 
-/// Adds what starts the guest. The modules are loaded in this order.
+/// Adds the boot files. The guest loads `modules` in the given order.
 pub(crate) fn add(
     modules: Vec<(String, Vec<u8>)>,
     call: &Call,
@@ -31,7 +31,7 @@ pub(crate) fn add(
             files.add_directory(directory, 0o755)?;
         }
     }
-    // For the messages of `/init` before it has mounted the devices.
+    // `/init` needs a console before it mounts `/dev`.
     files.add("dev/console", 0o600, Node::Device(5, 1))?;
     files.add("init", 0o755, script(include_str!("init.sh")))?;
     files.add("image/dhcp", 0o755, script(include_str!("dhcp.sh")))?;
@@ -43,7 +43,7 @@ pub(crate) fn add(
     Ok(())
 }
 
-/// A script that calls the program.
+/// Generates the shell script that runs the program.
 fn run(call: &Call) -> Result<String, Error> {
     let mut script = "export HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin\ncd /root\n".to_owned();
     for (name, value) in &call.environment {
@@ -58,9 +58,9 @@ fn run(call: &Call) -> Result<String, Error> {
                 expected: "the name of a variable: letters, digits and underscores",
             });
         }
-        writeln!(script, "export {name}={}", quoted(value)).expect("text takes everything");
+        writeln!(script, "export {name}={}", quoted(value)).expect("writing to a String cannot fail");
     }
-    write!(script, "exec /{}", program::PATH).expect("text takes everything");
+    write!(script, "exec /{}", program::PATH).expect("writing to a String cannot fail");
     for argument in &call.arguments {
         script.push(' ');
         script.push_str(&quoted(argument));
@@ -69,7 +69,7 @@ fn run(call: &Call) -> Result<String, Error> {
     Ok(script)
 }
 
-/// For a shell, which then takes nothing in it for anything else than text.
+/// Quotes `text` as one literal shell word.
 pub(crate) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }

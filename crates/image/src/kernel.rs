@@ -9,30 +9,30 @@ use {
     },
 };
 
-/// What a guest needs to reach its network and its processor. Kernels may have them built in.
-const USUAL: &[&str] = &["virtio_pci", "virtio_net", "tdx_guest"];
+/// Modules for networking and attestation, loaded by default if the kernel ships them as modules.
+const DEFAULT_MODULES: &[&str] = &["virtio_pci", "virtio_net", "tdx_guest"];
 
-/// The kernel and the modules that there are for it.
+/// A kernel image and its available modules.
 #[derive(Debug, Default)]
 pub(crate) struct Kernel {
-    /// The kernel as the host loads it.
+    /// The bootable kernel image.
     pub(crate) image: Vec<u8>,
-    /// By name, still compressed.
+    /// Maps module names to their paths and possibly compressed contents.
     modules: BTreeMap<String, (String, Vec<u8>)>,
-    /// The names of those that the kernel has built in.
+    /// Names of the modules built into the kernel.
     built_in: BTreeSet<String>,
 }
 
 impl Kernel {
-    /// A kernel without modules.
-    pub(crate) fn by_hand(image: &Path) -> Result<Self, Error> {
+    /// Reads a custom kernel image, without modules.
+    pub(crate) fn custom(image: &Path) -> Result<Self, Error> {
         Ok(Self {
             image: fs::read(image).map_err(Error::file(image))?,
             ..Self::default()
         })
     }
 
-    /// The kernel in the files of its packages. It must be one that can run in a TDX guest.
+    /// Extracts the kernel and modules from unpacked packages. Fails without TDX guest support.
     pub(crate) fn packaged(files: &Files) -> Result<Self, Error> {
         let images = images(files);
         let [(version, image, configuration)] = &images[..] else {
@@ -59,7 +59,7 @@ impl Kernel {
         Ok(kernel)
     }
 
-    /// Takes all modules in a directory, or one module.
+    /// Adds a module file, or all modules in a directory.
     pub(crate) fn add_modules(&mut self, path: &Path) -> Result<(), Error> {
         let mut files = Files::default();
         files.add_tree(path, "modules")?;
@@ -77,14 +77,14 @@ impl Kernel {
         self.modules.insert(module_name(path), named);
     }
 
-    /// The modules that a guest loads, in an order in which each finds what it needs.
+    /// Returns the default and `wanted` modules, each preceded by its dependencies.
     pub(crate) fn loaded(&self, wanted: &[String]) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let mut loading = Loading {
             kernel: self,
             seen: BTreeSet::new(),
             ordered: Vec::new(),
         };
-        for name in USUAL {
+        for name in DEFAULT_MODULES {
             if self.modules.contains_key(*name) {
                 loading.load(name)?;
             }
@@ -96,8 +96,8 @@ impl Kernel {
     }
 }
 
-/// The kernels in these files, with their versions and the paths of their configurations. Older packages have
-/// them in `boot`, newer ones beside the modules.
+/// Returns the version, image and configuration path of each kernel in `files`. Older packages put
+/// the kernel in `boot`, newer ones next to the modules.
 fn images(files: &Files) -> Vec<(&str, &[u8], String)> {
     let in_boot = files.find("boot", |name| name.starts_with("vmlinuz-"));
     let in_boot = in_boot.map(|(name, image)| {
@@ -130,7 +130,7 @@ impl Loading<'_> {
         }
         let found = self.kernel.modules.get(name);
         let (path, module) = found.ok_or_else(|| Error::NoModule(name.to_owned()))?;
-        // The guest need not be able to decompress it.
+        // Decompress here, because the guest may not support the format.
         let module = compression::unpack(path, module.clone())?;
         for needed in needs(&module) {
             self.load(&needed)?;
@@ -141,19 +141,19 @@ impl Loading<'_> {
 }
 
 fn is_module(path: &str) -> bool {
-    // Compressed ones have another extension after it.
+    // Compressed modules have a second extension, as in `.ko.xz`.
     let name = path.rsplit('/').next().unwrap_or(path);
     name.split('.').skip(1).any(|extension| extension == "ko")
 }
 
-/// The kernel takes `-` and `_` in the names of modules for the same.
+/// Derives a module's name from its path. The kernel treats `-` and `_` as equivalent.
 fn module_name(path: &str) -> String {
     let name = path.rsplit('/').next().unwrap_or(path);
     let name = name.split(".ko").next().unwrap_or(name);
     name.trim().replace('-', "_")
 }
 
-/// The modules that a module says it needs.
+/// Reads a module's dependencies from its `depends=` field.
 fn needs(module: &[u8]) -> Vec<String> {
     let mut said = module.split(|byte| *byte == 0);
     let list = said.find_map(|line| line.strip_prefix(b"depends="));

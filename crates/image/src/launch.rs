@@ -5,8 +5,7 @@ use super::{Error, guest::quoted};
 /// The kernel's command line, which the guest measures.
 pub(crate) const COMMAND_LINE: &str = "console=ttyS0 ip=dhcp";
 
-/// What the host gives a guest, unless whoever starts it says otherwise. None of it changes what the image
-/// measures.
+/// The launch script's default virtual machine settings. They do not affect MRTD, RTMR1 or RTMR2.
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
     pub(crate) cpus: usize,
@@ -24,7 +23,7 @@ impl Default for Machine {
     }
 }
 
-/// A script that starts the files beside it.
+/// Generates the launch script, which expects the image files in its own directory.
 pub(crate) fn script(name: &str, machine: &Machine) -> Result<String, Error> {
     let memory = machine.memory.trim();
     let (digits, unit) = memory.split_at(memory.trim_end_matches(char::is_alphabetic).len());
@@ -46,10 +45,10 @@ pub(crate) fn script(name: &str, machine: &Machine) -> Result<String, Error> {
         .replace("@COMMAND_LINE@", COMMAND_LINE))
 }
 
-/// A script that contains all of these files and starts them.
+/// Generates a self-extracting launch script that contains `files`.
 pub(crate) fn bundle(name: &str, files: &[(String, Vec<u8>)]) -> Vec<u8> {
     let script = include_str!("bundle.sh").replace("@NAME@", &quoted(name));
-    // As long as what it replaces.
+    // Pad to the length of `@OFFSET@`, so that substitution does not move the archive.
     let offset = format!("{:<8}", script.len() + 1);
     let script = script.replace("@OFFSET@", &offset);
     let mut archive = tar::Builder::new(script.into_bytes());
@@ -58,7 +57,7 @@ pub(crate) fn bundle(name: &str, files: &[(String, Vec<u8>)]) -> Vec<u8> {
         header.set_size(content.len() as u64);
         header.set_mode(0o644);
         let written = archive.append_data(&mut header, name, &content[..]);
-        written.expect("memory takes everything");
+        written.expect("writing to a Vec cannot fail");
     }
-    archive.into_inner().expect("memory takes everything")
+    archive.into_inner().expect("writing to a Vec cannot fail")
 }

@@ -1,12 +1,12 @@
 #!/bin/sh
-# Starts the image in a TDX guest; the guest's console is this terminal. The files are beside this script.
+# Launches the image files next to this script in a TDX guest, with the console on this terminal.
 # Further arguments go to QEMU.
 #
-#   EMULATE=1       without the hardware: slow, and the guest can prove nothing
-#   RESTRICT=1      the guest reaches neither this machine nor others
-#   CPUS, MEMORY    instead of @CPUS@ and @MEMORY@
-#   SSH_PORT        port on this machine's loopback that leads to the guest's SSH server
-#   QEMU            instead of qemu-system-x86_64
+#   EMULATE=1       run without TDX hardware: slow, and without attestation
+#   RESTRICT=1      block connections from the guest to the host and other machines
+#   CPUS, MEMORY    guest size (default: @CPUS@ and @MEMORY@)
+#   SSH_PORT        loopback port to forward to the guest's SSH server
+#   QEMU            QEMU executable (default: qemu-system-x86_64)
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 name=$here/@NAME@

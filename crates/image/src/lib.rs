@@ -1,31 +1,33 @@
 //! Builds images of confidential virtual machines that run one program.
 //!
-//! An image is a kernel, an initial file system and a firmware, so that the processor measures all that
-//! runs in the guest: there is no disk. The same input gives the same bytes, and so the same
-//! [measurements](BuilderOutput::rtmr2), which peers name in their policies.
+//! An image consists of a kernel, an initramfs and firmware. There is no disk, so the processor
+//! measures everything that runs in the guest. Builds are reproducible: the same input gives the
+//! same [measurements](BuilderOutput::rtmr2), which peers can require in their policies.
 //!
-//! In a build script, the image is made of the package that is being built:
+//! In a build script, the image runs the current package's binary:
 //!
 //! ```no_run
 //! mosaik_image::debian().build();
 //! ```
 //!
-//! The program then knows where its image is and what it measures, by `env!("TDX_INITRAMFS_PATH")`,
-//! `TDX_KERNEL_PATH`, `TDX_EXPECTED_MRTD`, `TDX_EXPECTED_RTMR1` and `TDX_EXPECTED_RTMR2`. Elsewhere, name
-//! a [program](ImageBuilder::with_program) and a [directory](ImageBuilder::with_artifacts_output_path).
+//! The package can then read the image's paths and measurements with `env!("TDX_INITRAMFS_PATH")`,
+//! `TDX_KERNEL_PATH`, `TDX_EXPECTED_MRTD`, `TDX_EXPECTED_RTMR1` and `TDX_EXPECTED_RTMR2`. Outside a
+//! build script, set a [program](ImageBuilder::with_program) and an [output
+//! directory](ImageBuilder::with_artifacts_output_path).
 //!
-//! **Nothing is used unchecked.** Kernel and firmware come from the distribution's packages, which apt
-//! downloads and checks, or from files given by hand. The root file systems of [`alpine`] and [`ubuntu`] are
-//! archives that their makers publish. They are never downloaded here, and must have the published digest.
+//! **Downloads are verified.** The kernel and firmware come from distribution packages, which apt
+//! downloads and verifies, or from files that you supply. For [`alpine`] and [`ubuntu`], you
+//! download the root file system archive yourself, and the builder checks it against its published
+//! digest.
 //!
 //! | module | job |
 //! |---|---|
-//! | `builder`, `settings` | what the user says, by calls and by environment variables |
-//! | `apt`, `package`, `compression`, `digest` | packages of the distribution, and what is in them |
-//! | `kernel`, `root`, `program`, `guest` | the parts of the initial file system |
-//! | `files`, `cpio` | the file system itself, and its archive |
-//! | `cargo`, `command` | the package of a build script, and the programs that the builder calls |
-//! | `artifacts`, `launch` | what is written, and the scripts that start it |
+//! | `builder`, `settings` | configuration through methods and environment variables |
+//! | `apt`, `package`, `compression`, `digest` | downloading, verifying and unpacking packages |
+//! | `kernel`, `root`, `program`, `guest` | the contents of the initramfs |
+//! | `files`, `cpio` | the in-memory file system and its archive format |
+//! | `cargo`, `command` | build script support and external commands |
+//! | `artifacts`, `launch` | output files and launch scripts |
 
 mod apt;
 mod artifacts;

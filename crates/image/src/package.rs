@@ -8,16 +8,16 @@ use {
 const MAGIC: &[u8] = b"!<arch>\n";
 const HEADER: usize = 60;
 
-/// Takes the files of a package, over what is there.
+/// Extracts a package into `files`, overwriting existing entries.
 pub(crate) fn unpack(path: &Path, files: &mut Files) -> Result<(), Error> {
     let name = path.display().to_string();
     let package = fs::read(path).map_err(Error::file(path))?;
-    let data = data(&package).ok_or_else(|| Error::archive(&name)("it is no Debian package"))?;
+    let data = data(&package).ok_or_else(|| Error::archive(&name)("not a Debian package"))?;
     let archive = compression::unpack(&name, data.to_vec())?;
     files.add_tar(&name, &archive)
 }
 
-/// The member with the files.
+/// Returns the `data.tar` member of the `ar` archive.
 fn data(package: &[u8]) -> Option<&[u8]> {
     let mut left = package.strip_prefix(MAGIC)?;
     loop {
@@ -28,7 +28,7 @@ fn data(package: &[u8]) -> Option<&[u8]> {
         if header.starts_with(b"data.tar") {
             return Some(content);
         }
-        // Members begin at even positions.
+        // Members are aligned to two bytes.
         left = rest.get(length.next_multiple_of(2)..)?;
     }
 }

@@ -5,11 +5,11 @@ use {
     std::{collections::BTreeSet, path::Path, process::Command},
 };
 
-/// Where the program is in the guest.
+/// Path of the program in the guest.
 pub(crate) const PATH: &str = "app/program";
 
-/// Adds the program, and the libraries that this machine would load for it, at the same paths. Those that
-/// the root file system has are left as they are: libraries of one release belong together.
+/// Adds the program, and its shared libraries at their host paths. Libraries already in the root
+/// file system are kept, to avoid mixing releases.
 pub(crate) fn add(program: &Path, files: &mut Files) -> Result<(), Error> {
     files.add_file(program, PATH)?;
     for library in libraries(program)? {
@@ -27,7 +27,7 @@ pub(crate) fn add(program: &Path, files: &mut Files) -> Result<(), Error> {
     Ok(())
 }
 
-/// The versions of the C library's interface that a program needs, or that the library offers.
+/// Returns the glibc symbol versions that a program requires or a library provides.
 fn versions(binary: &[u8]) -> BTreeSet<&[u8]> {
     let names = binary.split(|byte| *byte == 0);
     names.filter(|name| name.starts_with(b"GLIBC_2.")).collect()
@@ -45,7 +45,7 @@ fn libraries(program: &Path) -> Result<Vec<String>, Error> {
     };
     let mut libraries = Vec::new();
     for line in found.lines().map(str::trim) {
-        // `name => path (address)`, `path (address)`, or the kernel's own, which has no path.
+        // A line is `name => path (address)`, `path (address)`, or the vDSO, which has no path.
         let (name, path) = line.split_once(" => ").unwrap_or((line, line));
         if path.starts_with("not found") {
             return Err(Error::Missing {

@@ -13,17 +13,17 @@ use {
     },
 };
 
-/// What an image is built on.
+/// The base root file system of an image.
 pub trait Root: sealed::Root {}
 impl<R: sealed::Root> Root for R {}
 
 pub(crate) mod sealed {
     pub trait Root {
-        /// The name of the directory for its images.
+        /// The name of the output subdirectory.
         const NAME: &'static str;
-        /// The archive that its makers publish, if it has one.
+        /// Returns the distribution's root file system archive, if one is used.
         fn archive(&self) -> Option<super::Archive>;
-        /// Has environment variables count instead of the versions that were said.
+        /// Applies version overrides from environment variables.
         fn heed_variables(&mut self) {}
     }
 }
@@ -31,21 +31,21 @@ pub(crate) mod sealed {
 /// An archive with a root file system.
 #[derive(Debug)]
 pub struct Archive {
-    /// Whose it is.
+    /// The distribution's name.
     pub(crate) distribution: &'static str,
-    /// As it is published.
+    /// The file name under which the archive is published.
     pub(crate) name: String,
-    /// Given by hand.
+    /// The path of a custom archive, if set.
     pub(crate) path: Option<PathBuf>,
-    /// The call that gives it.
+    /// The builder method that sets `path`, for error messages.
     pub(crate) call: &'static str,
 }
 
-/// Nothing but the program, what it needs, and busybox.
+/// A minimal root file system: only the program, its libraries and busybox.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Debian;
 
-/// Alpine's small root file system.
+/// Alpine's mini root file system.
 #[derive(Clone, Debug)]
 pub struct Alpine {
     pub(crate) major: String,
@@ -53,7 +53,7 @@ pub struct Alpine {
     pub(crate) path: Option<PathBuf>,
 }
 
-/// Ubuntu's base.
+/// The Ubuntu Base root file system.
 #[derive(Clone, Debug)]
 pub struct Ubuntu {
     pub(crate) version: String,
@@ -105,15 +105,15 @@ impl sealed::Root for Ubuntu {
 }
 
 impl Archive {
-    /// Takes its files. The archive must have the digest that is given or that is published beside it. Only
-    /// one that the caller has named itself needs none.
+    /// Verifies the archive against `digest` or an adjacent checksum file, extracts it and returns
+    /// its path. Only a custom archive may lack a digest.
     pub(crate) fn unpack(
         self,
         downloads: Option<&Path>,
         digest: Option<&str>,
         files: &mut Files,
     ) -> Result<PathBuf, Error> {
-        let is_by_hand = self.path.is_some();
+        let is_custom = self.path.is_some();
         let downloaded = || Some(downloads?.join(&self.name)).filter(|path| path.exists());
         let Some(path) = self.path.or_else(downloaded) else {
             return Err(Error::NoRoot {
@@ -129,7 +129,7 @@ impl Archive {
         let name = path.display().to_string();
         let archive = match digest {
             Some(digest) => read_checked(&path, &digest)?,
-            None if is_by_hand => fs::read(&path).map_err(Error::file(&path))?,
+            None if is_custom => fs::read(&path).map_err(Error::file(&path))?,
             None => return Err(Error::Unchecked { path }),
         };
         files.add_tar(&name, &compression::unpack(&name, archive)?)?;
@@ -137,7 +137,7 @@ impl Archive {
     }
 }
 
-/// The digest of a file that is published beside it.
+/// Looks up a file's digest in an adjacent `.sha256` or `SHA256SUMS` file.
 fn beside(path: &Path) -> Result<Option<String>, Error> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     for list in [format!("{name}.sha256"), "SHA256SUMS".to_owned()] {
