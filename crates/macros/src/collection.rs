@@ -1,7 +1,7 @@
 //! `collection!`: expands the declaration of a collection to a type that opens it.
 //!
-//! Only one side may be declared. The other one is then left to the crate that declares the
-//! collection, as functions of the type itself.
+//! A declaration may expose only the reader or only the writer. The other side is then available to
+//! the declaring crate through `pub(crate)` associated functions.
 
 use {
     crate::declaration::{Declaration, Grammar, Rule, Side},
@@ -24,7 +24,7 @@ const GRAMMAR: Grammar = Grammar {
         Rule::Both {
             unnamed: "require_ticket",
             named: [
-                Err("writers read, too: leave this out, and all need the ticket"),
+                Err("writers also read: omit `reader` to require the ticket of both sides"),
                 Ok("require_writer_ticket"),
             ],
         },
@@ -39,7 +39,7 @@ fn parse(input: ParseStream<'_>) -> syn::Result<Declaration<Type>> {
     Ok(collection)
 }
 
-/// The implementation of one side.
+/// Generates the `impl` block for the reader or the writer.
 fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
     let Declaration {
         facade,
@@ -58,7 +58,7 @@ fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
     let open = format_ident!("{}", GRAMMAR.sides[side]);
     let online = format_ident!("online_{}", GRAMMAR.sides[side]);
     let opened_by = format_ident!("{}_with_config", GRAMMAR.sides[side]);
-    // Hygienic, so that the expressions of the definition cannot name them.
+    // Hygienic identifiers, which user expressions cannot refer to.
     let network = Ident::new("network", Span::mixed_site());
     let opened = Ident::new("opened", Span::mixed_site());
     let from_def = quote!(<#what as #facade::collections::CollectionFromDef>);
@@ -153,7 +153,7 @@ mod tests {
             ),
             (
                 quote!(C = Map<u8, u8>, "id", reader require_ticket: t),
-                "writers read, too: leave this out, and all need the ticket",
+                "writers also read: omit `reader` to require the ticket of both sides",
             ),
         ] {
             assert_eq!(error(&input), text);

@@ -1,11 +1,11 @@
-//! The grammar that declarations share, and what tells them apart, as data.
+//! The table-driven parser shared by `stream!`, `function!` and `collection!`.
 //!
 //! ```text
 //! [#[attr]]* vis [side] Name[<generics>] = what [, "id" | id_expr] [, [side] key: value]*
 //! ```
 //!
-//! Each kind of declaration has two sides, a producer and a consumer for instance, and a table of
-//! keys. A key is a method of a builder, and its [`Rule`] says of which side's.
+//! Each macro has two *sides*, such as producer and consumer, and a table of keys. A key maps to a
+//! builder method, and its [`Rule`] selects the side whose builder receives the call.
 
 use {
     crate::{
@@ -20,26 +20,28 @@ use {
     },
 };
 
-/// What one kind of declaration allows.
+/// The sides and configuration keys that a macro accepts.
 pub(crate) struct Grammar {
-    /// What is declared, for error messages.
+    /// The kind of declaration, such as "stream", for error messages.
     pub(crate) what: &'static str,
     pub(crate) sides: [&'static str; 2],
     pub(crate) keys: &'static [(&'static str, Rule)],
 }
 
-/// One of the two sides, by its place in [`Grammar::sides`].
+/// An index into [`Grammar::sides`].
 pub(crate) type Side = usize;
 
-/// Whose builder gets a key, and by which method.
+/// Maps a key and its optional side prefix to a method call on one or both builders.
 pub(crate) enum Rule {
-    /// The named side has to satisfy it, so the other one enforces it. Without a name, both do.
+    /// A requirement on the prefixed side, enforced by the other side's builder. Without a prefix,
+    /// both sides enforce it.
     Enforced(&'static str),
-    /// That of the named side. Without a name, both.
+    /// Applies to the prefixed side, or to both sides without a prefix.
     Named(&'static str),
-    /// That of this side, whether it is named or not.
+    /// Applies only to the given side. A prefix naming the other side is an error.
     Only(Side, &'static str),
-    /// Both, by the method for the named side, if there is one, or by that for none.
+    /// Applies to both sides. A prefix selects a method or error message from `named`; without a
+    /// prefix, the method is `unnamed`.
     Both {
         unnamed: &'static str,
         named: [Result<&'static str, &'static str>; 2],
@@ -53,12 +55,12 @@ pub(crate) struct Call {
     value: Expr,
 }
 
-/// A declaration of a `What`.
+/// A parsed declaration. `What` is the syntax after `=`: a type or a function signature.
 pub(crate) struct Declaration<What> {
     pub(crate) facade: TokenTree,
     attrs: Vec<Attribute>,
     vis: Visibility,
-    /// The side to declare, if it is only one.
+    /// The only side to expose, or `None` for both.
     pub(crate) only: Option<Side>,
     pub(crate) name: Ident,
     pub(crate) generics: Generics,
@@ -68,7 +70,7 @@ pub(crate) struct Declaration<What> {
 }
 
 impl Grammar {
-    /// The side of this name.
+    /// Looks up a side by name.
     fn side(&self, name: &Ident) -> syn::Result<Side> {
         let [first, second] = self.sides;
         let found = self.sides.iter().position(|side| name == side);
@@ -138,7 +140,7 @@ impl<What: Parse> Declaration<What> {
 }
 
 impl<What> Declaration<What> {
-    /// The type that is declared.
+    /// Generates the definition of the declared struct.
     pub(crate) fn definition(&self) -> TokenStream {
         generics::definition(&self.attrs, &self.vis, &self.name, &self.generics)
     }
@@ -148,12 +150,12 @@ impl<What> Declaration<What> {
         generics::cfgs(&self.attrs)
     }
 
-    /// Whether a side is declared for everybody.
+    /// Returns whether the declaration exposes `side`.
     pub(crate) fn has(&self, side: Side) -> bool {
         self.only.is_none_or(|only| only == side)
     }
 
-    /// The calls on a side's builder, in the order in which they are written.
+    /// Generates the builder calls for `side`, in source order.
     pub(crate) fn calls(&self, side: Side) -> TokenStream {
         let calls = self.calls.iter();
         let calls = calls.filter(|call| call.side.is_none_or(|called| called == side));

@@ -1,7 +1,7 @@
 //! `function!`: expands the declaration of a function to a type that creates its handlers and callers.
 //!
-//! A side before `require` says who has to meet the requirement, and the other side enforces it.
-//! Tickets are part of the function's id, so both builders are told of them.
+//! A side prefix on `require` names the side that must meet the requirement; the other side
+//! enforces it. Ticket requirements are part of the function's id, so both builders receive them.
 
 use {
     crate::declaration::{Declaration, Grammar, Rule, Side},
@@ -64,10 +64,10 @@ impl Parse for Signature {
     }
 }
 
-/// The two types of a `Result` that is written without a path. Any other type is an answer as it is.
+/// Splits an unqualified `Result<T, E>` into `T` and `E`. Returns `None` for any other type.
 fn result(returned: &Type) -> Option<(&Type, &Type)> {
     let mut returned = returned;
-    // What a `macro_rules!` captured as a type arrives in an invisible group.
+    // A type captured by `macro_rules!` arrives wrapped in an invisible group.
     while let Type::Group(group) = returned {
         returned = &group.elem;
     }
@@ -92,7 +92,7 @@ fn result(returned: &Type) -> Option<(&Type, &Type)> {
     }
 }
 
-/// The function's id, named by its types if it has none.
+/// Generates the `FunctionDef`. Without an explicit id, derives one from the type names.
 fn definition(function: &Declaration<Signature>) -> TokenStream {
     let Declaration { facade, what, .. } = function;
     let Signature {
@@ -126,10 +126,10 @@ fn handler(function: &Declaration<Signature>) -> TokenStream {
     let cfgs = function.cfgs();
     let (impl_generics, type_generics, where_clause) = function.generics.split_for_impl();
     let (definition, calls) = (definition(function), function.calls(HANDLER));
-    // Hygienic, so that the expressions of the definition cannot name them.
+    // Hygienic identifiers, which user expressions cannot refer to.
     let network = Ident::new("network", Span::mixed_site());
     let serve = Ident::new("serve", Span::mixed_site());
-    // Types are not hygienic: no parameter of the definition is called so.
+    // Type parameters are not hygienic, so use names unlikely to collide with the user's.
     let (function_type, future) = (format_ident!("__Serve"), format_ident!("__Answer"));
     quote! {
         #(#cfgs)*

@@ -26,7 +26,8 @@ pub(crate) fn definition(
     }
 }
 
-/// A single parameter as it is, several as a tuple. Const parameters do not have to be used.
+/// Generates the type for `PhantomData`: one parameter, or a tuple of several. Const parameters are
+/// omitted, because they may stay unused.
 fn phantom_params(generics: &Generics) -> TokenStream {
     let mut params: Vec<_> = generics
         .params

@@ -9,14 +9,14 @@ use {
 /// The bytes of an identifier: exactly 64 hexadecimal characters are decoded, any other text is
 /// hashed.
 fn bytes_of(text: &str) -> [u8; 32] {
-    // `from_hex` also refuses what is not exactly 64 characters.
+    // `from_hex` also rejects input that is not exactly 64 characters long.
     match blake3::Hash::from_hex(text) {
         Ok(hash) => *hash.as_bytes(),
         Err(_) => *blake3::hash(text.as_bytes()).as_bytes(),
     }
 }
 
-/// A constant expression of type `UniqueId`.
+/// Generates a constant `UniqueId` expression for `text`.
 pub(crate) fn from_text(facade: &TokenTree, text: &str) -> TokenStream {
     let bytes = bytes_of(text).map(Literal::u8_suffixed);
     quote!(#facade::UniqueId::from_bytes([#(#bytes),*]))

@@ -17,8 +17,8 @@ pub(crate) fn facade(input: ParseStream<'_>) -> syn::Result<TokenTree> {
     Ok(facade)
 }
 
-/// An identifier: a string literal, whose bytes are computed here, or an expression of the
-/// identifier's type.
+/// The id in a declaration: a string literal, converted at compile time, or a `UniqueId`
+/// expression.
 pub(crate) struct IdExpr(Expr);
 
 impl Parse for IdExpr {
@@ -28,10 +28,10 @@ impl Parse for IdExpr {
 }
 
 impl IdExpr {
-    /// An expression of type `UniqueId`.
+    /// Generates an expression of type `UniqueId`.
     pub(crate) fn tokens(&self, facade: &TokenTree) -> proc_macro2::TokenStream {
         let mut expr = &self.0;
-        // What a `macro_rules!` captured as an expression arrives in an invisible group.
+        // An expression captured by `macro_rules!` arrives wrapped in an invisible group.
         while let Expr::Group(group) = expr {
             expr = &group.expr;
         }
@@ -79,7 +79,7 @@ impl Parse for Entry {
     }
 }
 
-/// The rest of a declaration: an optional identifier, then settings, each after a comma.
+/// Parses the rest of a declaration: an optional id, then settings, each preceded by a comma.
 pub(crate) fn id_and_entries(input: ParseStream<'_>) -> syn::Result<(Option<IdExpr>, Vec<Entry>)> {
     let (mut id, mut entries) = (None, Vec::new());
     while !input.is_empty() {

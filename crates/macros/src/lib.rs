@@ -5,8 +5,8 @@
 //! each of them in a `macro_rules!` macro with the public name, which passes its own `$crate`. The
 //! expansion therefore finds the crate even if a program renames or re-exports it.
 //!
-//! This crate knows nothing about how streams, functions and collections work. The expansion only calls what
-//! opens them.
+//! This crate contains no run-time logic. The generated code only calls the builders and
+//! constructors of `mosaik`.
 
 use proc_macro2::TokenStream;
 

@@ -1,9 +1,8 @@
 //! `stream!`: expands the declaration of a stream to a type that creates its producers and
 //! consumers.
 //!
-//! A side before `require` or `require_ticket` says who has to meet the requirement. The other side
-//! enforces it, so the setting goes to the builder of the other side. Without a side, both enforce
-//! it.
+//! A side prefix on `require` or `require_ticket` names the side that must meet the requirement, so
+//! the other side's builder receives the setting. Without a prefix, both sides enforce it.
 
 use {
     crate::declaration::{Declaration, Grammar, Rule, Side},
@@ -33,7 +32,7 @@ const GRAMMAR: Grammar = Grammar {
     ],
 };
 
-/// The implementation of one side.
+/// Generates the trait implementation for the producer or the consumer.
 fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
     let Declaration {
         facade,
@@ -51,7 +50,7 @@ fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
     let open = format_ident!("{}", GRAMMAR.sides[side]);
     let online = format_ident!("online_{}", GRAMMAR.sides[side]);
     let body = opening(stream, side);
-    // Hygienic, so that the expressions of the definition cannot name them.
+    // Hygienic identifiers, which user expressions cannot refer to.
     let network = Ident::new("network", Span::mixed_site());
     let opened = Ident::new("opened", Span::mixed_site());
     let when = Ident::new("when", Span::mixed_site());
@@ -86,7 +85,7 @@ fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
     }
 }
 
-/// The expression that opens one side.
+/// Generates the expression that builds the producer or the consumer.
 fn opening(stream: &Declaration<Type>, side: Side) -> TokenStream {
     let Declaration {
         facade,
