@@ -1,4 +1,4 @@
-//! Functions: how long a call takes, how many there are a second, and what the loss of a handler costs.
+//! Function benchmarks: call latency, throughput and handler failover.
 
 use {
     crate::{
@@ -56,21 +56,21 @@ pub(crate) const FIGURES: &[Figure] = &[
 ];
 
 const MEGABYTE: f64 = 1e6;
-/// Calls a second, where the raw stream is at [`RAW_BYTES_AT_GOAL`].
-const WAITING_GOAL: f64 = 60_000.0;
-/// Calls that wait at the same time.
-const WAITING: usize = 64;
-/// How long nodes have to find each other, and whatever is measured to end.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// Target calls per second when raw throughput equals [`RAW_BYTES_AT_GOAL`].
+const CALL_RATE_GOAL: f64 = 60_000.0;
+/// Number of concurrent calls.
+const CONCURRENCY: usize = 64;
+/// Timeout for discovery and for each measurement.
+const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Answers with as many bytes.
+/// A function that returns the requested number of bytes.
 const FILL: FunctionDef<(u32, Bytes), Bytes> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/fill"));
-/// Answers after as many milliseconds, or never.
+/// A function for slow handlers. The request is a delay in milliseconds.
 const WAIT: FunctionDef<Option<u64>, ()> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/wait"));
 
-/// Measures one figure once; `None` if it is none of these.
+/// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
     Some(match name {
         "calls-one" => runtime.block_on(one_by_one(window)),
@@ -79,7 +79,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
             let raw = pair.byte_rate(window).await;
             pair.close().await;
             let calls = waiting(window).await;
-            Outcome::rates(calls, raw.per(RAW_BYTES_AT_GOAL / WAITING_GOAL))
+            Outcome::rates(calls, raw.per(RAW_BYTES_AT_GOAL / CALL_RATE_GOAL))
         }),
         "calls-10m" => runtime.block_on(large(window)),
         "calls-killed" => Outcome::alone(runtime.block_on(killed())),
@@ -88,7 +88,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
     })
 }
 
-/// A handler's node, and a caller's that has found it.
+/// A handler and a connected caller, on separate nodes.
 struct Stage {
     nodes: Vec<Network>,
     handler: Handler<(u32, Bytes), Bytes>,
@@ -121,8 +121,8 @@ impl Stage {
 }
 
 async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let done = tokio::time::timeout(PATIENCE, future).await;
-    done.unwrap_or_else(|_| panic!("not in time: {what}"))
+    let done = tokio::time::timeout(TIMEOUT, future).await;
+    done.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
 fn small() -> (u32, Bytes) {
@@ -151,7 +151,7 @@ async fn one_by_one(window: Duration) -> Outcome {
 async fn waiting(window: Duration) -> Rate {
     let stage = Stage::set().await;
     let counter = Counter::default();
-    let calls = (0..WAITING).map(|_| {
+    let calls = (0..CONCURRENCY).map(|_| {
         let (caller, counter) = (stage.caller.clone(), counter.clone());
         tokio::spawn(async move {
             loop {
@@ -191,15 +191,14 @@ async fn large(window: Duration) -> Outcome {
     Outcome::rates(rate.per(MEGABYTE), raw.per(MEGABYTE))
 }
 
-/// Seconds from the death of a handler's node, without a word, until all calls that it had are answered by
-/// another one.
+/// Measures the seconds from a handler's crash until another handler has completed all its calls.
 async fn killed() -> f64 {
     const CALLS: usize = 1_000;
     let hub = nodes::start(None).await;
     let addr = hub.local().addr();
     let (die, told) = mpsc::sync_channel::<()>(1);
     let doomed = thread::spawn(move || {
-        let runtime = Runtime::new().expect("the system gives threads");
+        let runtime = Runtime::new().expect("the runtime starts");
         let held = runtime.block_on(async {
             let known = mosaik::discovery::Config::builder().with_bootstrap(addr);
             let node = Network::builder(nodes::NETWORK)
@@ -208,9 +207,9 @@ async fn killed() -> f64 {
             let node = node.build().await.expect("loopback can be bound");
             let handler = node.functions().handler_of(WAIT);
             let handler = handler.serve(|_, _| std::future::pending());
-            (node, handler.expect("the only one"))
+            (node, handler.expect("the function has no other handler"))
         });
-        // Ends with the sender as well.
+        // A dropped sender also counts as the signal to stop.
         let _ = told.recv();
         std::mem::forget(held);
         runtime.shutdown_background();
@@ -230,11 +229,11 @@ async fn killed() -> f64 {
     in_time("both handlers", caller.when().available().minimum_of(2)).await;
     tokio::time::sleep(Duration::from_millis(200)).await;
     let died = Instant::now();
-    die.send(()).expect("it waits for it");
+    die.send(()).expect("the handler thread is waiting");
     in_time("all are answered", join_all(calls)).await;
     let took = died.elapsed().as_secs_f64();
     drop((handler, caller));
-    doomed.join().expect("it does not panic");
+    doomed.join().expect("the handler thread does not panic");
     nodes::close(vec![second, hub]).await;
     took
 }

@@ -1,8 +1,8 @@
-//! Measures mosaik against the transport it stands on, in one run.
+//! Benchmarks mosaik against raw iroh.
 //!
-//! Both ends of everything are in this process, on loopback, and share its processors; what
-//! counts is therefore the ratio to the transport alone, which is measured right next to each
-//! figure. BENCHMARKS.md says how to read the report.
+//! Nodes communicate over loopback and share this machine's CPUs. The meaningful result is
+//! therefore the ratio to raw iroh, which is measured alongside each benchmark. BENCHMARKS.md
+//! explains the report.
 
 mod collections;
 mod functions;
@@ -61,14 +61,14 @@ fn arguments(given: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--seconds" => {
                 let seconds: f64 = value()?.parse().map_err(|_| "--seconds takes a number")?;
                 if !(0.05..=600.0).contains(&seconds) {
-                    return Err("--seconds is between 0.05 and 600".to_owned());
+                    return Err("--seconds must be between 0.05 and 600".to_owned());
                 }
                 arguments.seconds = seconds;
             }
             "--rounds" => {
                 arguments.rounds = value()?.parse().map_err(|_| "--rounds takes a number")?;
                 if !(1..=1_000).contains(&arguments.rounds) {
-                    return Err("--rounds is between 1 and 1000".to_owned());
+                    return Err("--rounds must be between 1 and 1000".to_owned());
                 }
             }
             "--json" => arguments.json = true,
@@ -79,9 +79,10 @@ fn arguments(given: impl Iterator<Item = String>) -> Result<Arguments, String> {
     Ok(arguments)
 }
 
-/// Prints the memory of one thing; this process does nothing else, so that nothing else counts.
+/// Runs one measurement in this child process, isolated from other benchmarks, and prints the
+/// result.
 fn print_memory(what: &str) -> ExitCode {
-    let runtime = tokio::runtime::Runtime::new().expect("the system gives threads");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime starts");
     let measured = runtime.block_on(async {
         match what {
             "group-1000" | "group-1000-idle" | "group-memory" => Ok(groups::many_here(what).await),
@@ -101,9 +102,9 @@ fn print_memory(what: &str) -> ExitCode {
     }
 }
 
-/// What a process does that is there to be killed.
+/// Runs the body of a child process that a crash benchmark will kill.
 fn until_killed(doing: impl Future<Output = ()>) -> ExitCode {
-    let runtime = tokio::runtime::Runtime::new().expect("the system gives threads");
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime starts");
     runtime.block_on(doing);
     ExitCode::SUCCESS
 }

@@ -12,10 +12,10 @@ use {
     tokio::task::JoinHandle,
 };
 
-/// What runs before a rate is taken: slow start, path discovery, first allocations.
+/// Delay before measuring a rate, to exclude slow start, path discovery and initial allocations.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// A count that one task adds to and another looks at.
+/// A counter shared between the workload and the measuring task.
 #[derive(Clone, Default)]
 pub(crate) struct Counter(Arc<AtomicU64>);
 
@@ -28,7 +28,7 @@ impl Counter {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// How much is added, over `window` and after a warm-up.
+    /// Measures the counter's rate over `window`, after a warm-up.
     pub(crate) async fn rate(&self, window: Duration) -> Rate {
         tokio::time::sleep(WARM_UP).await;
         let (before, started, used) = (self.get(), Instant::now(), processor_ticks());
@@ -45,9 +45,9 @@ impl Counter {
 }
 
 impl Counter {
-    /// The share of one processor that this process uses, over `window`.
+    /// Measures this process's CPU use over `window`, as a fraction of one core.
     pub(crate) async fn busy(window: Duration) -> f64 {
-        /// The system's ticks a second; 100 wherever Linux runs today.
+        /// Clock ticks per second in `/proc` (`USER_HZ`), which is 100 on current Linux systems.
         const TICKS: f64 = 100.0;
         let (started, used) = (Instant::now(), processor_ticks());
         tokio::time::sleep(window).await;
@@ -56,18 +56,18 @@ impl Counter {
     }
 }
 
-/// How much happened.
+/// A measured throughput.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rate {
-    /// A second of time.
+    /// Events per second of wall-clock time.
     pub(crate) a_second: f64,
-    /// A tick of processor time of this process, where the system tells it. Two of these may be
-    /// compared even when other programs kept the processors busy.
+    /// Events per tick of this process's CPU time, if available. This rate stays comparable when
+    /// other programs load the machine.
     pub(crate) a_tick: Option<f64>,
 }
 
 impl Rate {
-    /// The same, counted in units of this size.
+    /// Converts the rate to multiples of `unit`, for example from bytes to megabytes.
     pub(crate) fn per(self, unit: f64) -> Self {
         Self {
             a_second: self.a_second / unit,
@@ -79,13 +79,13 @@ impl Rate {
 /// Processor time that this process has used, in the system's ticks.
 fn processor_ticks() -> Option<u64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program, in parentheses, may hold anything; fields are counted behind it.
+    // The program name in parentheses can contain any character, so count fields from its end.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     Some(user + system)
 }
 
-/// The median of durations in microseconds; orders them.
+/// Returns the median in microseconds. Reorders `samples`.
 pub(crate) fn median(samples: &mut [Duration]) -> f64 {
     assert!(!samples.is_empty(), "a median needs samples");
     let middle = samples.len() / 2;
@@ -93,7 +93,7 @@ pub(crate) fn median(samples: &mut [Duration]) -> f64 {
     median.as_secs_f64() * 1e6
 }
 
-/// The median of figures; orders them.
+/// Sorts `figures` and returns the median.
 pub(crate) fn median_of(figures: &mut [f64]) -> f64 {
     assert!(!figures.is_empty(), "a median needs figures");
     figures.sort_by(f64::total_cmp);

@@ -1,4 +1,4 @@
-//! Nodes: how fast they start and find each other, and what they hold.
+//! Node benchmarks: start-up time, discovery time and idle memory.
 
 use {
     core::time::Duration,
@@ -12,23 +12,22 @@ use {
 };
 
 pub(crate) const NETWORK: &str = "mosaik-bench";
-/// How long nodes have to find each other.
-const FINDING: Duration = Duration::from_mins(1);
-/// What background work is given to end before memory is read.
-const SETTLING: Duration = Duration::from_secs(2);
-/// Nodes started before memory is first read, so that what the process needs once is not counted.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_mins(1);
+/// Time for background work to finish before memory is measured.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// Nodes started before the baseline reading, to exclude one-time allocations.
 const FIRST_NODES: usize = 4;
-/// Nodes that the memory of one is the average of.
+/// Number of nodes over which memory use is averaged.
 const IDLE_NODES: usize = 64;
-/// Streams opened before memory is first read.
+/// Streams opened before the baseline reading.
 const FIRST_STREAMS: usize = 8;
-/// Streams that the memory of one subscription is the average of.
+/// Number of subscriptions over which memory use is averaged.
 const IDLE_STREAMS: usize = 512;
 
-/// The argument that makes this program measure memory and print it, and nothing else.
+/// The argument that makes a child process run one measurement and print the result.
 pub(crate) const CHILD: &str = "--memory-of";
 
-/// A node on loopback that knows no one, or one peer.
+/// Starts a node on loopback, optionally bootstrapping from `peer`.
 pub(crate) async fn start(peer: Option<&Network>) -> Network {
     let mut discovery = discovery::Config::builder();
     if let Some(peer) = peer {
@@ -49,7 +48,7 @@ pub(crate) async fn close(nodes: Vec<Network>) {
     }
 }
 
-/// Milliseconds until a network has started.
+/// Measures a node's start-up time in milliseconds.
 pub(crate) async fn starting() -> f64 {
     let started = Instant::now();
     let node = start(None).await;
@@ -58,8 +57,8 @@ pub(crate) async fn starting() -> f64 {
     took.as_secs_f64() * 1e3
 }
 
-/// Seconds from the last start until every one of `count` nodes, all given the same peer, knows
-/// all others.
+/// Starts `count` nodes with one bootstrap peer, then measures the seconds until all know each
+/// other.
 pub(crate) async fn complete(count: usize) -> f64 {
     let mut nodes = vec![start(None).await];
     while nodes.len() < count {
@@ -69,10 +68,10 @@ pub(crate) async fn complete(count: usize) -> f64 {
     for node in &nodes {
         let mut catalog = node.discovery().catalog_watch();
         let all = catalog.wait_for(|catalog| catalog.peers_count() >= count - 1);
-        match tokio::time::timeout(FINDING, all).await {
+        match tokio::time::timeout(DISCOVERY_TIMEOUT, all).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => unreachable!("the node is open"),
-            Err(_) => return FINDING.as_secs_f64(),
+            Err(_) => return DISCOVERY_TIMEOUT.as_secs_f64(),
         }
     }
     let took = started.elapsed();
@@ -80,13 +79,13 @@ pub(crate) async fn complete(count: usize) -> f64 {
     took.as_secs_f64()
 }
 
-/// Kibibytes that `what` takes, measured in a process of its own.
+/// Runs the measurement `what` in a child process and returns its result (KiB, for memory).
 pub(crate) fn memory_of(what: &str) -> f64 {
-    let program = std::env::current_exe().expect("a program knows where it is");
+    let program = std::env::current_exe().expect("the executable's path is available");
     let output = Command::new(program)
         .args([CHILD, what])
         .output()
-        .expect("it can be run again");
+        .expect("the child process starts");
     let text = String::from_utf8_lossy(&output.stdout);
     text.trim().parse().unwrap_or_else(|_| {
         panic!(
@@ -96,12 +95,12 @@ pub(crate) fn memory_of(what: &str) -> f64 {
     })
 }
 
-/// Kibibytes of resident memory that one more of `what` takes in this process.
+/// Measures the resident memory per idle node or subscription in this process, in KiB.
 pub(crate) async fn memory_here(what: &str) -> Result<f64, String> {
     match what {
         "idle-node" => Ok(idle_node().await),
         "idle-subscription" => Ok(idle_subscription().await),
-        _ => Err(format!("{what} is nothing whose memory is measured")),
+        _ => Err(format!("unknown memory measurement {what}")),
     }
 }
 
@@ -110,24 +109,24 @@ async fn idle_node() -> f64 {
     while nodes.len() < FIRST_NODES {
         nodes.push(start(None).await);
     }
-    tokio::time::sleep(SETTLING).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let before = resident_kib();
     for _ in 0..IDLE_NODES {
         nodes.push(start(None).await);
     }
-    tokio::time::sleep(SETTLING).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let taken = resident_kib() - before;
     close(nodes).await;
     taken / IDLE_NODES as f64
 }
 
-/// Both ends of a subscription: its producer and its consumer.
+/// Measures the KiB per idle subscription, counting both the producer and the consumer.
 async fn idle_subscription() -> f64 {
     let producing = start(None).await;
     let consuming = start(Some(&producing)).await;
     let mut open = Vec::new();
     subscribe(&producing, &consuming, FIRST_STREAMS, &mut open).await;
-    tokio::time::sleep(SETTLING).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let before = resident_kib();
     subscribe(
         &producing,
@@ -136,7 +135,7 @@ async fn idle_subscription() -> f64 {
         &mut open,
     )
     .await;
-    tokio::time::sleep(SETTLING).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let taken = resident_kib() - before;
     drop(open);
     close(vec![consuming, producing]).await;
@@ -162,7 +161,7 @@ async fn subscribe(
         open.push((producer, consumer));
     }
     for (producer, _) in open {
-        tokio::time::timeout(FINDING, producer.when().online())
+        tokio::time::timeout(DISCOVERY_TIMEOUT, producer.when().online())
             .await
             .expect("consumers find the producer in time");
     }
@@ -171,8 +170,8 @@ async fn subscribe(
 /// Resident memory of this process in kibibytes.
 pub(crate) fn resident_kib() -> f64 {
     let status = std::fs::read_to_string("/proc/self/status")
-        .expect("memory is measured where the system tells it in /proc");
+        .expect("measuring memory requires /proc");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse().ok())
-        .expect("the system tells resident memory in kB")
+        .expect("/proc reports VmRSS in kB")
 }

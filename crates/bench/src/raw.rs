@@ -1,7 +1,7 @@
-//! The transport alone: two endpoints on loopback and one stream between them.
+//! The raw iroh baseline: two endpoints on loopback and one stream between them.
 //!
-//! What mosaik reaches is told as a ratio to these figures, measured in the same run. Nothing of
-//! mosaik is used here, so that a slow link layer cannot flatter the ratio.
+//! Results for mosaik are reported as ratios to this baseline, measured in the same run. The
+//! baseline uses no mosaik code, so a slow link layer cannot improve the ratio.
 
 use {
     crate::measure::{self, Counter, Rate},
@@ -15,14 +15,14 @@ use {
 };
 
 const ALPN: &[u8] = b"mosaik-bench/raw";
-/// What is reached is set against the raw stream; where the goal is a number of items, it is the
-/// number at this rate of the raw stream. What others leave of a machine shows in both.
+/// The raw throughput, in bytes per second, that throughput goals assume. Goals are scaled by the
+/// measured raw throughput to compensate for machine speed and load.
 pub(crate) const RAW_BYTES_AT_GOAL: f64 = 900e6;
-/// Bytes of one write in the throughput figure.
+/// Size of each write in the throughput benchmark.
 const WRITE_BYTES: usize = 64 << 10;
-/// Bytes of one message in the latency figures.
+/// Size of each message in the latency benchmarks.
 pub(crate) const PING_BYTES: usize = 64;
-/// Round trips made before any is counted.
+/// Number of round trips before sampling starts.
 const WARM_UP_PINGS: usize = 200;
 
 /// Two connected endpoints.
@@ -33,7 +33,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// Connects two endpoints; `None` keeps the transport's own defaults.
+    /// Connects two endpoints. A `config` of `None` uses iroh's defaults.
     pub(crate) async fn connect(config: Option<&QuicTransportConfig>) -> Self {
         let (dialler, acceptor) = (bind(config).await, bind(config).await);
         let address = acceptor.addr();
@@ -54,7 +54,7 @@ impl Pair {
         }
     }
 
-    /// Bytes through one stream, both ends on this machine.
+    /// Measures the throughput of one stream in bytes.
     pub(crate) async fn byte_rate(&self, window: Duration) -> Rate {
         let (mut send, _reverse) = self
             .dialled
@@ -82,7 +82,7 @@ impl Pair {
         rate
     }
 
-    /// The median round trip of 64 bytes in microseconds, asked from the calling task.
+    /// Measures the median round trip of 64 bytes from the calling task, in microseconds.
     pub(crate) async fn round_trip(&self, window: Duration) -> f64 {
         let (mut send, mut recv) = self
             .dialled

@@ -1,4 +1,4 @@
-//! What was measured, for people and for programs.
+//! Benchmark results, as a table or as JSON.
 
 use {
     crate::measure::{Rate, median_of},
@@ -6,16 +6,16 @@ use {
     serde::Serialize,
 };
 
-/// What a figure has to reach.
+/// The performance target of a benchmark.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {
     /// The ratio to the reference is at least this.
     RatioAtLeast(f64),
     /// The ratio to the reference is at most this.
     RatioAtMost(f64),
-    /// The figure itself is at least this.
+    /// The measured value is at least this.
     AtLeast(f64),
-    /// The figure itself is at most this.
+    /// The measured value is at most this.
     AtMost(f64),
 }
 
@@ -30,14 +30,14 @@ impl Goal {
     }
 }
 
-/// One line of the report, before it is measured.
+/// The description of a benchmark, which yields one line of the report.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Figure {
-    /// What `--only` takes.
+    /// The name that `--only` matches.
     pub(crate) name: &'static str,
     pub(crate) what: &'static str,
     pub(crate) unit: &'static str,
-    /// What the ratio is a ratio to.
+    /// The label of the baseline to which the result is compared.
     pub(crate) reference: Option<&'static str>,
     pub(crate) goal: Option<Goal>,
 }
@@ -60,13 +60,13 @@ impl Figure {
     }
 }
 
-/// What one round measured.
+/// The result of one round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outcome {
     value: f64,
-    /// To the reference, measured next to it.
+    /// The value divided by the baseline from the same round.
     ratio: Option<f64>,
-    /// The same ratio a unit of processor time, for what is a rate.
+    /// For throughput, the same ratio computed from CPU time instead of wall-clock time.
     processor_ratio: Option<f64>,
 }
 
@@ -106,12 +106,12 @@ pub(crate) struct Line {
     unit: &'static str,
     /// The median over the rounds.
     value: f64,
-    /// The lowest and the highest.
+    /// The minimum and maximum over the rounds.
     range: [f64; 2],
     reference: Option<&'static str>,
     /// The median of each round's ratio.
     ratio: Option<f64>,
-    /// The median of each round's ratio of what a unit of processor time yields.
+    /// The median of each round's ratio by CPU time.
     processor_ratio: Option<f64>,
     goal: Option<String>,
     met: Option<bool>,
@@ -160,7 +160,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// A table for a terminal.
+    /// Formats the report as a plain-text table.
     pub(crate) fn table(&self) -> String {
         let mut rows =
             vec![["figure", "", "range", "ratio", "by cpu", "goal", ""].map(str::to_owned)];
@@ -211,7 +211,7 @@ impl Report {
     }
 }
 
-/// Three digits that matter, and separators between thousands.
+/// Formats a number with thousands separators, and with decimals if it is below 100.
 fn number(value: f64) -> String {
     if value.abs() < 10.0 {
         return format!("{value:.2}");

@@ -1,4 +1,4 @@
-//! mosaik's streams: items a second, and how long one takes.
+//! Stream benchmarks: throughput and latency.
 
 use {
     crate::{
@@ -17,22 +17,22 @@ use {
 };
 
 /// How long producers and consumers have to find each other.
-const SETTING_UP: Duration = Duration::from_secs(30);
-/// Items sent before a latency is counted.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Number of items sent before latency sampling starts.
 const WARM_UP_ITEMS: usize = 200;
-/// Items a consumer takes before it adds them to the common count.
+/// Number of items that a consumer receives between updates of the shared counter.
 const COUNTED_AT_ONCE: usize = 64;
 
-/// An item that tells whether it is the one that had to come.
+/// An item that can carry a sequence number, to detect loss and reordering.
 pub(crate) trait Numbered: Datum + Clone + Debug + Sync {
-    /// The item with this number, where the size leaves room for one.
+    /// Returns an item with this sequence number, if the type stores one.
     fn number(&self, number: u64) -> Self;
 
-    /// Whether this may be the item with this number.
+    /// Returns whether the item matches this sequence number.
     fn is_number(&self, number: u64) -> bool;
 }
 
-/// Eight bytes, whatever their value.
+/// Always encodes to 8 bytes.
 impl Numbered for f64 {
     fn number(&self, number: u64) -> Self {
         number as Self
@@ -43,7 +43,7 @@ impl Numbered for f64 {
     }
 }
 
-/// Sixty-four bytes, whatever their value.
+/// Always encodes to 64 bytes.
 impl Numbered for [f64; 8] {
     fn number(&self, number: u64) -> Self {
         [number as f64; 8]
@@ -54,7 +54,7 @@ impl Numbered for [f64; 8] {
     }
 }
 
-/// Shared between all items, so that making an item costs nothing; only the size is told.
+/// All items share one buffer to avoid allocation, so they carry no sequence number.
 impl Numbered for Bytes {
     fn number(&self, _: u64) -> Self {
         self.clone()
@@ -65,7 +65,7 @@ impl Numbered for Bytes {
     }
 }
 
-/// One node that produces, others that consume, all connected.
+/// A producer and its connected consumers, each on its own node.
 pub(crate) struct Stage<D: Datum> {
     nodes: Vec<Network>,
     producer: Producer<D>,
@@ -98,19 +98,19 @@ impl<D: Numbered> Stage<D> {
                 .push(node.streams().consumer().with_stream_id(stream).build());
             stage.nodes.push(node);
         }
-        tokio::time::timeout(SETTING_UP, stage.producer.when().online())
+        tokio::time::timeout(SETUP_TIMEOUT, stage.producer.when().online())
             .await
             .expect("consumers find the producer in time");
         stage
     }
 
-    /// Items delivered, all consumers together; asserts order and that none is lost.
+    /// Measures the combined delivery rate. Panics if numbered items are lost or reordered.
     pub(crate) async fn item_rate(self, item: D, window: Duration) -> Rate {
         let rate = async move |counter: Counter| counter.rate(window).await;
         self.flowing(item, rate).await
     }
 
-    /// What `measure` finds while items flow, all of which are counted.
+    /// Streams items while running `measure`, which receives the delivery counter.
     pub(crate) async fn flowing<T>(self, item: D, measure: impl AsyncFnOnce(Counter) -> T) -> T {
         let counter = Counter::default();
         let readers: Vec<JoinHandle<()>> = self
@@ -151,8 +151,8 @@ async fn count<D: Numbered>(mut consumer: Consumer<D>, counter: Counter) {
     }
 }
 
-/// The median time from `send` to `recv` of 64 bytes in microseconds: the calling task sends, a
-/// task of the other node receives, and the next item goes out when the last has arrived.
+/// Measures the median time from `send` to `recv` of 64 bytes, in microseconds. The calling task
+/// sends, a spawned task receives, and only one item is in flight at a time.
 pub(crate) async fn send_to_recv(window: Duration) -> f64 {
     let Stage {
         nodes,

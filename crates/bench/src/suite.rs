@@ -1,4 +1,4 @@
-//! The figures, and what each has to reach.
+//! The list of benchmarks and their goals.
 
 use {
     crate::{
@@ -16,17 +16,17 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// What is the same for every figure.
+/// Settings shared by all benchmarks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
-    /// How long one figure is measured in a round.
+    /// The measurement time per benchmark and round.
     pub(crate) window: Duration,
 }
 
 const MEGABYTE: f64 = 1e6;
 const KIB: usize = 1 << 10;
 
-/// Items of eight bytes a second, where the raw stream is at [`RAW_BYTES_AT_GOAL`].
+/// Target 8-byte items per second when raw throughput equals [`RAW_BYTES_AT_GOAL`].
 const SMALL_ITEMS_GOAL: f64 = 3e6;
 
 const FIGURES: &[Figure] = &[
@@ -124,7 +124,7 @@ const FIGURES: &[Figure] = &[
     ),
 ];
 
-/// The figures whose names begin with one of `names`; all when there are none.
+/// Returns the benchmarks whose names start with one of `names`, or all if `names` is empty.
 pub(crate) fn select(names: &[String]) -> Vec<Figure> {
     let wanted = |figure: &&Figure| {
         names.is_empty()
@@ -142,9 +142,9 @@ pub(crate) fn select(names: &[String]) -> Vec<Figure> {
     all.filter(wanted).copied().collect()
 }
 
-/// Measures one figure once, on a runtime of its own.
+/// Runs one round of a benchmark on a fresh runtime.
 pub(crate) fn measure(figure: &Figure, settings: Settings) -> Outcome {
-    let runtime = Runtime::new().expect("the system gives threads");
+    let runtime = Runtime::new().expect("the runtime starts");
     let outcome = measure_on(&runtime, figure, settings.window);
     runtime.shutdown_background();
     outcome
@@ -197,7 +197,7 @@ fn spawned(runtime: &Runtime, measurement: impl Future<Output = f64> + Send + 's
         .expect("the measurement does not panic")
 }
 
-/// Megabytes of items of `len` bytes, next to the raw stream's.
+/// Measures the MB/s of `len`-byte items, relative to raw throughput.
 async fn blobs(len: usize, buffer: usize, window: Duration) -> Outcome {
     let raw = raw_rate(None, window).await;
     let items = rate(1, buffer, Bytes::from(vec![7; len]), window).await;
@@ -225,7 +225,7 @@ async fn raw_round_trip(window: Duration) -> f64 {
     median
 }
 
-/// What mosaik sets where it matters to one stream on loopback.
+/// Returns those of mosaik's QUIC settings that affect a single stream on loopback.
 fn mosaik_transport() -> QuicTransportConfig {
     let mut discovery = MtuDiscoveryConfig::default();
     discovery.upper_bound(1_472);

@@ -1,4 +1,4 @@
-//! What a stream, calls and a group leave each other on the same links.
+//! Benchmarks a stream, function calls and a map competing for the same connections.
 
 use {
     crate::{
@@ -27,20 +27,20 @@ pub(crate) const FIGURES: &[Figure] = &[Figure::new(
     Some(Goal::AtLeast(0.8)),
 )];
 
-/// Callers of a function, and writers of the map.
-const WAITING: usize = 64;
-/// How long it may take until everything is connected.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// Number of concurrent function calls, and of concurrent map writes.
+const CONCURRENCY: usize = 64;
+/// Timeout for all nodes to connect.
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 const ECHO: FunctionDef<Bytes, Bytes> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/echo"));
 
-/// Measures the figure once; `None` if it is another one.
+/// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
     (name == "together").then(|| Outcome::alone(runtime.block_on(shares(window))))
 }
 
-/// Two nodes that use their link for everything, and a third member of the map's group.
+/// Two nodes that run all three workloads, and a third that only joins the map.
 struct Stage {
     nodes: Vec<Network>,
     producer: Producer<Bytes>,
@@ -75,13 +75,13 @@ impl Stage {
                 map.when().online().await;
             }
         };
-        let connected = tokio::time::timeout(PATIENCE, connected).await;
+        let connected = tokio::time::timeout(TIMEOUT, connected).await;
         connected.expect("everything is connected in time");
         this
     }
 }
 
-/// Work that goes on until it is stopped.
+/// Tasks that generate load until they are stopped.
 #[derive(Default)]
 struct Load {
     counter: Counter,
@@ -141,7 +141,7 @@ async fn shares(window: Duration) -> f64 {
     };
     let calls = || {
         let mut load = Load::default();
-        for _ in 0..WAITING {
+        for _ in 0..CONCURRENCY {
             let caller = caller.clone();
             load.repeat(move || {
                 let caller = caller.clone();
@@ -155,11 +155,11 @@ async fn shares(window: Duration) -> f64 {
     };
     let writes = || {
         let mut load = Load::default();
-        for writer in 0..WAITING {
+        for writer in 0..CONCURRENCY {
             let map = maps[writer % maps.len()].clone();
             let mut key = writer as u64;
             load.repeat(move || {
-                key += WAITING as u64;
+                key += CONCURRENCY as u64;
                 let written = map.insert(key % 100_000, [key; 8]);
                 async move { usize::from(written.await.is_ok()) }
             });

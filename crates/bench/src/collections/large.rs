@@ -1,4 +1,4 @@
-//! Large maps: reading them, what they take, and getting them late.
+//! Benchmarks of large maps: read latency, memory use and catch-up time.
 
 use {
     super::{
@@ -17,16 +17,16 @@ use {
     },
 };
 
-/// Writes a second while a map is read.
+/// Background writes per second during the read benchmark.
 const WRITES: u64 = 50_000;
-/// Reads that are timed together: one alone takes as long as reading the clock.
+/// Reads per sample. A single read is as fast as reading the clock, so it cannot be timed alone.
 const READS: u32 = 16;
-/// Writers that leave some of the machine to others.
-const FEW: usize = 16;
-/// What is given to background work to end before memory is read.
-const SETTLING: Duration = Duration::from_secs(3);
+/// Number of background writers, low enough not to saturate the machine.
+const BACKGROUND_TASKS: usize = 16;
+/// Time for background work to finish before memory is measured.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// The median of nanoseconds that a `get` of an entry of a large map takes while others are written.
+/// Measures the median latency of `get` on a large map under write load, in nanoseconds.
 pub(super) async fn get(window: Duration) -> f64 {
     let maps = Maps::open(1, 0, None).await;
     maps.fill(0..MANY).await;
@@ -40,7 +40,7 @@ pub(super) async fn get(window: Duration) -> f64 {
                 let started = Instant::now();
                 for _ in 0..READS {
                     nth = nth.wrapping_add(0x9e37_79b9) % MANY;
-                    black_box(map.get(&key(nth))).expect("it is there");
+                    black_box(map.get(&key(nth))).expect("the key was inserted");
                 }
                 samples.push(started.elapsed());
             }
@@ -67,24 +67,24 @@ pub(super) async fn get(window: Duration) -> f64 {
     let rate = written as f64 / started.elapsed().as_secs_f64();
     assert!(rate > 0.9 * WRITES as f64, "only {rate} writes a second");
     is_over.store(true, Ordering::Relaxed);
-    let took = reading.join().expect("it only reads");
+    let took = reading.join().expect("the reader thread does not panic");
     drop(map);
     maps.close().await;
     took
 }
 
-/// Seconds until a node that comes late has all entries of a map, and what others write meanwhile,
-/// next to before.
+/// Measures a late reader's catch-up time in seconds, and the write rate during catch-up relative
+/// to the rate before.
 pub(super) async fn late(window: Duration) -> (f64, Outcome) {
     let maps = Maps::open(3, 1, None).await;
     maps.fill(0..MANY).await;
-    let writing = Writing::start(&maps.maps, FEW, 1, MANY);
+    let writing = Writing::start(&maps.maps, BACKGROUND_TASKS, 1, MANY);
     let before = writing.counter.rate(window).await;
     let (started, written) = (Instant::now(), writing.counter.get());
     let reader = maps.reader();
     within(reader.when().online()).await;
     let took = started.elapsed().as_secs_f64();
-    assert_eq!(reader.len() as u64, MANY, "online is complete");
+    assert_eq!(reader.len() as u64, MANY, "an online reader has all entries");
     let meanwhile = (writing.counter.get() - written) as f64 / took;
     writing.stop().await;
     drop(reader);
@@ -92,7 +92,7 @@ pub(super) async fn late(window: Duration) -> (f64, Outcome) {
     (took, Outcome::against(meanwhile, before.a_second))
 }
 
-/// What a map of so many entries takes: memory of one replica, next to the bytes of its content.
+/// Measures one replica's memory in MiB, relative to the raw size of its entries.
 pub(super) fn memory() -> Outcome {
     let content = MANY as f64 * ENTRY_BYTES as f64 / 1_024.0;
     Outcome::against(
@@ -101,22 +101,23 @@ pub(super) fn memory() -> Outcome {
     )
 }
 
-/// The same for ten times the entries, next to ten times what it is for these.
+/// Measures memory use with ten times as many entries, relative to linear scaling.
 pub(super) fn tenfold_memory() -> Outcome {
     let few = nodes::memory_of("collections-memory");
     let many = nodes::memory_of("collections-memory-10");
     Outcome::against(many / 1_024.0, few * 10.0 / 1_024.0)
 }
 
-/// Seconds in which a map of ten times the entries is written and given to a node that comes late,
-/// next to ten times what that takes for these.
+/// Measures the seconds to write ten times as many entries and sync a late reader, relative to
+/// linear scaling.
 pub(super) fn tenfold_time() -> Outcome {
     let few = nodes::memory_of("collections-time");
     let many = nodes::memory_of("collections-time-10");
     Outcome::against(many / 1e3, few * 10.0 / 1e3)
 }
 
-/// Kibibytes that one replica takes in this process, or milliseconds that one is made in.
+/// Runs in the child process. Depending on `what`, returns KiB per replica, or the milliseconds to
+/// fill a map and sync a reader.
 pub(super) async fn here(what: &str) -> f64 {
     let count = if what.ends_with("-10") {
         10 * MANY
@@ -129,15 +130,15 @@ pub(super) async fn here(what: &str) -> f64 {
         maps.fill(0..count).await;
         let reader = maps.reader();
         within(reader.when().online()).await;
-        assert_eq!(reader.len() as u64, count, "online is complete");
+        assert_eq!(reader.len() as u64, count, "an online reader has all entries");
         return started.elapsed().as_secs_f64() * 1e3;
     }
     const REPLICAS: usize = 3;
     let maps = Maps::open(REPLICAS, 0, None).await;
     maps.fill(0..BATCH).await;
-    tokio::time::sleep(SETTLING).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let before = nodes::resident_kib();
     maps.fill(BATCH..count).await;
-    tokio::time::sleep(SETTLING).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     (nodes::resident_kib() - before) / REPLICAS as f64
 }

@@ -1,4 +1,4 @@
-//! Nodes and the map that they share.
+//! Benchmark fixture: nodes that replicate one map.
 
 use {
     crate::{groups::nodes_that_know_each_other, nodes},
@@ -11,15 +11,14 @@ use {
     std::path::Path,
 };
 
-/// What anything has to end in.
-pub(super) const PATIENCE: Duration = Duration::from_mins(5);
-/// Bytes of a value.
+/// Timeout for any single operation.
+pub(super) const TIMEOUT: Duration = Duration::from_mins(5);
 pub(super) const VALUE_BYTES: usize = 64;
-/// Bytes of an entry: a number as the key, and a value.
+/// Size of an entry: a `u64` key and a value.
 pub(super) const ENTRY_BYTES: usize = size_of::<u64>() + VALUE_BYTES;
-/// Entries of a map that is called large.
+/// Number of entries in the large-map benchmarks.
 pub(super) const MANY: u64 = 1_000_000;
-/// Entries of one `extend`.
+/// Number of entries per `extend` call.
 pub(super) const BATCH: u64 = 1_000;
 
 pub(super) type Numbers = Map<u64, Bytes>;
@@ -28,30 +27,30 @@ pub(super) fn value() -> Bytes {
     Bytes::from_static(&[7; VALUE_BYTES])
 }
 
-/// The key that is written as this one: keys are spread over all numbers, as ids are.
+/// Returns the `nth` key. Keys are scattered over the whole range, like real ids.
 pub(super) const fn key(nth: u64) -> u64 {
-    // An odd factor makes another number of each.
+    // Multiplication by an odd number is a bijection, so keys never collide.
     nth.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// For so many writers' nodes that start together.
+/// Returns the configuration for `writers` nodes that start together.
 fn config(writers: usize) -> CollectionConfig {
     let consensus = ConsensusConfig::builder()
-        .with_min_voters(u32::try_from(writers).expect("a few"))
-        .with_forward_timeout(PATIENCE)
-        .with_query_timeout(PATIENCE)
+        .with_min_voters(u32::try_from(writers).expect("the writer count fits in u32"))
+        .with_forward_timeout(TIMEOUT)
+        .with_query_timeout(TIMEOUT)
         .build()
         .expect("a configuration that works");
     CollectionConfig::default().with_consensus(consensus)
 }
 
 pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future)
+    tokio::time::timeout(TIMEOUT, future)
         .await
-        .expect("it takes a while, but not that long")
+        .expect("the operation timed out")
 }
 
-/// A map, and the nodes that have it. There may be more nodes than writers.
+/// The nodes and their writer handles. Nodes after the last writer have not opened the map.
 pub(super) struct Maps {
     pub(super) nodes: Vec<Network>,
     pub(super) maps: Vec<Numbers>,
@@ -76,7 +75,7 @@ impl Maps {
         this
     }
 
-    /// The writer at the node that leads.
+    /// Returns the writer handle on the leader.
     pub(super) fn leader(&self) -> &Numbers {
         let leads = |map: &&Numbers| {
             let at = self.maps.iter().position(|one| core::ptr::eq(one, *map));
@@ -95,7 +94,7 @@ impl Maps {
         Numbers::reader_with_config(node, "bench", config(self.maps.len()))
     }
 
-    /// Puts the entries from the first to before `count` in.
+    /// Inserts the entries with these indices and waits until all writers have them.
     pub(super) async fn fill(&self, entries: core::ops::Range<u64>) {
         let (map, mut last) = (self.leader(), None);
         for start in entries.clone().step_by(BATCH as usize) {
@@ -108,7 +107,7 @@ impl Maps {
         }
     }
 
-    /// Waits until all writers' nodes have got there.
+    /// Waits until all writers have reached `version`.
     pub(super) async fn reach(&self, version: Version) {
         for map in &self.maps {
             within(map.when().reaches(version)).await;

@@ -1,4 +1,4 @@
-//! Collections: how fast a map is written, read and watched, and what a large one costs.
+//! Collection benchmarks: write, read and watch performance, and the cost of large maps.
 
 mod large;
 mod maps;
@@ -92,7 +92,7 @@ pub(crate) const FIGURES: &[Figure] = &[
     ),
 ];
 
-/// Measures one figure once; `None` if it is none of these.
+/// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
     Some(match name {
         "collections-insert" => runtime.block_on(writing::inserts(false, window)),
@@ -110,7 +110,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
     })
 }
 
-/// What a large map takes in this process, which does nothing else.
+/// Runs a large-map measurement in a dedicated child process.
 pub(crate) async fn large_here(what: &str) -> f64 {
     large::here(what).await
 }

@@ -1,4 +1,4 @@
-//! Nodes that keep a large map on disk, and are killed.
+//! Benchmarks crash recovery of a large durable map.
 
 use {
     super::maps::{MANY, Maps, key, value, within},
@@ -14,11 +14,11 @@ use {
 pub(crate) const KEEPER: &str = "--keep-in";
 const WRITERS: usize = 3;
 
-/// Seconds from the start of three nodes that were killed until each serves a large map again.
+/// Measures the seconds from restarting three killed nodes until all serve the map again.
 pub(super) async fn restarting() -> f64 {
     let directory = std::env::temp_dir().join(format!("mosaik-bench-{}", Digest::random()));
     std::fs::create_dir_all(&directory).expect("a directory can be made");
-    let program = std::env::current_exe().expect("a program knows where it is");
+    let program = std::env::current_exe().expect("the executable's path is available");
     let mut keeper = Command::new(program)
         .arg(KEEPER)
         .arg(&directory)
@@ -26,10 +26,10 @@ pub(super) async fn restarting() -> f64 {
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .expect("it can be run again");
-    let stdout = keeper.stdout.take().expect("it was asked for");
+        .expect("the child process starts");
+    let stdout = keeper.stdout.take().expect("stdout is piped");
     let said = BufReader::new(stdout).read_line(&mut String::new()).await;
-    assert_ne!(said.expect("it tells"), 0, "the nodes have ended");
+    assert_ne!(said.expect("the child's stdout is readable"), 0, "the nodes have ended");
     keeper.kill().await.expect("killed");
     let started = Instant::now();
     let maps = Maps::open(WRITERS, 0, Some(&directory)).await;
@@ -40,17 +40,17 @@ pub(super) async fn restarting() -> f64 {
         assert_eq!(map.len() as u64, MANY, "nothing is lost");
     }
     maps.close().await;
-    // What is left in a temporary directory harms nobody.
+    // Removing the temporary directory is best effort.
     let _ = std::fs::remove_dir_all(directory);
     took
 }
 
-/// Keeps a large map until it is killed or nobody listens.
+/// Runs in the child process: fills a durable map, then waits until killed or stdin closes.
 pub(crate) async fn keep_until_killed(directory: &str) {
     let maps = Maps::open(WRITERS, 0, Some(Path::new(directory))).await;
     maps.fill(0..MANY).await;
     println!("filled");
-    // Ends when whoever started this one does.
+    // Stdin closes when the parent process exits.
     let end = tokio::io::stdin().read(&mut [0]).await;
     assert!(matches!(end, Ok(0)), "nothing is ever written");
     within(maps.close()).await;

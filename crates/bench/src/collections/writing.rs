@@ -1,4 +1,4 @@
-//! Many writes at once, and those who watch them.
+//! Benchmarks of concurrent writes, with and without watchers.
 
 use {
     super::maps::{BATCH, Maps, Numbers, key, value},
@@ -16,9 +16,9 @@ use {
     tokio::task::JoinHandle,
 };
 
-/// Writes that wait at the same time.
-const WAITING: usize = 64;
-/// Batches that do.
+/// Number of concurrent `insert` calls.
+const CONCURRENCY: usize = 64;
+/// Number of concurrent `extend` calls.
 const BATCHES: usize = 4;
 const WATCHERS: usize = 4;
 
@@ -30,8 +30,8 @@ pub(super) struct Writing {
 }
 
 impl Writing {
-    /// Each task has one of the maps, in turn, and writes `each` entries at a time, of the `keys` that
-    /// there are.
+    /// Spawns `tasks` writers, assigned to `maps` round-robin. They write `each` entries per call
+    /// and cycle through `keys` distinct keys.
     pub(super) fn start(maps: &[Numbers], tasks: usize, each: u64, keys: u64) -> Self {
         let (counter, next) = (Counter::default(), Arc::new(AtomicU64::new(0)));
         let maps = maps.iter().cycle().take(tasks);
@@ -72,7 +72,7 @@ async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -
     rate
 }
 
-/// Entries a second of three writers' nodes, next to the goal at what the raw stream reaches.
+/// Measures entries per second on three nodes, relative to `goal` scaled by raw throughput.
 async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Duration) -> Outcome {
     let pair = Pair::connect(None).await;
     let raw = pair.byte_rate(window).await;
@@ -90,18 +90,18 @@ async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Dur
 }
 
 pub(super) async fn inserts(at_leader: bool, window: Duration) -> Outcome {
-    against_raw((WAITING, 1), at_leader, 100e3, window).await
+    against_raw((CONCURRENCY, 1), at_leader, 100e3, window).await
 }
 
 pub(super) async fn extends(window: Duration) -> Outcome {
     against_raw((BATCHES, BATCH), true, 800e3, window).await
 }
 
-/// What is written while others watch, next to what is written while nobody does.
+/// Measures the write rate with watchers, relative to the rate without.
 pub(super) async fn watched(window: Duration) -> Outcome {
     let maps = Maps::open(3, 0, None).await;
-    // Whoever is watched once keeps changes from then on: what nobody watches comes first.
-    let alone = rate(&maps.maps, (WAITING, 1), window).await;
+    // Measure the baseline first: once watched, a map keeps recording changes.
+    let alone = rate(&maps.maps, (CONCURRENCY, 1), window).await;
     let told = Counter::default();
     let watchers: Vec<_> = (0..WATCHERS)
         .map(|nth| {
@@ -120,7 +120,7 @@ pub(super) async fn watched(window: Duration) -> Outcome {
             })
         })
         .collect();
-    let writing = Writing::start(&maps.maps, WAITING, 1, u64::MAX);
+    let writing = Writing::start(&maps.maps, CONCURRENCY, 1, u64::MAX);
     let watched = writing.counter.rate(window).await;
     writing.stop().await;
     assert_ne!(told.get(), 0, "watchers are told");

@@ -1,4 +1,4 @@
-//! Calls: one after another and many at once.
+//! Benchmarks of command and query latency and throughput.
 
 use {
     super::members::{COMMAND, Count, Members},
@@ -21,9 +21,9 @@ use {
     tokio::task::JoinHandle,
 };
 
-/// Calls that wait at the same time.
-const WAITING: usize = 64;
-/// Commands of one `execute_many`.
+/// Number of concurrent calls.
+const CONCURRENCY: usize = 64;
+/// Number of commands per `execute_many` call.
 pub(super) const MANY: usize = 1_000;
 
 pub(super) async fn execute(group: Group<Count>) {
@@ -42,7 +42,7 @@ pub(super) async fn read(group: Group<Count>) {
         .expect("answered");
 }
 
-/// The median of one call after another, next to the raw round trip.
+/// Measures the median latency of sequential calls, relative to the raw round trip.
 pub(super) async fn one_by_one<F>(
     window: Duration,
     at_leader: bool,
@@ -70,8 +70,8 @@ where
     Outcome::against(median(&mut samples), raw)
 }
 
-/// The rate of many calls at once, of so many members, at the leader or not, each for so many
-/// commands; next to the goal at what the raw stream reaches.
+/// Measures the throughput of concurrent calls, relative to `goal` scaled by raw throughput. The
+/// group has `count` members, and a call carries `each` commands.
 pub(super) async fn waiting<F>(
     (count, at_leader, each): (usize, bool, usize),
     goal: f64,
@@ -86,7 +86,7 @@ where
     pair.close().await;
     let members = Members::form(count).await;
     let group = members.at(at_leader).clone();
-    let tasks = if each > 1 { 4 } else { WAITING };
+    let tasks = if each > 1 { 4 } else { CONCURRENCY };
     let rate = calls(&group, tasks, window, call, each).await;
     drop(group);
     members.close().await;
@@ -109,7 +109,7 @@ where
     rate
 }
 
-/// Calls that are made until they are stopped.
+/// Tasks that make calls until they are stopped.
 pub(super) struct Running {
     /// Commands executed.
     pub(super) counter: Counter,
@@ -150,20 +150,21 @@ impl Running {
     }
 }
 
-/// Commands a second of a durable group, next to what its disk can sync.
+/// Measures a durable group's commands per second, relative to the fsync rate times the
+/// concurrency.
 pub(super) async fn durable(window: Duration) -> Outcome {
     let directory = std::env::temp_dir().join(format!("mosaik-bench-{}", Digest::random()));
     std::fs::create_dir_all(&directory).expect("a directory can be made");
     let syncs = fsyncs(&directory, window);
     let members = Members::form_in(3, Some(directory)).await;
     let group = members.leader().clone();
-    let rate = calls(&group, WAITING, window, execute, 1).await;
+    let rate = calls(&group, CONCURRENCY, window, execute, 1).await;
     drop(group);
     members.close().await;
-    Outcome::against(rate.a_second, syncs * WAITING as f64)
+    Outcome::against(rate.a_second, syncs * CONCURRENCY as f64)
 }
 
-/// How often a second a small write can be made durable.
+/// Measures how many 4 KiB writes per second the disk can sync.
 fn fsyncs(directory: &Path, window: Duration) -> f64 {
     let mut file = File::create(directory.join("fsyncs")).expect("a file can be made");
     file.write_all(&vec![0; 1 << 20]).expect("written");

@@ -1,10 +1,10 @@
-//! Members that come and go.
+//! Benchmarks of membership changes: forming, joining, leaving and failover.
 
 use {
     super::{
         calls::{MANY, Running, execute, execute_many},
         members::{
-            COMMAND, Count, Members, PATIENCE, join, node, nodes_that_know_each_other, online,
+            COMMAND, Count, Members, TIMEOUT, join, node, nodes_that_know_each_other, online,
         },
     },
     crate::{nodes, report::Outcome},
@@ -23,8 +23,8 @@ use {
 
 /// The argument that makes this program lead a group and do nothing else.
 pub(crate) const LEADER: &str = "--lead-with";
-/// Callers that leave some of the machine to others.
-const FEW: usize = 16;
+/// Number of background callers, low enough not to saturate the machine.
+const BACKGROUND_TASKS: usize = 16;
 
 /// Commands that a late joiner has to catch up with.
 const REPLAY: usize = 1_000_000;
@@ -75,21 +75,21 @@ pub(super) async fn leaving() -> f64 {
     took.as_secs_f64()
 }
 
-/// Seconds from the death of the leader's process to the next commit.
+/// Measures the seconds from killing the leader's process to the next commit.
 pub(super) async fn killed() -> f64 {
     let nodes = nodes_that_know_each_other(2, None).await;
     let address = serde_json::to_string(&nodes[0].local().addr()).expect("an address is JSON");
-    let program = std::env::current_exe().expect("a program knows where it is");
+    let program = std::env::current_exe().expect("the executable's path is available");
     let mut leader = Command::new(program)
         .args([LEADER, &address])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .expect("it can be run again");
-    let stdout = leader.stdout.take().expect("it was asked for");
+        .expect("the child process starts");
+    let stdout = leader.stdout.take().expect("stdout is piped");
     let leads = BufReader::new(stdout).read_line(&mut String::new()).await;
-    assert_ne!(leads.expect("the leader tells"), 0, "the leader has ended");
+    assert_ne!(leads.expect("the child's stdout is readable"), 0, "the leader has ended");
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),
         nodes,
@@ -110,21 +110,21 @@ pub(super) async fn killed() -> f64 {
     took.as_secs_f64()
 }
 
-/// Leads the group in a process of its own, until it is killed or nobody listens.
+/// Runs in the child process: leads the group until killed or stdin closes.
 pub(crate) async fn lead_until_killed(peer: &str) {
     let peer: EndpointAddr = serde_json::from_str(peer).expect("an address of a node");
     let node = node(Some(peer), None).await;
     let group = join(&node, "bench");
     group.when().is_leader().await;
     println!("leads");
-    // Ends when whoever started this one does.
+    // Stdin closes when the parent process exits.
     let end = tokio::io::stdin().read(&mut [0]).await;
     assert!(matches!(end, Ok(0)), "nothing is ever written");
     drop(group);
     node.close().await;
 }
 
-/// Three members, one of which leads, and a node that is none.
+/// Returns a three-member group with `REPLAY` committed commands, and a node that has not joined.
 async fn long_log() -> (Members, Network) {
     let mut members = Members::of(nodes_that_know_each_other(4, None).await, 3).await;
     let last = members.nodes.pop().expect("four were made");
@@ -138,13 +138,13 @@ async fn long_log() -> (Members, Network) {
 async fn caught_up(node: &Network, upto: Index) -> Group<Count> {
     let late = join(node, "bench");
     let caught_up = late.when().committed().reaches(upto);
-    tokio::time::timeout(PATIENCE, caught_up)
+    tokio::time::timeout(TIMEOUT, caught_up)
         .await
         .expect("caught up in time");
     late
 }
 
-/// Seconds that a member which joins late needs to catch up.
+/// Measures a late joiner's catch-up time in seconds.
 pub(super) async fn late() -> f64 {
     let (mut members, last) = long_log().await;
     let upto = members.leader().committed();
@@ -157,12 +157,12 @@ pub(super) async fn late() -> f64 {
     took.as_secs_f64()
 }
 
-/// Seconds that a member which joins late needs to catch up while others commit, and what they
-/// commit meanwhile, next to before.
+/// Measures a late joiner's catch-up time in seconds under load, and the commit rate during
+/// catch-up relative to the rate before.
 pub(super) async fn late_beside_others(window: Duration) -> (f64, Outcome) {
     let (mut members, last) = long_log().await;
     let leader = members.leader().clone();
-    let running = Running::start(&leader, FEW, execute, 1);
+    let running = Running::start(&leader, BACKGROUND_TASKS, execute, 1);
     let before = running.counter.rate(window).await;
     let (upto, started, committed) = (leader.committed(), Instant::now(), running.counter.get());
     let late = caught_up(&last, upto).await;

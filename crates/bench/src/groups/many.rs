@@ -1,4 +1,4 @@
-//! Many groups on the same nodes.
+//! Benchmarks of many groups on the same nodes.
 
 use {
     super::members::{join, nodes_that_know_each_other, online},
@@ -7,12 +7,13 @@ use {
     std::time::Instant,
 };
 
-/// Groups that three nodes have in common.
+/// Number of groups that all three nodes join.
 const GROUPS: usize = 1_000;
 
-/// What many groups cost, measured in a process that does nothing else.
+/// Runs in the child process. Depending on `what`, returns the seconds to form all groups, KiB per
+/// member, or idle CPU use in percent.
 pub(crate) async fn many_here(what: &str) -> f64 {
-    const SETTLING: Duration = Duration::from_secs(8);
+    const SETTLE_TIME: Duration = Duration::from_secs(8);
     let nodes = nodes_that_know_each_other(3, None).await;
     let first: Vec<_> = nodes.iter().map(|node| join(node, "first")).collect();
     for group in &first {
@@ -31,7 +32,7 @@ pub(crate) async fn many_here(what: &str) -> f64 {
     if what == "group-1000" {
         return took;
     }
-    tokio::time::sleep(SETTLING).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     if what == "group-memory" {
         return (nodes::resident_kib() - before) / (GROUPS * 3) as f64;
     }

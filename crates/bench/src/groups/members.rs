@@ -1,4 +1,4 @@
-//! Nodes and their members of a group that counts.
+//! Benchmark fixture: a group that replicates a counter.
 
 use {
     crate::nodes,
@@ -12,10 +12,10 @@ use {
     std::path::{Path, PathBuf},
 };
 
-/// What anything has to end in.
-pub(super) const PATIENCE: Duration = Duration::from_mins(2);
+/// Timeout for any single operation.
+pub(super) const TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Counts commands.
+/// A state machine that sums the first word of each command.
 #[derive(Default)]
 pub(super) struct Count(u64);
 
@@ -45,7 +45,7 @@ impl StateMachine for Count {
 /// Encodes to 64 bytes.
 pub(super) const COMMAND: [u64; 8] = [u64::MAX >> 8; 8];
 
-/// Nodes and their members of one group.
+/// The nodes and their handles to one group.
 pub(super) struct Members {
     pub(super) nodes: Vec<Network>,
     pub(super) groups: Vec<Group<Count>>,
@@ -68,8 +68,8 @@ pub(super) async fn node(peer: Option<EndpointAddr>, data: Option<PathBuf>) -> N
 
 pub(super) fn join(node: &Network, key: &str) -> Group<Count> {
     let consensus = ConsensusConfig::builder()
-        .with_forward_timeout(PATIENCE)
-        .with_query_timeout(PATIENCE)
+        .with_forward_timeout(TIMEOUT)
+        .with_query_timeout(TIMEOUT)
         .build()
         .expect("a configuration that works");
     node.groups()
@@ -80,12 +80,12 @@ pub(super) fn join(node: &Network, key: &str) -> Group<Count> {
 }
 
 pub(super) async fn online(group: &Group<Count>) {
-    tokio::time::timeout(PATIENCE, group.when().online())
+    tokio::time::timeout(TIMEOUT, group.when().online())
         .await
         .expect("a group is online in time");
 }
 
-/// Nodes that all know each other.
+/// Starts `count` nodes and waits until they have all discovered each other.
 pub(crate) async fn nodes_that_know_each_other(
     count: usize,
     directory: Option<&Path>,
@@ -100,7 +100,7 @@ pub(crate) async fn nodes_that_know_each_other(
     for node in &nodes {
         let mut catalog = node.discovery().catalog_watch();
         let all = catalog.wait_for(|catalog| catalog.peers_count() >= count - 1);
-        tokio::time::timeout(PATIENCE, all)
+        tokio::time::timeout(TIMEOUT, all)
             .await
             .expect("nodes know each other in time")
             .expect("the node is open");
@@ -120,7 +120,7 @@ impl Members {
         this
     }
 
-    /// The first nodes are members.
+    /// Forms a group from the first `count` nodes.
     pub(super) async fn of(nodes: Vec<Network>, count: usize) -> Self {
         let members = nodes.iter().take(count);
         let groups: Vec<_> = members.map(|node| join(node, "bench")).collect();
@@ -136,7 +136,7 @@ impl Members {
         this
     }
 
-    /// Waits until all members, so many, are voters, and those here know who leads.
+    /// Waits until every member in this process sees a leader and `count` voters.
     pub(super) async fn settle(&self, count: usize) {
         let voters = |group: &Group<Count>| group.status().voters().count();
         let is_settled = |group: &Group<Count>| group.leader().is_some() && voters(group) == count;
@@ -160,7 +160,7 @@ impl Members {
         drop(self.groups);
         nodes::close(self.nodes).await;
         if let Some(directory) = self.directory {
-            // What is left in a temporary directory harms nobody.
+            // Removing the temporary directory is best effort.
             let _ = std::fs::remove_dir_all(directory);
         }
     }

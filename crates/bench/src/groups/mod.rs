@@ -1,4 +1,4 @@
-//! Groups: how fast they form, commit and answer, and what many of them cost.
+//! Group benchmarks: formation, commits, queries and the overhead of many groups.
 
 mod calls;
 mod changes;
@@ -170,7 +170,7 @@ pub(crate) const FIGURES: &[Figure] = &[
     ),
 ];
 
-/// Measures one figure once.
+/// Runs one round of the benchmark `name`.
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Outcome {
     match name {
         "group-execute" => runtime.block_on(one_by_one(window, true, execute)),
