@@ -1,16 +1,14 @@
-//! A lineage that has nothing but its genesis: who may lead it, and who may forget it.
+//! Rules for leading and abandoning a lineage whose log holds only the genesis.
 //!
-//! Taking a genesis is a vote for its founder and nothing more: whoever holds no other entry has
-//! acknowledged nothing that anyone may rely on. Like a member that loses its disk, it comes back
-//! as another one.
+//! Accepting a genesis is only a vote for its founder. A member with no other entry has
+//! acknowledged nothing that others rely on, so it can start over in a new incarnation.
 //!
-//! The first leader of a lineage takes the votes of [`Core::founders_needed`] of its voters, which
-//! may be more than a majority of them: a genesis may name few, and each node takes one genesis only.
-//! Where `min_voters` is more than half of all nodes, two lineages can then not both have leaders.
-//! For that a member leaves such a lineage only for one that has a leader, or once it cannot have
-//! one itself, which is when too many of its voters have taken another genesis. Voters that come back
-//! as other members, because they have forgotten everything, are not waited for: of those the
-//! others cannot know what they had promised.
+//! The first leader needs [`Core::founders_needed`] votes, which may exceed a majority of the
+//! voters in the genesis. Each node accepts only one genesis, so if `min_voters` is more than half
+//! of all nodes, two lineages cannot both have leaders. To preserve this, a member leaves only for
+//! a lineage that has a leader, or once too many voters have accepted another genesis for an
+//! election to succeed. Voters that lost their state and returned in a new incarnation are not
+//! waited for, because their earlier promises cannot be known.
 
 use super::{
     core::{Core, Role},
@@ -22,7 +20,7 @@ use super::{
 };
 
 impl Core {
-    /// A peer that the genesis names is another member now.
+    /// Records that a voter of the genesis has returned in a new incarnation.
     pub(super) fn note_replaced(&mut self, newer: Member, out: &mut Outputs) {
         if !self.has_only_genesis() {
             return;
@@ -39,8 +37,8 @@ impl Core {
         }
     }
 
-    /// Votes that it takes at least to lead: as many as founding takes, until an entry after the
-    /// genesis shows that somebody has led, less those who forgot that they are voters.
+    /// Returns the minimum number of votes for the first leader: `min_voters`, less the voters that
+    /// lost their state. Returns 0 once the lineage has had a leader.
     pub(super) fn founders_needed(&self) -> usize {
         if !self.has_only_genesis() || mutant!("founded-by-few") {
             return 0;
@@ -53,15 +51,15 @@ impl Core {
         voters.min(self.config.min_voters as usize)
     }
 
-    /// Voters of the genesis that are known to belong to such a lineage, or to be another member
-    /// that belongs to none.
+    /// Counts the voters known to have left for a lineage that matches the predicate. A new
+    /// incarnation without a lineage is matched as [`Lineage::NONE`].
     fn lost_to(&self, lineage: impl Fn(&Lineage) -> bool) -> usize {
         let voters = self.log.membership().voters().iter();
         let lost = voters.filter(|voter| {
             let Some(known) = self.foreign.get(&voter.peer) else {
                 return false;
             };
-            // It may have become another member on its way there, unheard.
+            // The voter may have changed its incarnation unnoticed.
             let is_later = known.member.incarnation > voter.incarnation
                 && !mutant!("founder-waits-for-the-gone");
             (is_later || known.member == **voter) && lineage(&known.lineage)
@@ -73,8 +71,8 @@ impl Core {
         self.log.last_index() == LogIndex(1) && self.commit.is_zero()
     }
 
-    /// Whether enough of those whom the genesis names have refused it for good, or have forgotten it:
-    /// then nobody can ever rely on this lineage, and the member is free again.
+    /// Abandons the lineage if so many voters have refused or forgotten its genesis that it can
+    /// never elect a leader.
     pub(super) fn abandon_if_blocked(&mut self, out: &mut Outputs) {
         let membership = self.log.membership();
         if !self.has_only_genesis()
@@ -89,8 +87,8 @@ impl Core {
         }
     }
 
-    /// A crash while founding may leave the vote in the store and not the genesis. Nobody else has
-    /// it then: it is offered once it is stored.
+    /// Abandons the lineage if a crash during bootstrap persisted the vote but not the genesis. No
+    /// peer has that genesis, because it is sent only after it is persisted.
     pub(super) fn forget_lost_genesis(&mut self, out: &mut Outputs) {
         let hard = self.storing.hard();
         let founded = !hard.lineage.is_none() && hard.vote == Some(hard.member);
@@ -99,7 +97,7 @@ impl Core {
         }
     }
 
-    /// Belongs to no lineage again, as another member.
+    /// Leaves the lineage and becomes a fresh member with a new incarnation.
     pub(super) fn forget_lineage(&mut self, out: &mut Outputs) {
         self.leave_lineage(out);
         self.role = Role::Fresh(Box::new(Fresh::new(self.now)));

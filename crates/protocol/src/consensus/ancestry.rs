@@ -41,7 +41,7 @@ impl Branch {
         }
     }
 
-    /// The entries that two branches of one lineage certainly have in common.
+    /// Returns the entries that two branches of one lineage certainly have in common.
     pub(super) fn common(&self, other: &Self) -> Prefix {
         if self.last.term == other.last.term {
             // Both are prefixes of the log of that term's leader.
@@ -58,10 +58,10 @@ impl Branch {
     }
 }
 
-/// Where a lineage comes from. Fixed when the lineage begins, and empty for a founded one.
+/// The ancestors of a lineage. Fixed when the lineage begins, and empty for a bootstrapped one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ancestry {
-    /// The founded lineage at the start of the chain.
+    /// The bootstrapped lineage at the start of the chain.
     pub root: Lineage,
     /// The time of the latest restore from a backup in the chain, or 0.
     pub generation: u64,
@@ -70,7 +70,7 @@ pub struct Ancestry {
 }
 
 impl Ancestry {
-    /// The founded lineage that `own`, which has this ancestry, goes back to.
+    /// Returns the root of `own`, the lineage that has this ancestry.
     pub(super) fn root_of(&self, own: Lineage) -> Lineage {
         if self.root.is_none() { own } else { self.root }
     }
@@ -81,7 +81,8 @@ impl Ancestry {
             .find(|branch| branch.lineage == ancestor)
     }
 
-    /// The ancestry of a lineage that continues from `tip`, whose lineage has this ancestry.
+    /// Returns the ancestry of a lineage that continues from `tip`, whose lineage has this
+    /// ancestry.
     pub(super) fn continued_from(&self, tip: Branch) -> Self {
         let inherited = self.branches.iter().map(|branch| {
             if branch.last.index <= tip.last.index {
@@ -107,7 +108,7 @@ impl Ancestry {
         }
     }
 
-    /// The branches of the nearest ancestor that two lineages have in common.
+    /// Returns the branches of the nearest ancestor that two lineages have in common.
     pub(super) fn meet(&self, other: &Self) -> Option<(Branch, Branch)> {
         let mut own = self.branches.iter();
         own.find_map(|own| Some((*own, *other.branch_of(own.lineage)?)))

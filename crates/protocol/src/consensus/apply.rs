@@ -1,5 +1,4 @@
-//! From committed to applied: handing entries out, in order, each once, as many as the driver
-//! can take.
+//! Emits committed entries to the driver: in order, exactly once, and with backpressure.
 
 use super::{
     core::{Core, Role},
@@ -11,11 +10,11 @@ use super::{
     mutants::mutant,
 };
 
-/// Entries handed out with one output at most.
+/// Maximum number of cached entries in one `Output::Apply`.
 const APPLY_ENTRIES: usize = 1_024;
 
 impl Core {
-    /// Commands known committed.
+    /// Returns the number of commands known to be committed.
     pub(super) fn committed_commands(&self) -> Index {
         self.log
             .mark(self.commit)
@@ -36,8 +35,8 @@ impl Core {
         self.step_down_when_removed(out);
     }
 
-    /// Hands out what is committed, then what waited for it.
-    pub(super) fn hand_out(&mut self, out: &mut Outputs) {
+    /// Emits committed entries, then completes the proposals and reads that waited for them.
+    pub(super) fn emit_committed(&mut self, out: &mut Outputs) {
         if matches!(self.role, Role::Fresh(_) | Role::Stopped) {
             return;
         }
@@ -95,7 +94,7 @@ impl Core {
         }
         let (log, config) = (&self.log, &self.config);
         if !self.fetches.ask(from, Purpose::Apply, log, config, out) {
-            self.fetches.again_at = Some(self.now + self.patience());
+            self.fetches.again_at = Some(self.now + self.retry_interval());
         }
     }
 
@@ -125,7 +124,7 @@ impl Core {
             .iter()
             .zip(from.0..)
             .all(|(entry, index)| entry.index.0 == index && entry.index <= self.log.last_index());
-        // What makes no sense is no answer: whoever needs one asks again, after a while.
+        // Treat an invalid or stale response as empty. The requesters retry later.
         let entries = if gapless && current { entries } else { &[] };
         for purpose in wanted {
             match purpose {
@@ -138,11 +137,10 @@ impl Core {
         }
     }
 
-    /// Hands out entries that had to be read back. Their numbering is counted on from the last
-    /// entry handed out.
+    /// Emits entries read from the store, numbering their commands on from the last emitted entry.
     fn apply_fetched(&mut self, entries: &[Entry], out: &mut Outputs) {
         let Some(first) = entries.first() else {
-            self.fetches.again_at = Some(self.now + self.patience());
+            self.fetches.again_at = Some(self.now + self.retry_interval());
             return;
         };
         if first.index != self.emitted.next() {

@@ -1,22 +1,21 @@
-//! [`Authority`]: which messages mean something only where their sender may write.
+//! [`Authority`]: which messages require write permission.
 //!
-//! A group can let members in that may only read. The core treats all members alike, so whoever hands
-//! it a message has to hold back what such a member may not say: what puts commands into the log, and
-//! what could make it a voter or leader, which would let it do that.
+//! A group can admit read-only members. The core treats all members alike, so the driver must drop
+//! their messages if these would append commands or could make the sender a voter or leader.
 
 use super::{
     membership::Preference,
     message::{Body, Message},
 };
 
-/// What a message asks of its sender.
+/// The permission that the sender of a message needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authority {
-    /// To be a member.
+    /// Any member may send the message.
     Member,
-    /// To be one that may write. Others say it in good faith, and are not listened to.
+    /// Requires write permission. A correct read-only member may send the message, but is ignored.
     Writer,
-    /// To be one that may write. No correct member that may only read says it.
+    /// Requires write permission. A correct read-only member never sends the message.
     OnlyWriter,
 }
 
@@ -31,7 +30,7 @@ impl Message {
         }
     }
 
-    /// What has to be known of the sender before the message is handed to a core.
+    /// Returns the permission that the driver must check before passing this message to the core.
     pub fn authority(&self) -> Authority {
         let reads_only = |preference: &Preference| *preference == Preference::Observer;
         match &self.body {
@@ -45,12 +44,12 @@ impl Message {
             | Body::Vote { .. }
             | Body::TimeoutNow
             | Body::Removed => Authority::OnlyWriter,
-            // What it is going to be allowed may not be known here yet.
+            // The sender may have gained a permission that this node has not learned of yet.
             Body::Hello(hello) if !reads_only(&hello.preference) => Authority::Writer,
             Body::Hello(hello) if hello.leader == Some(self.from) => Authority::OnlyWriter,
             Body::Join { preference, .. } if !reads_only(preference) => Authority::Writer,
             Body::Leave { member } if *member != self.from => Authority::Writer,
-            // Whoever may write hands the same commands over. Others only ask how far they are.
+            // Writers resubmit the same commands, so readers may only query the progress.
             Body::Resubmit(resubmit) if !resubmit.commands.is_empty() => Authority::Writer,
             Body::Foreign { .. }
             | Body::Farewell { .. }

@@ -1,8 +1,8 @@
-//! Changes of membership, by the leader, through the log, one voter at a time.
+//! Membership changes, which the leader makes through the log, one voter at a time.
 //!
-//! A change is proposed only when the one before is committed and the leader has committed an
-//! entry of its own term (Ongaro's correction to single-server changes), and a voter is taken
-//! out only while a majority of the voters in force is heard, and one of those that stay.
+//! A change is proposed only after the previous one is committed and the leader has committed an
+//! entry of its own term (Ongaro's correction to single-server changes). A voter is removed only
+//! while majorities of both the current and the remaining voters respond.
 
 use super::{
     config::limits,
@@ -19,11 +19,11 @@ use super::{
     survey::fate_in,
 };
 
-/// A learner at most this many entries behind is taken for caught up.
+/// Maximum lag, in entries, at which a learner counts as caught up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
 impl Leader {
-    /// The next membership, if anything is to change and may.
+    /// Returns the next membership, if a change is both needed and allowed.
     fn next_membership(&self, cx: &Cx<'_>) -> Option<Membership> {
         let pending = cx.log.membership_index() > cx.commit;
         if pending && !mutant!("two-changes-at-once") {
@@ -52,8 +52,8 @@ impl Leader {
             })
     }
 
-    /// Lets in those who ask. A new incarnation of a member takes the place of the old one,
-    /// which is one voter less: only one of those at a time.
+    /// Admits pending joins. A new incarnation replaces the old one, which may remove a voter, so
+    /// at most one such join is admitted per change.
     fn with_joins(&self, cx: &Cx<'_>) -> Option<Membership> {
         let now = cx.log.membership();
         let mut next = now.clone();
@@ -62,7 +62,7 @@ impl Leader {
                 Preference::Observer => Standing::Observer,
                 _ => Standing::Learner,
             };
-            // An observer that is to vote has its place already.
+            // An observer that asks to vote is already listed with the same incarnation.
             let newest = next.members().all(|(old, _)| {
                 old.peer != member.peer || old.incarnation < member.incarnation || old == member
             });
@@ -86,9 +86,9 @@ impl Leader {
         (!counted || self.could_commit(&next, cx)).then_some(next)
     }
 
-    /// Whether a membership with a voter less could be committed, and leaves enough to go on: a
-    /// majority is heard now, and one of those who stay, not long ago. One that falls silent may
-    /// be gone for good; the change would stand in the way of whoever else could lead.
+    /// Returns whether majorities of both the current voters and those of `next` have responded
+    /// recently. A silent voter may never return, and an uncommittable change would then block
+    /// elections.
     fn could_commit(&self, next: &Membership, cx: &Cx<'_>) -> bool {
         let recently = cx.config.answers_within();
         let heard = |voter: &Member| {
@@ -98,9 +98,8 @@ impl Leader {
         !next.voters().is_empty() && self.hears_quorum(cx) && next.is_quorum(heard)
     }
 
-    /// Puts a learner that has caught up in the place of a voter that has been silent for too long.
-    /// One change: a voter more first, or a voter less, and the next one to die would take the group
-    /// with it.
+    /// Replaces a dead voter with a caught-up learner. This is a single change, because between a
+    /// separate addition and removal one more failure could cost the majority.
     fn with_replacement(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
         let limit = cx.config.death_timeout();
         let dead = |voter: &&Member| {
@@ -112,7 +111,7 @@ impl Leader {
         self.could_commit(&next, cx).then_some(next)
     }
 
-    /// Takes out a member that has been silent for too long, where somebody gains by it.
+    /// Removes a dead member, unless keeping its vote is better for availability.
     fn without_dead(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
         let limit = cx.config.death_timeout();
         let silent = |progress: &Progress| cx.now.since(progress.heard) > limit;
@@ -124,9 +123,9 @@ impl Leader {
             .collect();
         let voters = now.voters();
         let dead_voters = dead.iter().filter(|member| voters.contains(member)).count();
-        // One voter of an odd number less asks for as many votes as before. The silent one may be
-        // back any time, and counts at once if it was never taken out; otherwise it has to catch
-        // up first, and the next one to die takes the group with it.
+        // Removing one of an odd number of voters does not shrink the quorum. A voter that was kept
+        // counts as soon as it returns. A removed one must catch up first, and another failure in
+        // that time could cost the majority.
         let gains = voters.len().is_multiple_of(2) || dead_voters > 1;
         // An in-memory voter that has ended never comes back.
         let volatile = &cx.storing.hard().history.volatile;
@@ -144,7 +143,7 @@ impl Leader {
         now.voters().len() >= cx.config.max_voters as usize
     }
 
-    /// A learner that could be a voter.
+    /// Returns a learner that is ready for promotion.
     pub(super) fn caught_up(&self, now: &Membership, cx: &Cx<'_>) -> Option<Member> {
         let last = cx.log.last_index();
         let caught_up = |member: &&Member| {
@@ -164,7 +163,8 @@ impl Leader {
             return None;
         }
         let learner = self.caught_up(now, cx)?;
-        // Who does not answer since the learner came may be the one whose place it is to take.
+        // Wait if a voter has been silent since the learner joined: the learner may have to replace
+        // it.
         let first = self.peers.get(&learner)?.first_round;
         let answers = |voter: &Member| {
             let progress = self.peers.get(voter);
@@ -176,7 +176,7 @@ impl Leader {
         Some(now.with(learner, Some(Standing::Voter)))
     }
 
-    /// Tells the target of a hand-over to stand, once it has everything.
+    /// Tells the target of a leadership transfer to campaign, once its log has caught up.
     pub(super) fn hand_over(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
         let Some(transfer) = &mut self.transfer else {
             return;
@@ -186,7 +186,7 @@ impl Leader {
             .peers
             .get(&transfer.to)
             .is_some_and(|p| p.matched == last);
-        // A message that waits for the store could leave after the log has grown.
+        // A message held back for the store could be sent after the log has grown.
         if !transfer.told
             && cx.storing.hard_stored()
             && (ready || mutant!("transfer-without-catch-up"))
@@ -196,7 +196,7 @@ impl Leader {
         }
     }
 
-    /// The voter that could take over soonest.
+    /// Returns the voter that could take over soonest.
     fn successor(&self, cx: &Cx<'_>) -> Option<Member> {
         let alive =
             |progress: &&Progress| cx.now.since(progress.heard) < cx.config.election_timeout;
@@ -209,7 +209,7 @@ impl Leader {
     }
 }
 
-/// Whether `member` is what it wants to be, or on the way there.
+/// Returns whether `member` already has the standing that it asks for, or is a learner.
 fn has_place(membership: &Membership, member: &Member, preference: Preference) -> bool {
     match membership.standing(member) {
         None => false,
@@ -248,7 +248,7 @@ impl Core {
             .values()
             .any(|progress| progress.first_round > leader.round)
         {
-            // Who is new becomes a voter once all voters have answered this.
+            // A new learner is promoted only after all voters have answered this round.
             leader.heartbeat(false, &mut cx, out);
         }
         self.announce_membership(out);
@@ -268,8 +268,8 @@ impl Core {
         out: &mut Outputs,
     ) {
         if self.is_taken(&member) {
-            // Awake, the leader soon knows whether the other one still answers. Who is not let in asks
-            // again.
+            // Resume heartbeats to learn whether the other incarnation still responds. The joiner
+            // will retry.
             self.wake();
         } else if let Role::Leader(leader) = &mut self.role {
             let known = leader.joins.iter().any(|(other, _)| *other == member)
@@ -288,7 +288,7 @@ impl Core {
 
     pub(super) fn on_leave_request(&mut self, from: Member, member: Member, out: &mut Outputs) {
         if member.peer == self.me().peer {
-            // Passed on late: what this node was before has left already.
+            // A delayed request from an earlier incarnation of this node, which has already left.
             return;
         }
         if let Role::Leader(leader) = &mut self.role {
@@ -311,7 +311,7 @@ impl Core {
         }
     }
 
-    /// As leader: tells those who asked to leave that they have.
+    /// As leader: notifies leaving members once their removal is committed.
     pub(super) fn release_leavers(&mut self, out: &mut Outputs) {
         let Some((leader, cx)) = self.leading() else {
             return;
@@ -341,7 +341,7 @@ impl Core {
         }
     }
 
-    /// This member has been an observer, and is to vote.
+    /// Changes an observer's preference so that it can become a voter.
     pub(super) fn take_part(&mut self, preference: Preference) {
         if !self.is_observer() || preference == Preference::Observer {
             return;
@@ -349,13 +349,13 @@ impl Core {
         self.config.preference = preference;
         self.ask_at = self.now;
         if let Role::Fresh(fresh) = &mut self.role {
-            // Others count on it for founding from now on.
+            // Peers can now count this member when they bootstrap.
             fresh.say_hello_at(self.now);
         }
     }
 
-    /// Whether the log has this member as an observer, which it does not want to be, and there is
-    /// somebody to tell.
+    /// Returns whether this member wants to vote, is still logged as an observer, and has a leader
+    /// to ask.
     pub(super) fn could_ask_to_vote(&self) -> bool {
         !self.is_observer()
             && !self.is_leaving()
@@ -364,7 +364,7 @@ impl Core {
             && self.log.membership().standing(&self.me()) == Some(Standing::Observer)
     }
 
-    /// Asks for a place among those who vote until it is granted.
+    /// Periodically asks the leader to end this member's observer standing.
     pub(super) fn ask_to_vote(&mut self, out: &mut Outputs) {
         let Some(leader) = self.following.leader else {
             return;
@@ -383,14 +383,14 @@ impl Core {
             return;
         }
         if self.now >= self.ask_at && !matches!(self.role, Role::Leader(_) | Role::Retired(_)) {
-            self.ask_at = self.now + self.patience();
+            self.ask_at = self.now + self.retry_interval();
             let (member, preference) = (self.me(), self.config.preference);
             out.push(Output::Event(Event::Removed));
             self.send(from, Body::Join { member, preference }, out);
         }
     }
 
-    /// Whether the committed membership, as this leader knows it, lacks `member`.
+    /// Returns whether the committed membership, as this leader knows it, lacks `member`.
     pub(super) fn surely_no_member(&self, member: &Member) -> bool {
         match &self.role {
             Role::Leader(leader) => {

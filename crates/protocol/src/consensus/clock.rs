@@ -1,18 +1,18 @@
-//! The committed time: what a leader stamps commands with.
+//! The committed time: the timestamp that a leader puts on commands.
 //!
-//! It follows the leader's wall clock, and never goes back. Where a new leader's clock is behind what was
-//! committed, the time does not stand still until the clock has caught up, but goes on a little more
-//! slowly: between two commands of one leader, about as much time passes as has really passed.
+//! The time follows the leader's wall clock and never decreases. If a new leader's clock is behind
+//! the committed time, the time advances slightly slower until the clock catches up. The interval
+//! between two commands of one leader therefore stays close to real time.
 
 use {
     super::core::{Core, Role},
     mosaik_primitives::time::{Instant, UnixMillis},
 };
 
-/// A leader's time that is ahead of its clock loses one of so many seconds.
+/// While ahead of the wall clock, the leader's time loses one second in this many.
 const SLOWDOWN: u64 = 8;
 
-/// A time, and when it was.
+/// A wall-clock time and the monotonic instant at which it was taken.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Clock {
     at: Instant,
@@ -30,13 +30,13 @@ impl Clock {
 }
 
 impl Core {
-    /// What commands are stamped with now, if this member leads.
+    /// Returns the timestamp for commands appended now.
     pub(super) fn time(&self) -> UnixMillis {
         let time = self.clock.after(self.clock.passed(self.now));
         time.max(self.log.end().time)
     }
 
-    /// The wall clock shows this now.
+    /// Records a reading of the wall clock.
     pub(super) fn set_clock(&mut self, wall: UnixMillis) {
         let passed = self.clock.passed(self.now);
         let time = match self.role {
@@ -46,7 +46,7 @@ impl Core {
         self.clock = Clock { at: self.now, time };
     }
 
-    /// Goes on from the time of the log, as a new leader.
+    /// As a new leader: advances the clock to at least the log's latest timestamp.
     pub(super) fn take_over_time(&mut self) {
         self.clock = Clock {
             at: self.now,

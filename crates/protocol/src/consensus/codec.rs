@@ -1,4 +1,4 @@
-//! The bytes of a [`Message`]. Version 2; bounded when read; payloads are not copied.
+//! The wire format of [`Message`], version 2. Decoding enforces limits and copies no payloads.
 
 use {
     super::{
@@ -17,7 +17,7 @@ use {
     bytes::{BufMut, Bytes, BytesMut},
 };
 
-/// Version of messages written, and the only one read.
+/// The only message format version that is written and read.
 pub const MESSAGE_VERSION: u8 = 2;
 
 mod tag {
@@ -56,7 +56,7 @@ mod tag {
 }
 
 impl Message {
-    /// The bytes of this message.
+    /// Encodes this message.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(192);
         buf.put_u8(MESSAGE_VERSION);

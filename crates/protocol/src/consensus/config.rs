@@ -1,4 +1,4 @@
-//! What a member is told at its start, and the limits nobody can pass.
+//! A member's configuration and the protocol's fixed limits.
 
 use {
     super::{
@@ -29,17 +29,17 @@ pub mod limits {
     pub const APPEND_ENTRIES: usize = 1_024;
     /// Bytes of one encoded message.
     pub const MESSAGE_BYTES: usize = 48 << 20;
-    /// Origins the window of applied operations remembers.
+    /// Origins tracked by the deduplication window.
     pub const WINDOW_ORIGINS: usize = 1_024;
-    /// Runs of applied operations remembered for each origin. A run grows while its operations are
-    /// neighbours both in their origin's numbering and in the log, so one lonely writer needs one.
+    /// Runs of applied operations kept per origin. A run covers operations that are consecutive
+    /// both in sequence number and in the log, so a sole writer needs only one.
     pub const WINDOW_RUNS: usize = 32;
-    /// Bytes of entries in a leader's log that are not committed, from which on it takes no more
-    /// commands; the last entry taken may exceed this, so one is always taken.
+    /// Uncommitted bytes at which a leader stops accepting commands. The last accepted entry may
+    /// exceed the limit, so a single entry always fits.
     pub const BACKLOG_BYTES: usize = 64 << 20;
-    /// Messages that wait for the store at one time. More are dropped as if the network had.
+    /// Messages held back until a write is persisted. Further messages are dropped.
     pub const HELD_MESSAGES: usize = 4_096;
-    /// Fresh members a fresh member keeps track of.
+    /// Peers without a lineage that a member tracks during bootstrap.
     pub const FRESH_MEMBERS: usize = 1_024;
     /// Strong reads that wait at one time, all callers together.
     pub const PENDING_READS: usize = 65_536;
@@ -47,87 +47,87 @@ pub mod limits {
     pub const PENDING_PROPOSALS: usize = 65_536;
 }
 
-/// What to do when this lineage has to give way to another one of the same group.
+/// What to do when this lineage loses a merge with another lineage of the same group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum MergePolicy {
-    /// Give way, and propose to the other side, once, what was committed here.
+    /// Join the winner and resubmit this lineage's committed commands, each once.
     #[default]
     Resubmit,
-    /// Give way and forget what was committed here.
+    /// Join the winner and discard this lineage's commands.
     Discard,
-    /// Never give way. The two lineages stay apart.
+    /// Never yield. The two lineages stay separate.
     Refuse,
 }
 
 /// Configuration of one member of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The group. Members of other groups are not talked to.
+    /// The group's id. Members of other groups are ignored.
     pub group: GroupKeyId,
     /// This node.
     pub peer: PeerKey,
-    /// Incarnation to take when the store knows none. Must be higher than any that this node
-    /// ever had without a store that remembers it; the wall clock at the start will do.
+    /// The incarnation to use if the store has none. Must exceed every earlier incarnation of this
+    /// node; the wall-clock time at startup is sufficient.
     pub incarnation: u64,
-    /// What this member wants to be.
+    /// The role that this member asks for.
     pub preference: Preference,
     /// This process, if the member keeps its state in memory. `None` for a durable member.
     pub process: Option<ProcessId>,
     /// Seed of this member's randomness: jitter of timers and the lineage of a genesis. Two
     /// members should not share one.
     pub seed: u64,
-    /// Time between heartbeats. 500 ms.
+    /// Time between heartbeats. Default: 500 ms.
     pub heartbeat_interval: Duration,
-    /// Added to a heartbeat's due time, at random, up to this much. 150 ms.
+    /// Maximum random delay added to each heartbeat. Default: 150 ms.
     pub heartbeat_jitter: Duration,
-    /// A voter silent for this many heartbeats is taken for dead: whoever stands by replaces it,
-    /// and it is taken out where fewer votes are enough then. 10.
+    /// Missed heartbeats after which a voter is considered dead. A learner then replaces it, or it
+    /// is removed if that shrinks the quorum. Default: 10.
     pub max_missed_heartbeats: u32,
-    /// Silence of a leader after which a follower may stand for election. 2 s.
+    /// Time without hearing the leader after which a follower may campaign. Default: 2 s.
     pub election_timeout: Duration,
-    /// Added to the election timeout, at random, up to this much. 500 ms.
+    /// Maximum random delay added to the election timeout. Default: 500 ms.
     pub election_timeout_jitter: Duration,
-    /// How long fresh members wait for others before they found. 3 s.
+    /// How long fresh members wait for peers before bootstrapping a group. Default: 3 s.
     pub bootstrap_delay: Duration,
-    /// How long all discovered members must have been connected to found earlier. 200 ms.
+    /// How long all discovered members must be connected for an early bootstrap. Default: 200 ms.
     pub settle_delay: Duration,
-    /// After this long without an outcome a proposal ends as unknown. 2 s.
+    /// How long a proposal may wait for its outcome. Default: 2 s.
     pub forward_timeout: Duration,
-    /// After this long without an answer a strong read fails. 2 s.
+    /// How long a strong read may wait before it fails. Default: 2 s.
     pub query_timeout: Duration,
-    /// Voters a genesis names at least, and that have to take it before anybody leads; part of the
-    /// group's identity. 1.
+    /// Minimum number of voters that must accept a genesis before the group has a leader. Part of
+    /// the group's identity. Default: 1.
     pub min_voters: u32,
-    /// Voters there are at most; further members stand by. Part of the group's identity. 5.
+    /// Maximum number of voters; further members stay learners. Part of the group's identity.
+    /// Default: 5.
     pub max_voters: u32,
-    /// What to do when another lineage of the group wins. Resubmit.
+    /// What to do when another lineage of the group wins a merge. Default: resubmit.
     pub merge: MergePolicy,
-    /// Whether commands that still wait for a leader fail when the state is replaced by a merge,
-    /// because they may refer to the old state. No.
+    /// Whether pending proposals fail when a merge replaces the state that they may refer to.
+    /// Default: `false`.
     pub merge_fails_proposals: bool,
-    /// Whether an idle group goes silent and leans on the driver to tell when a link is lost.
+    /// Whether an idle group stops heartbeats and relies on the driver to report lost links.
     pub quiesce: bool,
-    /// Bytes of commands the core puts into one entry at most, unless one proposal alone is
-    /// larger. 256 KiB.
+    /// Maximum command bytes per entry, unless a single proposal is larger. Default: 256 KiB.
     pub batch_bytes: usize,
-    /// Bytes of commands in one proposal at most. 16 MiB.
+    /// Maximum command bytes per proposal. Default: 16 MiB.
     pub proposal_bytes: usize,
-    /// Bytes of entries in one append message at most, unless one entry alone is larger. 1 MiB.
+    /// Maximum entry bytes per append message, unless a single entry is larger. Default: 1 MiB.
     pub append_bytes: usize,
-    /// Unacknowledged bytes on the way to one member. 8 MiB.
+    /// Limit on unacknowledged bytes in flight to one member. Default: 8 MiB.
     pub inflight_bytes: usize,
-    /// Unacknowledged append messages on the way to one member. 64.
+    /// Limit on unacknowledged append messages in flight to one member. Default: 64.
     pub inflight_appends: usize,
-    /// Bytes of proposals waiting at this member, not yet in the log. 64 MiB.
+    /// Maximum total size of this member's pending proposals. Default: 64 MiB.
     pub pending_bytes: usize,
-    /// Bytes of stored and applied entries kept in memory for members that lag a little. 1 MiB.
+    /// Bytes of stored and applied entries cached for slightly lagging members. Default: 1 MiB.
     pub cache_bytes: usize,
-    /// Bytes of committed entries handed out to be applied and not yet reported applied. 16 MiB.
+    /// Limit on bytes emitted to the driver and not yet reported as applied. Default: 16 MiB.
     pub apply_bytes: usize,
 }
 
 impl Config {
-    /// The defaults, for `peer` in `group`, taking `incarnation` and `seed`.
+    /// Creates the default configuration for `peer` in `group`.
     pub const fn new(group: GroupKeyId, peer: PeerKey, incarnation: u64, seed: u64) -> Self {
         Self {
             group,
@@ -161,24 +161,23 @@ impl Config {
         }
     }
 
-    /// Silence after which a member is taken for dead.
+    /// Returns how long a member may be silent before it is considered dead.
     pub fn death_timeout(&self) -> Duration {
         self.heartbeat_interval
             .saturating_mul(self.max_missed_heartbeats)
     }
 
-    /// Silence after which a member that is there and reachable would have been heard: it answers
-    /// every heartbeat.
+    /// Returns the longest expected gap between the heartbeat responses of a reachable member.
     pub(super) fn answers_within(&self) -> Duration {
         self.heartbeat_interval + self.heartbeat_jitter + self.election_timeout / 4
     }
 
-    /// How long a member is without a majority before it reports a stall.
+    /// Returns how long a member is without a majority before it reports a stall.
     pub(super) fn stall_timeout(&self) -> Duration {
         self.election_timeout + self.heartbeat_interval * 2
     }
 
-    /// What is wrong with this configuration, if anything is.
+    /// Checks that the settings are consistent and within [`limits`].
     pub fn validate(&self) -> Result<(), ConfigError> {
         let check = |holds, what| {
             if holds {
@@ -228,7 +227,7 @@ impl Config {
     }
 }
 
-/// A configuration that makes no sense, and why.
+/// The reason why a configuration is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(pub &'static str);

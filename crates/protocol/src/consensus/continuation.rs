@@ -40,7 +40,7 @@ pub(super) struct Gathering {
 }
 
 impl Core {
-    /// Whether the membership gives this node no vote and no prospect of one.
+    /// Returns whether the membership gives this node no vote and no prospect of one.
     pub(super) fn is_outsider(&self, peer: PeerKey) -> bool {
         let mut members = self.log.membership().members();
         members.all(|(member, standing)| member.peer != peer || standing == Standing::Observer)
@@ -129,13 +129,13 @@ impl Core {
                 self.forget_lineage(out);
             }
         } else if recovering {
-            self.go_on_alone(false, out);
+            self.continue_alone(false, out);
         } else if let Some(grounds) = grounds.filter(|grounds| self.is_due(*grounds)) {
             let peers = self
                 .in_reach()
                 .filter(|report| report.lineage.is_none() || report.lineage == self.lineage());
             let peers = peers.map(|report| report.member.peer).collect();
-            self.go_on_alone(
+            self.continue_alone(
                 grounds == Grounds::TieBreaker || self.holds_final_log(),
                 out,
             );
@@ -144,7 +144,7 @@ impl Core {
         }
     }
 
-    /// Whether the only voter has said farewell, with exactly this member's log.
+    /// Returns whether the sole voter announced its exit with a log that equals this member's.
     fn holds_final_log(&self) -> bool {
         let last = self.log.last();
         // Before the branch point, the membership is still that of the parent lineage.
@@ -165,7 +165,7 @@ impl Core {
         let waited = self.leaderless_for();
         // A peer that is still connecting may hold a better copy, or may have continued already.
         let heard_all = self.has_heard_everyone();
-        let looked_around = waited >= self.look_around();
+        let looked_around = waited >= self.peer_wait();
         match grounds {
             Grounds::TieBreaker => {
                 let partner = self.storing.hard().history.outvotes;
@@ -183,7 +183,7 @@ impl Core {
         }
     }
 
-    /// Whether this is the one writer, of those in reach, that begins the new lineage.
+    /// Returns whether this is the one writer, of those in reach, that begins the new lineage.
     fn has_best_log(&self) -> bool {
         let restored = self.storing.hard().history.restored_at != 0;
         let own = (

@@ -21,13 +21,13 @@ use {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Copying {
     source: Member,
-    /// The own log equals the source's up to here.
+    /// The last entry known to match the source's log.
     matched: Position,
     ask_at: Instant,
 }
 
 impl Core {
-    /// The trusted peer with the most up-to-date log, if that is ahead of this member's.
+    /// Returns the trusted peer with the most up-to-date log, if that is ahead of this member's.
     pub(super) fn better_copy(&self) -> Option<Member> {
         // Catching up would undo the restore.
         if self.storing.hard().history.restored_at != 0 && !mutant!("restore-catches-up") {
@@ -141,13 +141,13 @@ impl Core {
         );
     }
 
-    /// The copy in progress, if `from` is its source and still has the better log.
+    /// Returns the copy in progress, if `from` is its source and still has the better log.
     fn copying_from(&self, from: Member) -> Option<Copying> {
         let copying = self.leaderless.as_ref()?.copying?;
         (copying.source == from && self.better_copy() == Some(from)).then_some(copying)
     }
 
-    /// A log never holds an entry of a later term than its member's.
+    /// Raises the current term to at least `term`, because no log entry may have a later term.
     fn reach_term(&mut self, term: Term, out: &mut Outputs) {
         self.become_follower(term.max(self.storing.hard().term), None, out);
     }
@@ -166,7 +166,7 @@ impl Core {
             return;
         };
         if !entries.is_sorted_by_key(|entry| entry.term) {
-            return violation(from.peer, "sent entries whose terms make no sense", out);
+            return violation(from.peer, "sent entries with invalid terms", out);
         }
         self.reach_term(matched.term, out);
         if let Err(what) = self.take_entries(entries, out) {

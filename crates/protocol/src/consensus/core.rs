@@ -1,4 +1,4 @@
-//! The member: its parts, its entry point, and its clockwork.
+//! [`Core`]: a member's state, input dispatch and timers.
 
 use {
     super::{
@@ -13,7 +13,7 @@ use {
         input::{Event, Input, NotDone, Outcome, Output, Outputs},
         leader::{Cx, Leader},
         leaderless::{Leaderless, Stall},
-        lives::settle_in,
+        lives::record_location,
         log::{Log, Mark},
         membership::Preference,
         merge::Foreign,
@@ -36,7 +36,7 @@ use {
     std::collections::{BTreeMap, BTreeSet, VecDeque},
 };
 
-/// What a member does at the moment.
+/// A member's current role, with the state specific to that role.
 #[derive(Debug)]
 pub(super) enum Role {
     /// Belongs to no lineage.
@@ -44,13 +44,13 @@ pub(super) enum Role {
     Follower,
     Candidate(Candidate),
     Leader(Box<Leader>),
-    /// Its lineage gave way; it hands over what was committed there.
+    /// The lineage lost a merge, and the member is resubmitting its commands to the winner.
     Retired(Box<Retired>),
     /// Has left, or its store has failed.
     Stopped,
 }
 
-/// What the store holds of a member when it starts.
+/// The persisted state that a member starts from.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
     /// The latest hard state; `None` for a member that never ran.
@@ -60,9 +60,9 @@ pub struct Restored {
     /// The entries of the log, in order and without gaps, following the snapshot or overlapping
     /// it. Entries that cannot follow are left over from a crash and dropped.
     pub entries: Vec<Entry>,
-    /// Where the store is, as a number that a copy of it, or the same store put back from a copy,
-    /// does not have: elsewhere than where it was written, a store may hold less than its member
-    /// acknowledged. 0: nobody can tell, and it is taken for whole.
+    /// A fingerprint of the store's location, which changes when the store is copied or restored. A
+    /// copy may hold less than its member acknowledged. 0 means unknown, and the store is then
+    /// assumed to be complete.
     pub place: u64,
     /// Names the backup or restore that made the store; 0 for a store that was never copied that way.
     pub backup: u64,
@@ -80,15 +80,15 @@ pub struct Core {
     pub(super) clock: Clock,
     pub(super) storing: Storing,
     pub(super) log: Log,
-    /// Known committed up to here.
+    /// The last entry known to be committed.
     pub(super) commit: LogIndex,
-    /// Handed out up to here.
+    /// The last entry emitted to the driver.
     pub(super) emitted: LogIndex,
-    /// Commands handed out.
+    /// The number of commands emitted to the driver.
     pub(super) emitted_commands: Index,
-    /// Reported applied up to here.
+    /// The last entry that the driver has reported as applied.
     pub(super) applied: LogIndex,
-    /// What is handed out and not reported applied: the commands up to there, and its size.
+    /// Emitted entries that are not yet applied: index, cumulative command count and size.
     pub(super) unapplied: VecDeque<(LogIndex, Index, usize)>,
     pub(super) unapplied_bytes: usize,
     pub(super) role: Role,
@@ -104,12 +104,12 @@ pub struct Core {
     pub(super) snapshot: Option<Box<SnapshotMeta>>,
     /// The snapshot being fetched.
     pub(super) installing: Option<Box<SnapshotMeta>>,
-    /// Elections stood for in vain since a leader was heard.
-    pub(super) stood: u32,
+    /// Elections started since a leader was last heard. Drives the backoff.
+    pub(super) campaigns: u32,
     pub(super) stopping: Option<Stopping>,
-    /// When to ask again to be let in or out.
+    /// When to repeat a join or leave request.
     pub(super) ask_at: Instant,
-    /// Peers that the log knows in an earlier life, with their current incarnations.
+    /// The current incarnations of peers that the log lists with an older one.
     pub(super) later: BTreeMap<PeerKey, u64>,
     pub(super) survey: Survey,
     pub(super) leaderless: Option<Box<Leaderless>>,
@@ -121,7 +121,7 @@ pub struct Core {
     pub(super) refused: bool,
 }
 
-/// The hard state of one more start.
+/// Returns the stored or a new hard state, with its start counter incremented.
 fn start_again(config: &Config, found: Option<HardState>) -> Result<HardState, StartError> {
     let mut hard = found.unwrap_or(HardState {
         member: Member::new(config.peer, config.incarnation),
@@ -138,10 +138,10 @@ fn start_again(config: &Config, found: Option<HardState>) -> Result<HardState, S
 }
 
 impl Core {
-    /// A member that goes on from what its store holds, and its first outputs.
+    /// Creates a member from its persisted state and appends its first outputs to `out`.
     ///
-    /// Entries that cannot be decoded are refused: the store is damaged, and a member that went
-    /// on without them could vote itself a history.
+    /// Fails if an entry cannot be decoded, because voting with a damaged log could rewrite
+    /// committed history.
     pub fn new(
         config: Config,
         restored: Restored,
@@ -151,7 +151,7 @@ impl Core {
         config.validate()?;
         let mut rng = Prng::new(config.seed);
         let mut hard = start_again(&config, restored.hard_state)?;
-        let was = settle_in(
+        let was = record_location(
             &mut hard,
             (restored.place, restored.backup),
             &config,
@@ -198,7 +198,7 @@ impl Core {
             fetches: Fetches::default(),
             snapshot: snapshot.map(Box::new),
             installing: None,
-            stood: 0,
+            campaigns: 0,
             stopping: None,
             ask_at: now,
             later: BTreeMap::new(),
@@ -212,7 +212,7 @@ impl Core {
             log,
             config,
         };
-        // The number of starts is part of operation ids: stored before anything leaves.
+        // Operation ids include the start counter, so persist it before sending anything.
         core.storing.change();
         if wipe {
             core.storing.reset(core.log.base().at);
@@ -230,9 +230,9 @@ impl Core {
         Ok(core)
     }
 
-    /// Tells the member something. What it asks for is put at the end of `out`.
+    /// Handles one input and appends the resulting outputs to `out`.
     ///
-    /// `now` should never go back; it is taken as standing still when it does.
+    /// `now` should be monotonic. If it decreases, the previous value is used.
     pub fn handle(&mut self, now: Instant, input: Input, out: &mut Outputs) {
         self.discount_pause(now);
         self.now = self.now.max(now);
@@ -285,7 +285,7 @@ impl Core {
         }
     }
 
-    /// Does what is due by now.
+    /// Fires the timers that are due.
     fn tick(&mut self, out: &mut Outputs) {
         match &self.role {
             Role::Fresh(_) => self.fresh_tick(out),
@@ -306,10 +306,10 @@ impl Core {
         self.reads.expire(self.now, out);
     }
 
-    /// Carries on with whatever has become possible, and puts the step's writes.
+    /// Performs the work that this step has unblocked, then emits the step's writes.
     pub(super) fn settle(&mut self, out: &mut Outputs) {
         self.lead(out);
-        self.hand_out(out);
+        self.emit_committed(out);
         self.forward(out);
         self.acknowledge(out);
         self.stopping_tick(out);
@@ -325,7 +325,7 @@ impl Core {
         self.storing.flush(out);
     }
 
-    /// When [`Input::Tick`] is due; `None`: not before something else happens.
+    /// Returns when the next [`Input::Tick`] is due, or `None` if no timer is pending.
     pub fn next_deadline(&self) -> Option<Instant> {
         let role = match &self.role {
             Role::Fresh(fresh) => Some(fresh.deadline(self)),
@@ -354,7 +354,7 @@ impl Core {
         .min()
     }
 
-    /// This member.
+    /// Returns this member's identity.
     pub fn me(&self) -> Member {
         self.storing.hard().member
     }
@@ -363,7 +363,7 @@ impl Core {
         self.config.preference == Preference::Observer
     }
 
-    /// Whether the log in force says that this member is counted.
+    /// Returns whether the current membership lists this member as a voter.
     pub(super) fn is_voter(&self) -> bool {
         let me = self.me();
         let membership = self.log.membership();
@@ -375,7 +375,7 @@ impl Core {
         self.storing.send(to, body, out);
     }
 
-    /// The leader and what it works with, apart.
+    /// Borrows the leader state and its context separately, if this member leads.
     pub(super) fn leading(&mut self) -> Option<(&mut Leader, Cx<'_>)> {
         let Role::Leader(leader) = &mut self.role else {
             return None;
@@ -398,8 +398,8 @@ impl Core {
         self.now + self.config.heartbeat_interval + jitter
     }
 
-    /// Half a heartbeat: how long to wait for an answer before asking again.
-    pub(super) fn patience(&self) -> Duration {
+    /// Returns how long to wait for a response before repeating a request.
+    pub(super) fn retry_interval(&self) -> Duration {
         self.config.heartbeat_interval / 2
     }
 
@@ -411,7 +411,7 @@ impl Core {
     }
 }
 
-/// Reports what no correct member sends.
+/// Reports a protocol violation by `peer`.
 pub(super) fn violation(peer: PeerKey, what: &'static str, out: &mut Outputs) {
     out.push(Output::Event(Event::Violation { peer, what }));
 }
@@ -438,8 +438,8 @@ fn restore_log(
 ) -> Result<(Log, bool), StartError> {
     let mut log = snapshot.map_or_else(Log::default, Log::after);
     let cache = 1 << 20;
-    // A snapshot installed over a log that does not lead to it leaves that log to be dropped,
-    // an empty one too: the store would go on where that one ended.
+    // A log that does not lead up to the snapshot must be reset. That includes an empty log,
+    // because the store would otherwise append at its old end.
     let covered = log.last();
     let falls_short = entries
         .last()
@@ -465,15 +465,15 @@ fn restore_log(
         log.append(entry, &body);
         log.evict(index.min(commit), cache);
         if index <= commit {
-            // Nobody waits for what was committed before this start.
+            // No proposal waits for commands committed before this start.
             log.forget_operations(log.end().commands);
         }
     }
     Ok((log, diverges))
 }
 
-/// Where the stored log begins, when it leads from before the snapshot that `log` starts after to
-/// there. The first entry stands in for the one before it, whose term is not known any more.
+/// Returns the base of the stored log, if it reaches the snapshot without gaps. In a compacted log
+/// the first entry serves as the base, because its predecessor's term is no longer known.
 fn base_below(log: &Log, entries: &[Entry]) -> Result<Option<Mark>, StartError> {
     let end = log.base();
     let count = entries.partition_point(|entry| entry.index <= end.at.index);
@@ -513,7 +513,7 @@ fn base_below(log: &Log, entries: &[Entry]) -> Result<Option<Mark>, StartError> 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The configuration makes no sense.
+    /// The configuration is invalid.
     #[error("configuration: {0}")]
     Config(#[from] ConfigError),
     /// The store belongs to another node.
@@ -522,15 +522,15 @@ pub enum StartError {
     /// A stored entry cannot be read. The store is damaged; nothing was changed.
     #[error("stored entry {index}: {error}")]
     Entry {
-        /// Which one.
+        /// The index of the entry.
         index: LogIndex,
-        /// Why.
+        /// The decoding error.
         error: super::wire::WireError,
     },
-    /// The stored log does not go on at this entry. The store is damaged; nothing was changed.
+    /// An entry does not follow its predecessor. The store is damaged; nothing was changed.
     #[error("the stored log does not continue at entry {index}")]
     Gap {
-        /// Which one.
+        /// The index of the entry.
         index: LogIndex,
     },
 }

@@ -23,7 +23,7 @@ pub(super) struct Kinship {
     pub(super) generation: Ordering,
     /// Whether the other lineage continues this one.
     pub(super) descends: bool,
-    /// Whether it does so, and holds all that this one has committed.
+    /// Whether the other lineage continues this one with all of its committed entries.
     complete: bool,
     /// The part of this member's log that the other lineage certainly holds.
     pub(super) shared: Prefix,
@@ -32,7 +32,7 @@ pub(super) struct Kinship {
 }
 
 impl Core {
-    /// This member's log as a branch of its lineage.
+    /// Returns this member's log as a branch of its lineage.
     pub(super) fn tip(&self) -> Branch {
         Branch {
             lineage: self.lineage(),
@@ -99,7 +99,7 @@ impl Core {
     /// Without a leader: moves to a lineage that continues or supersedes this one. Returns whether
     /// there is one, in which case this member must not continue by itself.
     pub(super) fn follow_successor(&mut self, out: &mut Outputs) -> bool {
-        // Voters that can still elect do so, and the two leaders settle it.
+        // Voters that still have a quorum elect a leader, and the two leaders then merge.
         if self.is_voter() && !self.is_cut_off() {
             return false;
         }
@@ -135,16 +135,16 @@ impl Core {
         true
     }
 
-    /// Whether this member can move to a descendant with its state, and lose nothing by it.
+    /// Returns whether this member can move to a descendant with its state, and lose nothing by it.
     pub(super) fn can_follow(&self, hello: &Hello, kinship: &Kinship) -> bool {
         let is_led = hello
             .leader
             .is_some_and(|leader| leader.peer != self.me().peer);
-        // Commands are cut off only where a leader can send those again that were committed.
+        // Truncate commands only if a leader can resend the committed ones.
         let has_no_more = self.log.end().commands <= kinship.shared.commands
             || kinship.complete && is_led
             || mutant!("descendant-always-wins");
-        // A restore yields to a running group only, never to its leftovers.
+        // A restored member yields only to a lineage that has a leader.
         let is_restored = self.storing.hard().history.restored_at != 0;
         kinship.descends
             && has_no_more
@@ -199,7 +199,7 @@ impl Core {
         self.send(contact, Body::Join { member, preference }, out);
     }
 
-    /// Gives up the commands that a restore has taken back.
+    /// Drops the commands that a restore has rolled back, and joins the restored lineage.
     fn yield_to_restore(&mut self, report: &Report, shared: Prefix, out: &mut Outputs) {
         if !self.is_observer() {
             // The other voters may be restarting, and the restore may have been meant for one member.

@@ -1,9 +1,8 @@
-//! Elections: who may stand, when, and who gets a vote.
+//! Leader election and detection of a failed leader.
 //!
-//! A member that hears no leader first asks whether it would be elected (pre-vote); only a
-//! majority of yes raises the term. Voters say no while they hear a leader. A leader whose
-//! heartbeat is late is asked whether it lives; when it does not answer, followers agree on that
-//! long before the election timeout.
+//! A member without a leader first runs a pre-vote, and raises its term only if a majority grants
+//! it. Voters refuse while they hear a leader. Followers ping a leader whose heartbeat is late, and
+//! so detect its failure well before the election timeout.
 
 use {
     super::{
@@ -29,21 +28,21 @@ pub(super) struct Following {
     pub(super) leader: Option<Member>,
     /// When the leader was last heard.
     pub(super) heard: Instant,
-    /// When to stand for election, unless the leader is heard before.
+    /// When to campaign, unless the leader is heard first.
     pub(super) election_at: Instant,
-    /// The leader has gone silent on purpose.
+    /// Whether the group is quiescent, so that no heartbeats are expected.
     pub(super) quiet: bool,
-    /// When the leader was asked whether it lives.
+    /// When the leader was pinged.
     pub(super) pinged: Option<Instant>,
-    /// The leader did not answer: when to stand.
+    /// When to campaign, if the leader is suspected to have failed.
     pub(super) suspect_at: Option<Instant>,
-    /// The log is known to be the leader's up to here.
+    /// The last entry known to match the leader's log.
     pub(super) matched: LogIndex,
-    /// Acknowledged up to here.
+    /// The last entry acknowledged to the leader.
     pub(super) acked: LogIndex,
     /// The leader awaits an acknowledgement.
     pub(super) ack_due: bool,
-    /// What the leader says of its voters, and how often it has.
+    /// The leader's latest strength report, and the number of reports received.
     pub(super) strength: (Strength, u32),
 }
 
@@ -55,11 +54,11 @@ impl Following {
 
 #[derive(Debug)]
 pub(super) enum Standing {
-    /// Asking who would vote.
+    /// Collecting pre-votes.
     Pre,
-    /// Standing in the current term.
+    /// Collecting votes in the current term.
     Real,
-    /// Founding: the genesis entry, offered to those it names.
+    /// Bootstrapping: offering this genesis entry to its voters.
     Founding(Bytes),
 }
 
@@ -79,7 +78,7 @@ impl Candidate {
 impl Core {
     /// Silence after which a leader's heartbeat counts as late.
     fn late_after(&self) -> Duration {
-        self.config.heartbeat_interval + self.config.heartbeat_jitter + self.patience() / 2
+        self.config.heartbeat_interval + self.config.heartbeat_jitter + self.retry_interval() / 2
     }
 
     pub(super) fn reset_election_timer(&mut self) {
@@ -91,9 +90,9 @@ impl Core {
         self.following.election_at = self.now + (self.config.election_timeout + jitter) * factor;
     }
 
-    /// The leader was heard: everything is well.
+    /// Resets failure detection after a message from the leader.
     pub(super) fn heard_leader(&mut self) {
-        self.stood = 0;
+        self.campaigns = 0;
         self.following.heard = self.now;
         self.following.pinged = None;
         self.following.suspect_at = None;
@@ -109,7 +108,7 @@ impl Core {
             .leader
             .map(|_| match (following.suspect_at, following.pinged) {
                 (Some(at), _) => at,
-                (None, Some(pinged)) => pinged + self.patience(),
+                (None, Some(pinged)) => pinged + self.retry_interval(),
                 (None, None) => following.heard + self.late_after(),
             });
         let probe = probe.filter(|_| self.is_voter());
@@ -127,7 +126,7 @@ impl Core {
             self.reset_election_timer();
             self.seek(out);
 
-            self.stand_if_eligible(out);
+            self.campaign_if_eligible(out);
             return;
         }
         if !self.is_voter() || self.following.leader.is_none() {
@@ -135,13 +134,13 @@ impl Core {
         }
         self.ask_whether_leader_lives(out);
         if self.following.suspect_at.is_some_and(|at| self.now >= at) {
-            self.stand_if_eligible(out);
+            self.campaign_if_eligible(out);
         }
     }
 
-    fn stand_if_eligible(&mut self, out: &mut Outputs) {
+    fn campaign_if_eligible(&mut self, out: &mut Outputs) {
         if mutant!("skip-pre-vote") {
-            self.stand(false, out);
+            self.campaign(false, out);
         } else {
             self.ask_for_pre_votes(out);
         }
@@ -158,7 +157,8 @@ impl Core {
                 self.send(leader, Body::Ping, out);
             }
             Some(pinged)
-                if self.now >= pinged + self.patience() && self.following.suspect_at.is_none() =>
+                if self.now >= pinged + self.retry_interval()
+                    && self.following.suspect_at.is_none() =>
             {
                 self.suspect_leader();
             }
@@ -166,7 +166,7 @@ impl Core {
         }
     }
 
-    /// The leader does not answer. Others find out at the same time: who stands first is drawn.
+    /// Schedules an early election, with jitter because all followers notice the failure together.
     pub(super) fn suspect_leader(&mut self) {
         let jitter = self.rng.upto(self.config.heartbeat_jitter);
         let reluctant = match self.config.preference {
@@ -177,7 +177,7 @@ impl Core {
         self.following.suspect_at = Some(self.now + jitter + reluctant);
     }
 
-    /// Whether this member has no reason to help depose the leader it knows.
+    /// Returns whether this member believes that its leader is alive.
     pub(super) fn leader_lives(&self) -> bool {
         if mutant!("vote-while-leader-lives") {
             return false;
@@ -207,7 +207,7 @@ impl Core {
         }
     }
 
-    /// Follows `leader` in `term`, or nobody yet.
+    /// Becomes a follower in `term`, of `leader` if one is known.
     pub(super) fn become_follower(
         &mut self,
         term: Term,
@@ -254,7 +254,7 @@ impl Core {
     fn ask_for_pre_votes(&mut self, out: &mut Outputs) {
         if !self.is_voter() || self.is_observer() {
             if matches!(self.role, Role::Candidate(_)) {
-                // No voter any more: a candidate that only waits would be due for ever.
+                // No longer a voter. As a candidate, its retry deadline would stay expired forever.
                 self.role = Role::Follower;
                 self.reset_election_timer();
             }
@@ -267,10 +267,9 @@ impl Core {
     }
 
     fn candidate(&mut self, standing: Standing) -> Candidate {
-        // Longer each time: whatever a vote takes on its way and to be stored, one round is
-        // at last long enough for it.
-        let wait = self.patience() + self.rng.upto(self.config.heartbeat_interval);
-        let wait = wait * (1 << self.stood.min(6));
+        // Back off exponentially, so that a round eventually outlasts network and disk latency.
+        let wait = self.retry_interval() + self.rng.upto(self.config.heartbeat_interval);
+        let wait = wait * (1 << self.campaigns.min(6));
         Candidate {
             standing,
             votes: BTreeSet::new(),
@@ -286,13 +285,13 @@ impl Core {
         }
     }
 
-    /// Stands for election in the next term.
-    pub(super) fn stand(&mut self, transfer: bool, out: &mut Outputs) {
+    /// Campaigns in the next term.
+    pub(super) fn campaign(&mut self, transfer: bool, out: &mut Outputs) {
         if !self.is_voter() || self.is_observer() {
             return;
         }
         self.lose_leader(out);
-        self.stood = self.stood.saturating_add(1);
+        self.campaigns = self.campaigns.saturating_add(1);
         let me = self.me();
         let hard = self.storing.change();
         hard.term = hard.term.next();
@@ -311,8 +310,8 @@ impl Core {
             return;
         }
         if !candidate.is_pre() && !self.storing.hard_stored() {
-            // Nobody has been asked yet: a new term would only be stored later still.
-            let retry_at = self.now + self.patience();
+            // The vote requests still wait for the store. A new term would only delay them further.
+            let retry_at = self.now + self.retry_interval();
             if let Role::Candidate(candidate) = &mut self.role {
                 candidate.retry_at = retry_at;
             }
@@ -321,7 +320,7 @@ impl Core {
         if let Standing::Founding(entry) = &candidate.standing {
             let entry = entry.clone();
             self.ask_voters(&Body::Genesis(entry), out);
-            let retry_at = self.now + self.patience();
+            let retry_at = self.now + self.retry_interval();
             if let Role::Candidate(candidate) = &mut self.role {
                 candidate.retry_at = retry_at;
             }
@@ -331,7 +330,7 @@ impl Core {
             }
             self.seek(out);
 
-            self.stand_if_eligible(out);
+            self.campaign_if_eligible(out);
         }
         self.abandon_if_blocked(out);
     }
@@ -360,7 +359,7 @@ impl Core {
         if real {
             self.become_leader(out);
         } else {
-            self.stand(false, out);
+            self.campaign(false, out);
         }
     }
 
@@ -373,7 +372,7 @@ impl Core {
         let (me, now) = (self.me(), self.now);
         let term = self.storing.hard().term;
         assert!(self.storing.hard_stored(), "a leader's own vote is stored");
-        self.stood = 0;
+        self.campaigns = 0;
 
         self.take_over_time();
         self.role = Role::Leader(Box::new(Leader::new(&self.log, me, now)));
@@ -415,7 +414,7 @@ impl Core {
         }
     }
 
-    /// Someone misses the leader that this member believes alive: make sure it is.
+    /// Reasserts or checks the leader after `from` has campaigned against it.
     fn defend_leader(&mut self, from: Member, out: &mut Outputs) {
         self.wake();
         if let Some((leader, mut cx)) = self.leading() {
@@ -517,7 +516,7 @@ impl Core {
     pub(super) fn on_timeout_now(&mut self, from: Member, out: &mut Outputs) {
         let follows = self.following.leader == Some(from) && matches!(self.role, Role::Follower);
         if follows && !self.is_leaving() {
-            self.stand(true, out);
+            self.campaign(true, out);
         }
     }
 

@@ -1,8 +1,7 @@
-//! Entries of the log and their bytes.
+//! Log entries and their encoding.
 //!
-//! An entry's body is encoded once, by the leader that writes it, and travels and is stored as
-//! those very bytes. Layout: version, kind, then what the kind says. Commands are framed one by
-//! one inside the body, so that reading them shares its memory.
+//! The leader encodes an entry's body once, and those bytes are sent and stored unchanged. The
+//! layout is version, kind, payload. Commands are length-prefixed, so decoding need not copy them.
 
 use {
     super::{
@@ -15,13 +14,13 @@ use {
     mosaik_primitives::time::UnixMillis,
 };
 
-/// Version of entry bodies written, and the only one read.
+/// The only entry format version that is written and read.
 pub const ENTRY_VERSION: u8 = 1;
 
-/// An entry as it is stored and sent: its place and its encoded body.
+/// A log entry as it is stored and sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its place in the log.
+    /// The entry's index in the log.
     pub index: LogIndex,
     /// Term of the leader that wrote it.
     pub term: Term,
@@ -30,7 +29,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Its place together with its term.
+    /// Returns the entry's term and index.
     pub const fn position(&self) -> Position {
         Position::new(self.term, self.index)
     }
@@ -41,17 +40,17 @@ impl Entry {
     }
 }
 
-/// What an entry says.
+/// The decoded content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EntryBody {
-    /// Nothing: the first entry of a leader's term.
+    /// The empty entry that starts a leader's term.
     Noop,
     /// Commands for the state machine.
     Commands(Commands),
-    /// The membership from here on, in force as soon as it is in a member's log.
+    /// A new membership, which takes effect as soon as it is appended.
     Membership(Membership),
-    /// The first entry of a lineage: who founded it and with whom.
+    /// The first entry of a lineage, naming its founder and initial members.
     Genesis(Genesis),
     /// The last entry of a lineage: nothing is committed after it.
     Seal(Seal),
@@ -59,7 +58,7 @@ pub enum EntryBody {
     Recovery(Recovery),
 }
 
-/// Commands that stand next to each other, in the order they are applied.
+/// Consecutive commands, in the order in which they are applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commands {
     /// When the leader wrote the entry, by its clock; never less than in an earlier entry.
@@ -68,10 +67,10 @@ pub struct Commands {
     pub runs: Vec<OpRun>,
     /// The number of commands.
     pub count: u32,
-    /// Whether each was read back where it was proposed. Earlier versions took commands that nobody
-    /// can read.
+    /// Whether the proposer checked that each command decodes. Earlier versions accepted
+    /// undecodable commands.
     pub is_read_back: bool,
-    /// The commands with their lengths in front.
+    /// The length-prefixed commands.
     framed: Bytes,
 }
 
@@ -80,35 +79,35 @@ pub struct Commands {
 pub struct Genesis {
     /// The group.
     pub group: GroupKeyId,
-    /// Who proposed it and starts as leader of term 1.
+    /// The member that proposed the genesis and leads term 1.
     pub founder: Member,
-    /// Makes two attempts of one founder different lineages.
+    /// Distinguishes the lineages of two attempts by the same founder.
     pub nonce: u64,
-    /// Everyone who was there.
+    /// The initial members.
     pub membership: Membership,
 }
 
 /// The last entry of a lineage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seal {
-    /// The lineage that ends. Another one that goes on from this log keeps the entry.
+    /// The lineage that ends. A continuation keeps this entry but is not sealed by it.
     pub lineage: Lineage,
-    /// The lineage it gives way to.
+    /// The lineage that won the merge.
     pub winner: Lineage,
 }
 
-/// One survivor goes on alone, under a new lineage that shares the old one's past.
+/// Starts a new lineage in which one survivor continues the old lineage's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
     /// The lineage whose majority was lost.
     pub parent: Lineage,
-    /// The new one.
+    /// The new lineage.
     pub lineage: Lineage,
-    /// Who goes on.
+    /// The new lineage's only initial voter.
     pub survivor: Member,
 }
 
-/// As [`COMMANDS`], each of them read back where it was proposed.
+/// Like [`COMMANDS`], but the proposer checked that each command decodes.
 const READ_BACK_COMMANDS: u8 = 16;
 const NOOP: u8 = 0;
 const COMMANDS: u8 = 1;
@@ -119,7 +118,7 @@ const RECOVERY: u8 = 5;
 const REPLACEMENT: u8 = 6;
 
 impl Commands {
-    /// The commands, in order; each shares the entry's memory.
+    /// Returns the commands, in order; each shares the entry's memory.
     pub fn iter(&self) -> impl Iterator<Item = Bytes> + use<> {
         let mut reader = Reader::new(self.framed.clone());
         (0..self.count).map(move |_| {
@@ -129,7 +128,7 @@ impl Commands {
         })
     }
 
-    /// The operation id of each command, in order.
+    /// Returns the operation id of each command, in order.
     pub fn ops(&self) -> impl Iterator<Item = (Origin, u64)> {
         self.runs
             .iter()
@@ -159,10 +158,9 @@ impl Commands {
     }
 }
 
-/// The body of an entry of `commands` with these operation ids, each of which was read back where it
-/// was proposed.
+/// Like [`encode_commands`], but sets [`Commands::is_read_back`].
 ///
-/// Panics when counts are as in [`encode_commands`].
+/// Panics under the same conditions as [`encode_commands`].
 pub fn encode_read_back_commands<'c>(
     time: UnixMillis,
     runs: &[OpRun],
@@ -173,9 +171,9 @@ pub fn encode_read_back_commands<'c>(
     body.freeze()
 }
 
-/// The body of an entry of `commands` with these operation ids.
+/// Encodes an entry body that holds `commands` with the operation ids in `runs`.
 ///
-/// Panics when the counts differ or exceed [`limits::ENTRY_COMMANDS`]: callers have checked.
+/// Panics if the numbers of ids and commands differ or exceed [`limits::ENTRY_COMMANDS`].
 pub fn encode_commands<'c>(
     time: UnixMillis,
     runs: &[OpRun],
@@ -261,7 +259,7 @@ pub(super) fn get_origin(reader: &mut Reader) -> Result<Origin, WireError> {
 }
 
 impl EntryBody {
-    /// The bytes of this body.
+    /// Encodes this body.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::new();
         buf.put_u8(ENTRY_VERSION);
@@ -354,7 +352,7 @@ impl EntryBody {
 }
 
 impl Genesis {
-    /// The lineage this genesis starts: a hash of everything it says.
+    /// Returns the lineage that this genesis starts, which is a hash of its encoding.
     pub fn lineage(&self) -> Lineage {
         let bytes = EntryBody::Genesis(self.clone()).encode();
         let parts = [b"mosaik consensus lineage".as_slice(), bytes.as_ref()];

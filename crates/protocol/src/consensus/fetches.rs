@@ -1,9 +1,8 @@
-//! Entries that are being read from the store, and who waits for them.
+//! Tracks pending reads of log entries from the store.
 //!
-//! Only what is not in memory is read. That is committed and stays what it is, so an answer that
-//! comes late is as good as one to a question asked again. What another lineage held is the
-//! exception: questions from before it was left are kept in mind until they are answered. No index
-//! is read from twice at a time, so that an answer belongs to one question.
+//! Only evicted entries are read. They are committed and immutable, so a late response is still
+//! valid, unless the member has left the lineage. Reads therefore stay tracked until they complete.
+//! At most one read per start index is in flight, so each response matches one request.
 
 use {
     super::{
@@ -19,7 +18,7 @@ use {
 /// Why entries are being read from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To hand them out.
+    /// To emit them to the state machine.
     Apply,
     /// To send them to a member that lags.
     Peer(Member),
@@ -27,22 +26,22 @@ pub(super) enum Purpose {
     Resubmit,
     /// To answer a peer that asked for a copy of the entries after this one.
     Copy(Member, Position),
-    /// For nothing any more.
+    /// The read was cancelled.
     Nothing,
-    /// For nothing, and the log was another lineage's when they were asked for.
+    /// The read is stale, because the member has since left the lineage.
     Left,
 }
 
-/// Questions to the store without an answer, by their first index.
+/// Pending reads, by start index.
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     asked: Vec<(LogIndex, Purpose)>,
-    /// The store did not give what is to be handed out: that is not asked for before then.
+    /// When to retry a failed read of entries to apply.
     pub(super) again_at: Option<Instant>,
 }
 
-/// Questions without an answer there are at most: one for each member, and as many given up.
-const FETCHES: usize = 2 * limits::MEMBERS;
+/// Maximum number of pending reads: one per member, plus as many cancelled ones.
+const MAX_PENDING_FETCHES: usize = 2 * limits::MEMBERS;
 
 impl Fetches {
     pub(super) fn is_asked(&self, from: LogIndex, purpose: Purpose) -> bool {
@@ -53,8 +52,8 @@ impl Fetches {
         self.asked.iter().any(|(at, _)| *at == from)
     }
 
-    /// Asks for entries that are not in memory, from `from` on, instead of what was asked for this
-    /// purpose before. Says no when too much has no answer yet: then try again later.
+    /// Requests evicted entries starting at `from`, replacing any earlier request for `purpose`.
+    /// Returns `false` if too many reads are pending, in which case the caller must retry later.
     pub(super) fn ask(
         &mut self,
         from: LogIndex,
@@ -68,7 +67,7 @@ impl Fetches {
         }
         self.give_up(|other| other == purpose);
         if !self.is_under_way(from) {
-            if self.asked.len() >= FETCHES {
+            if self.asked.len() >= MAX_PENDING_FETCHES {
                 return false;
             }
             out.push(Output::Fetch {
@@ -81,7 +80,7 @@ impl Fetches {
         true
     }
 
-    /// Nobody waits any more for what is read for such purposes.
+    /// Cancels the reads whose purpose matches the predicate.
     pub(super) fn give_up(&mut self, given_up: impl Fn(Purpose) -> bool) {
         for (from, purpose) in mem::take(&mut self.asked) {
             if purpose == Purpose::Left || !given_up(purpose) {
@@ -92,14 +91,15 @@ impl Fetches {
         }
     }
 
-    /// Whatever is being read is of a log that is no more.
+    /// Marks all pending reads as stale when the member leaves its lineage.
     pub(super) fn leave(&mut self) {
         for (_, purpose) in &mut self.asked {
             *purpose = Purpose::Left;
         }
     }
 
-    /// There is an answer. Who waits for it, and whether it is of the log that there is.
+    /// Completes the read at `from`. Returns its purposes and whether it belongs to the current
+    /// log.
     pub(super) fn answered(&mut self, from: LogIndex) -> (Vec<Purpose>, bool) {
         let mut wanted = Vec::new();
         self.asked.retain(|(at, purpose)| {
@@ -144,11 +144,15 @@ mod tests {
     #[test]
     fn what_a_store_is_asked_without_answering_is_bounded() {
         let mut fetches = Fetches::default();
-        for from in 0..3 * FETCHES as u64 {
-            ask(&mut fetches, from % (2 * FETCHES as u64), Purpose::Apply);
+        for from in 0..3 * MAX_PENDING_FETCHES as u64 {
+            ask(
+                &mut fetches,
+                from % (2 * MAX_PENDING_FETCHES as u64),
+                Purpose::Apply,
+            );
         }
         assert!(
-            fetches.asked.len() <= FETCHES + 1,
+            fetches.asked.len() <= MAX_PENDING_FETCHES + 1,
             "{}",
             fetches.asked.len()
         );

@@ -1,4 +1,4 @@
-//! Following: taking a leader's entries and acknowledging them once they are stored.
+//! The follower side of replication: appending entries and acknowledging them once stored.
 
 use super::{
     core::{Core, Role, violation},
@@ -10,8 +10,8 @@ use super::{
 };
 
 impl Core {
-    /// Whether `from` leads `term` as far as this member is concerned; if so, follows it.
-    /// Answers leaders of the past, so that they learn that they are.
+    /// Follows `from` if it is acceptable as the leader of `term`, and returns whether it is. A
+    /// stale leader gets a reply with the current term, so that it steps down.
     pub(super) fn follow(&mut self, from: Member, term: Term, out: &mut Outputs) -> bool {
         let current = self.storing.hard().term;
         if term < current {
@@ -70,7 +70,7 @@ impl Core {
             && entries.first().is_none_or(|first| first.term >= prev.term)
             && last.term <= term;
         if !ordered {
-            violation(from.peer, "sent entries whose terms make no sense", out);
+            violation(from.peer, "sent entries with invalid terms", out);
             return;
         }
         if !self.meets(prev) {
@@ -103,7 +103,7 @@ impl Core {
         self.commit_to(commit.min(limit), out);
     }
 
-    /// Whether the log holds `prev`. What is committed here is in every leader's log.
+    /// Returns whether the log holds `prev`. Committed entries match every leader's log.
     fn meets(&self, prev: Position) -> bool {
         prev.index <= self.commit
             || self.log.term(prev.index) == Some(prev.term)
@@ -124,7 +124,7 @@ impl Core {
         }
     }
 
-    /// Appends what the log does not hold, after removing what contradicts it.
+    /// Appends the missing entries, after truncating any conflicting suffix.
     pub(super) fn take_entries(
         &mut self,
         entries: Vec<Entry>,
@@ -202,7 +202,7 @@ impl Core {
             && self.reads.is_empty()
             && !self.is_leaving()
             && !self.storing.is_busy();
-        // A silent follower relies on hearing that the link is lost.
+        // A quiescent follower detects failure only by losing the link, so it needs one.
         self.following.quiet =
             quiesce && idle && self.config.quiesce && self.links.contains(&from.peer);
         let quiesced = self.following.quiet;
@@ -237,8 +237,8 @@ impl Core {
         } else {
             matched.min(self.storing.durable())
         };
-        let news = stored > self.following.acked;
-        if news || stored == matched {
+        let is_new = stored > self.following.acked;
+        if is_new || stored == matched {
             self.following.ack_due = stored < matched;
             self.following.acked = stored;
             self.send(leader, Body::AppendAck { matched: stored }, out);

@@ -1,10 +1,9 @@
-//! Formation: how members without a lineage come to have one.
+//! How fresh members, which have no lineage yet, join or bootstrap one.
 //!
-//! A fresh member that meets a lineage joins it. Fresh members that meet only each other wait a
-//! while; then the lowest of those who hear each other founds, naming them all, and starts as
-//! leader once a majority of the voters it named, and no fewer than founding takes
-//! (`min_voters`), have taken the genesis. Taking one is a vote in term 1 of that lineage, stored
-//! first, and the last thing a fresh member does.
+//! A fresh member joins any lineage that it meets. If fresh members meet only each other, the
+//! lowest of those that hear each other proposes a genesis naming them all, after a delay. It
+//! becomes leader once a majority of the named voters, and at least `min_voters`, have accepted.
+//! Accepting a genesis is a persisted vote in term 1 and makes the member part of that lineage.
 
 use {
     super::{
@@ -23,7 +22,7 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// A fresh member that another one hears.
+/// Another fresh member, as described by its latest hello.
 #[derive(Debug)]
 struct Other {
     member: Member,
@@ -37,16 +36,16 @@ struct Other {
 pub(super) struct Fresh {
     others: BTreeMap<PeerKey, Other>,
     hello_at: Instant,
-    /// Since when everyone whom discovery shows hears everyone.
+    /// Since when all discovered peers have heard each other.
     settled: Option<Instant>,
-    /// A lineage met, and who can let this member in.
+    /// The lineage being joined, and the member to send the request to.
     joining: Option<(Lineage, Member)>,
     joining_since: Instant,
     join_at: Instant,
-    found_at: Instant,
-    /// Since when this member is fresh; before, it may have been in a lineage.
+    bootstrap_at: Instant,
+    /// When this member started, or left its previous lineage.
     pub(super) since: Instant,
-    /// An operator has told this member to found beside peers whose state it cannot copy.
+    /// Whether an operator has allowed a bootstrap although peers hold state that cannot be copied.
     pub(super) recovering: bool,
 }
 
@@ -59,13 +58,13 @@ impl Fresh {
             joining: None,
             joining_since: now,
             join_at: now,
-            found_at: now,
+            bootstrap_at: now,
             recovering: false,
             since: now,
         }
     }
 
-    /// Fresh, on the way into a lineage.
+    /// Creates the state of a fresh member that joins `lineage` through `contact`.
     pub(super) fn joining(now: Instant, lineage: Lineage, contact: Member) -> Self {
         Self {
             joining: Some((lineage, contact)),
@@ -73,7 +72,7 @@ impl Fresh {
         }
     }
 
-    /// Everyone is to hear of this member at once.
+    /// Schedules the next hello and join request for `now`.
     pub(super) fn say_hello_at(&mut self, now: Instant) {
         self.hello_at = now;
         self.join_at = now;
@@ -84,10 +83,10 @@ impl Fresh {
     }
 
     pub(super) fn deadline(&self, core: &Core) -> Instant {
-        let founding = if core.is_observer() || self.found_at <= core.now {
+        let founding = if core.is_observer() || self.bootstrap_at <= core.now {
             self.hello_at
         } else {
-            self.found_at
+            self.bootstrap_at
         };
         let joining = if self.joining.is_some() {
             self.join_at
@@ -97,8 +96,8 @@ impl Fresh {
         self.hello_at.min(founding).min(joining)
     }
 
-    /// Those who hear each other, this member among them, lowest first. Observers need not hear each
-    /// other.
+    /// Returns a set of members, including `me`, that all hear each other. Two observers need not
+    /// hear each other.
     fn circle(&self, me: Member) -> BTreeSet<Member> {
         let hears = |one: &Member, other: &Member| {
             let one = self.others.get(&one.peer);
@@ -142,7 +141,7 @@ impl Core {
             .map(|(member, _)| member)
             .find(|member| member.peer == peer)
             .copied();
-        // A peer that is a member may have come back as another one; asking costs little.
+        // Greet known members too, because they may have a new incarnation.
         self.say_hello(known.unwrap_or(Member::new(peer, 0)), true, out);
         if let Role::Leader(leader) = &mut self.role {
             leader.heartbeat_at = leader.heartbeat_at.min(self.now);
@@ -158,7 +157,7 @@ impl Core {
             fresh.others.remove(&peer);
             fresh.joining.take_if(|(_, contact)| contact.peer == peer);
         }
-        // A lost link is a reason to doubt the leader, and to ask others whether they do.
+        // Losing the link to the leader triggers an early pre-vote.
         if self
             .following
             .leader
@@ -206,11 +205,11 @@ impl Core {
         let Role::Fresh(fresh) = &mut self.role else {
             return;
         };
-        // Whoever is there says hello, and says where to join, again and again.
-        let patience = self.config.death_timeout();
+        // Drop a stale join attempt. If the lineage is alive, its next hello starts another.
+        let death_timeout = self.config.death_timeout();
         fresh
             .joining
-            .take_if(|_| now.since(fresh.joining_since) > patience);
+            .take_if(|_| now.since(fresh.joining_since) > death_timeout);
         if let Some((lineage, contact)) = fresh.joining {
             if now >= fresh.join_at {
                 fresh.join_at = now + self.config.heartbeat_interval;
@@ -218,8 +217,8 @@ impl Core {
             }
             return;
         }
-        if !self.is_observer() && !self.must_not_found() {
-            self.found_if_due(me, out);
+        if !self.is_observer() && !self.must_not_bootstrap() {
+            self.bootstrap_if_due(me, out);
         }
     }
 
@@ -233,7 +232,7 @@ impl Core {
         self.refused = refused;
     }
 
-    /// A join speaks of the lineage it is about, though its sender does not belong to it yet.
+    /// Sends a join request that carries the target lineage instead of this member's own.
     fn ask_to_join(&mut self, lineage: Lineage, contact: Member, out: &mut Outputs) {
         let member = self.me();
         let body = Body::Join {
@@ -243,8 +242,8 @@ impl Core {
         self.storing.send_to_lineage(lineage, contact, body, out);
     }
 
-    fn found_if_due(&mut self, me: Member, out: &mut Outputs) {
-        let delay = self.look_around();
+    fn bootstrap_if_due(&mut self, me: Member, out: &mut Outputs) {
+        let delay = self.peer_wait();
         let now = self.now;
         let Role::Fresh(fresh) = &mut self.role else {
             return;
@@ -256,7 +255,7 @@ impl Core {
             .filter(|other| circle.contains(&other.member))
             .map(|other| other.started)
             .fold(self.started, Instant::min);
-        fresh.found_at = earliest.max(fresh.since) + delay;
+        fresh.bootstrap_at = earliest.max(fresh.since) + delay;
         let all_here = !self.discovered.is_empty()
             && self.discovered.iter().all(|peer| {
                 *peer == me.peer
@@ -267,7 +266,7 @@ impl Core {
             });
         if all_here {
             let settled = *fresh.settled.get_or_insert(now) + self.config.settle_delay;
-            fresh.found_at = fresh.found_at.min(settled);
+            fresh.bootstrap_at = fresh.bootstrap_at.min(settled);
         } else {
             fresh.settled = None;
         }
@@ -280,9 +279,9 @@ impl Core {
         };
         let (able, observers): (Vec<_>, Vec<_>) = circle.iter().copied().partition(eligible);
         let lowest = able.first() == Some(&me);
-        // What was left is gone from the store first: half of one lineage is none.
+        // Wait until the previous lineage is erased, so that the store never mixes two lineages.
         let leaving = self.storing.is_busy();
-        if now < fresh.found_at
+        if now < fresh.bootstrap_at
             || leaving
             || !lowest
             || able.len() < self.config.min_voters as usize
@@ -299,11 +298,11 @@ impl Core {
             .skip(self.config.max_voters as usize)
             .collect();
         if let Ok(membership) = Membership::new(voters, learners, observers) {
-            self.found(membership, out);
+            self.bootstrap(membership, out);
         }
     }
 
-    fn found(&mut self, membership: Membership, out: &mut Outputs) {
+    fn bootstrap(&mut self, membership: Membership, out: &mut Outputs) {
         let founder = self.me();
         let nonce = self.rng.next();
         let genesis = Genesis {
@@ -315,7 +314,7 @@ impl Core {
         let body = EntryBody::Genesis(genesis.clone()).encode();
         self.take_genesis(&genesis, body.clone(), out);
         let votes = BTreeSet::new();
-        let retry_at = self.now + self.patience();
+        let retry_at = self.now + self.retry_interval();
         let standing = Standing::Founding(body.clone());
         self.role = Role::Candidate(Candidate {
             standing,
@@ -391,7 +390,8 @@ impl Core {
             return;
         }
         let joining = matches!(&self.role, Role::Fresh(fresh) if fresh.joining.is_some());
-        if self.lineage().is_none() && !joining && !self.must_not_found() && !self.is_observer() {
+        if self.lineage().is_none() && !joining && !self.must_not_bootstrap() && !self.is_observer()
+        {
             self.take_genesis(&genesis, entry, out);
         }
         let hard = self.storing.hard();
@@ -400,7 +400,7 @@ impl Core {
         if granted && genesis.founder == from {
             self.send(from, Body::GenesisAnswer { granted }, out);
         } else if hard.lineage != lineage {
-            // Says where this member belongs instead.
+            // Tell the sender which lineage this member is in instead.
             self.say_hello(from, false, out);
         }
     }
@@ -423,17 +423,17 @@ impl Core {
         out: &mut Outputs,
     ) {
         if hello.group != self.config.group {
-            violation(from.peer, "speaks for another group", out);
+            violation(from.peer, "sent a hello for another group", out);
             return;
         }
         let answer = hello.answer;
         self.note_hello(from, lineage, hello);
-        self.compare_lives(from, lineage, out);
+        self.compare_incarnations(from, lineage, out);
         if matches!(self.role, Role::Fresh(_)) {
             self.on_hello_while_fresh(from, lineage, hello, out);
         } else if lineage.is_none() {
-            // A member of this lineage in an older incarnation asks to join by itself. Where this
-            // lineage is a genesis yet, the one that it named will never take it.
+            // A restarted member asks to join by itself. But if only the genesis exists, the
+            // incarnation named there will never accept it.
             self.note_replaced(from, out);
         } else if lineage != self.lineage() {
             if self.following.leader == Some(from) && self.kinship(lineage, hello).descends {
@@ -471,7 +471,7 @@ impl Core {
                         || now.since(fresh.joining_since) > self.config.election_timeout)
             });
             if stale {
-                // That lineage is not where it was met, or does not let anyone in.
+                // The contact has changed lineage, or the join has timed out.
                 fresh.joining = None;
             }
             self.on_hello_of_lineage(from, lineage, hello, out);
@@ -494,16 +494,16 @@ impl Core {
             heard: now,
         };
         let known = fresh.others.insert(from.peer, other);
-        let news = known.is_none_or(|old| old.member != from);
-        if news {
-            // Everyone learns at once that this one is heard.
+        let is_new = known.is_none_or(|old| old.member != from);
+        if is_new {
+            // Announce the newly heard member to all peers right away.
             fresh.hello_at = now;
         } else if unseen && !hello.answer {
             self.say_hello(from, false, out);
         }
     }
 
-    /// A lineage is met: asks to be let in.
+    /// Asks to join the sender's lineage, if it has a leader and is not sealed.
     fn on_hello_of_lineage(
         &mut self,
         from: Member,
@@ -533,21 +533,21 @@ impl Core {
         }
     }
 
-    /// Someone of the own lineage follows a leader that this member does not hear: it may have
-    /// been forgotten or removed there, whatever its own log says. Members are not taken twice.
+    /// Handles a hello from the same lineage. If the sender has a leader and this member has none,
+    /// it may have been removed without knowing, so it asks to join. Joining is idempotent.
     fn on_hello_of_own(&mut self, from: Member, hello: &Hello, out: &mut Outputs) {
         let unsealed = self
             .seal_in_log()
             .is_none_or(|(index, _)| index > self.commit);
         if matches!(self.role, Role::Retired(_)) && unsealed && hello.leader == Some(from) {
-            // It gave up its lineage for lack of a leader, and here is one.
+            // This member retired for lack of a leader, and has now found one.
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);
         }
         let leads = [self.following.leader, hello.leader].contains(&Some(from));
         if self.following.quiet && leads {
-            // A leader greets strangers. It sends heartbeats to members it greets by chance; one
-            // that it, or the leader after it, has taken out meanwhile would stay silent for ever.
+            // Leaders greet non-members, so this member may have been removed and would then stay
+            // quiescent forever. If it is still a member, heartbeats will follow.
             self.following.quiet = false;
             self.following.heard = self.now;
             self.reset_election_timer();
@@ -557,7 +557,7 @@ impl Core {
         let Some(leader) = hello.leader.filter(|_| lost && self.now >= self.ask_at) else {
             return;
         };
-        self.ask_at = self.now + self.patience();
+        self.ask_at = self.now + self.retry_interval();
         let contact = if self.links.contains(&leader.peer) {
             leader
         } else {
@@ -567,9 +567,8 @@ impl Core {
         self.send(contact, Body::Join { member, preference }, out);
     }
 
-    /// Without a leader: looks around for one, here or in another lineage. As long as nothing is
-    /// committed, some of those whom the genesis names may never have got it, from a founder that
-    /// was interrupted.
+    /// Looks for a leader in any lineage. While nothing is committed, also resends the genesis,
+    /// which an interrupted founder may not have delivered to every voter.
     pub(super) fn seek(&mut self, out: &mut Outputs) {
         let genesis = self.log.entry(LogIndex(1)).map(|entry| entry.body);
         if let Some(genesis) = genesis.filter(|_| self.commit.is_zero() && self.is_voter()) {

@@ -1,9 +1,8 @@
-//! Proposals: from the caller, through the leader, into the log, and back to the caller.
+//! Forwards proposals to the leader and appends them to the log.
 //!
-//! Each proposal of a member gets the next sequence numbers of that member. The leader takes a
-//! member's operations in that order only, and each once, whatever is lost, repeated or
-//! overtaken on the way, so a proposal may be sent again as often as it takes. What became of it
-//! is read off the log itself.
+//! Each proposal gets its member's next sequence numbers. The leader appends a member's operations
+//! in that order and at most once, despite lost, duplicated or reordered messages, so resending is
+//! always safe. The proposer learns the outcome from the log.
 
 use {
     super::{
@@ -21,8 +20,8 @@ use {
     core::time::Duration,
 };
 
-/// Forward messages on their way at one time.
-const FORWARDS: usize = 16;
+/// Maximum number of forward messages in flight.
+const MAX_FORWARDS_IN_FLIGHT: usize = 16;
 
 impl Core {
     pub(super) fn propose(&mut self, proposals: Vec<Proposal>, out: &mut Outputs) {
@@ -35,7 +34,7 @@ impl Core {
         self.rouse(out);
     }
 
-    /// Ends a follower's silence: it is about to need its leader, which may be gone.
+    /// Wakes a quiescent follower and pings its leader, which may have failed in the meantime.
     pub(super) fn rouse(&mut self, out: &mut Outputs) {
         if self.following.quiet
             && let Some(leader) = self.following.leader
@@ -51,16 +50,15 @@ impl Core {
         self.gathering.is_some() || self.rival.is_some()
     }
 
-    /// Whether little enough is in the log and not committed, so that one more entry of commands
-    /// may be. What others forward may be more than what this member's own proposals are, which
-    /// wait here to be coalesced.
-    pub(super) fn has_room(&self, entries: usize) -> bool {
+    /// Returns whether the uncommitted backlog allows another entry of commands. The `entries`
+    /// limit is lower for local proposals, which can wait and be batched, than for forwarded ones.
+    pub(super) fn has_capacity(&self, entries: usize) -> bool {
         !self.is_suspended()
             && self.log.last_index().distance(self.commit) < entries as u64
             && self.log.bytes_after(self.commit) < limits::BACKLOG_BYTES
     }
 
-    /// Uncommitted entries up to which others are served.
+    /// Returns the number of uncommitted entries at which other members' commands are refused.
     pub(super) fn backlog_entries(&self) -> usize {
         self.config.inflight_appends.saturating_mul(4)
     }
@@ -68,7 +66,7 @@ impl Core {
     /// As leader: puts this member's own proposals into the log.
     pub(super) fn append_proposals(&mut self, out: &mut Outputs) {
         while self.proposals.sent < self.proposals.pending.len()
-            && self.has_room(self.config.inflight_appends)
+            && self.has_capacity(self.config.inflight_appends)
             && self.storing.appends_waiting() < 8
         {
             let Role::Leader(leader) = &self.role else {
@@ -98,8 +96,8 @@ impl Core {
                 .taken(batch.first, batch.commands.len() as u64, at, term, out);
             return;
         }
-        // Sent before, to this leader's predecessor, and some of it is in the log. A proposal is
-        // in one entry, so each is there or is not.
+        // A previous leader already appended part of this batch. A proposal never spans entries, so
+        // each is either fully in the log or absent.
         let proposals = batch.proposals.clone();
         for at in proposals {
             let pending = &self.proposals.pending[at];
@@ -116,13 +114,13 @@ impl Core {
                     self.proposals.taken(first, count, index, term, out);
                 }
                 Seen::At(index) => self.proposals.taken(first, count, index, term, out),
-                // Its end is read off the log, or comes with its deadline.
+                // The proposal completes when the log is applied, or times out.
                 Seen::Skipped | Seen::Forgotten => {}
             }
         }
     }
 
-    /// Appends commands to the leader's log and says which index the first one has.
+    /// Appends commands to the leader's log and returns the index of the first.
     pub(super) fn append_commands(&mut self, runs: &[OpRun], commands: &[Bytes]) -> Index {
         let time = self.time();
         let first = self.log.end().commands.next();
@@ -147,7 +145,7 @@ impl Core {
         }
         let retry: Duration = self.config.heartbeat_interval;
         while self.proposals.sent < self.proposals.pending.len()
-            && self.proposals.waiting() < FORWARDS.max(1)
+            && self.proposals.waiting() < MAX_FORWARDS_IN_FLIGHT.max(1)
         {
             let Some(batch) = self.proposals.next_batch(self.config.batch_bytes, self.now) else {
                 break;
@@ -171,7 +169,7 @@ impl Core {
         self.proposals.resend_at = self.proposals.oldest_sent().map(|at| at + retry);
     }
 
-    /// As leader: takes another member's proposals.
+    /// As leader: handles proposals forwarded by another member.
     pub(super) fn on_forward(&mut self, from: Member, forward: &Forward, out: &mut Outputs) {
         let count = forward.commands.len() as u32;
         let answer = |first, count, verdict| {
@@ -206,7 +204,7 @@ impl Core {
         let refuse = leader.transfer.is_some()
             || self.seal_in_log().is_some()
             || command_bytes(&forward.commands) > limits::ENTRY_BYTES / 2
-            || !self.has_room(self.backlog_entries());
+            || !self.has_capacity(self.backlog_entries());
         if refuse {
             self.send(from, answer(first, count, Verdict::Busy), out);
             return;
@@ -236,7 +234,7 @@ impl Core {
             );
             return;
         }
-        // What is in the log already is answered for; the rest is appended.
+        // Report the operations that were already seen, and append the rest.
         let known = (last + 1).saturating_sub(first).min(count);
         if known > 0 {
             self.answer_known(from, first, known, out);
@@ -253,7 +251,7 @@ impl Core {
         }
     }
 
-    /// Says where operations stand that the log's window has passed, neighbours together.
+    /// Sends verdicts for already seen operations, one message per consecutive run.
     fn answer_known(&mut self, from: Member, first: u64, count: u64, out: &mut Outputs) {
         let origin = Origin::Member(from);
         let verdict = |core: &Self, seq| match core.log.window().seen(&origin, seq) {
@@ -301,9 +299,9 @@ impl Core {
             Verdict::At(index) => self.proposals.taken(first, count, index, term, out),
             Verdict::Missing { last } => self.proposals.requeue_after(last),
             Verdict::Busy => {
-                self.proposals.retry_at = Some(self.now + self.patience());
+                self.proposals.retry_at = Some(self.now + self.retry_interval());
             }
-            // The log says what became of it, or will: this member has yet to receive that part.
+            // This member learns the outcome from the log, once it has caught up.
             Verdict::Skipped | Verdict::Forgotten | Verdict::NotLeader { .. } => {}
         }
     }

@@ -1,8 +1,8 @@
-//! Names of things in a group: members, lineages, terms, positions, operations.
+//! Identifiers of members, lineages, terms, log positions and operations.
 //!
-//! Two numberings live side by side and are different types on purpose. [`LogIndex`] numbers
-//! everything in the log; it is internal. [`Index`] numbers commands only, from 1, and is what
-//! users see: elections and membership changes do not use it up.
+//! There are two kinds of index. [`LogIndex`] numbers all log entries and is internal. [`Index`]
+//! numbers only commands, from 1, and is visible to users: elections and membership changes do not
+//! advance it.
 
 use core::fmt;
 
@@ -13,33 +13,33 @@ macro_rules! counter {
         pub struct $name(pub u64);
 
         impl $name {
-            /// Zero: before the first.
+            /// The value that precedes the first.
             pub const ZERO: Self = Self(0);
 
-            /// The one after; saturates.
+            /// Returns the next value, saturating.
             #[must_use]
             pub const fn next(self) -> Self {
                 Self(self.0.saturating_add(1))
             }
 
-            /// The one before; zero stays zero.
+            /// Returns the previous value, saturating at zero.
             #[must_use]
             pub const fn prev(self) -> Self {
                 Self(self.0.saturating_sub(1))
             }
 
-            /// `n` after this one; saturates.
+            /// Adds `n`, saturating.
             #[must_use]
             pub const fn plus(self, n: u64) -> Self {
                 Self(self.0.saturating_add(n))
             }
 
-            /// How far this one is after `earlier`; zero when it is not.
+            /// Returns `self - earlier`, saturating at zero.
             pub const fn distance(self, earlier: Self) -> u64 {
                 self.0.saturating_sub(earlier.0)
             }
 
-            /// Whether this is zero.
+            /// Returns whether this is zero.
             pub const fn is_zero(self) -> bool {
                 self.0 == 0
             }
@@ -54,7 +54,7 @@ macro_rules! counter {
 }
 
 counter! {
-    /// A reign: at most one leader per term and lineage. The genesis is term 1.
+    /// A Raft term, which has at most one leader per lineage. The genesis is in term 1.
     Term
 }
 counter! {
@@ -66,7 +66,7 @@ counter! {
     Index
 }
 counter! {
-    /// Order of what the core asks to be stored. Confirming one confirms all before it.
+    /// Sequence number of a batch of writes. Confirming a token confirms all earlier ones.
     Token
 }
 
@@ -74,12 +74,13 @@ impl Term {
     /// Terms in one epoch: more elections than a group ever holds.
     const EPOCH: u64 = 1_000_000;
 
-    /// How often the group has continued from a copy that may have lacked acknowledged commands.
+    /// Returns how often the group has continued from a copy that may have lacked acknowledged
+    /// commands.
     pub const fn epoch(self) -> u64 {
         self.0 / Self::EPOCH
     }
 
-    /// The first term of the next epoch.
+    /// Returns the first term of the next epoch.
     #[must_use]
     pub const fn next_epoch(self) -> Self {
         Self((self.epoch() + 1).saturating_mul(Self::EPOCH))
@@ -117,7 +118,7 @@ key! {
     PeerKey
 }
 key! {
-    /// Identity of a group: what its key, configuration and machine have in common.
+    /// Identity of a group, derived from its key, configuration and state machine.
     GroupKeyId
 }
 key! {
@@ -127,26 +128,26 @@ key! {
 }
 
 impl Lineage {
-    /// No lineage: what a member that has none writes into its messages.
+    /// The placeholder that a member without a lineage puts in its messages.
     pub const NONE: Self = Self([0; 32]);
 
-    /// Whether this stands for "none".
+    /// Returns whether this is [`Self::NONE`].
     pub fn is_none(&self) -> bool {
         *self == Self::NONE
     }
 }
 
-/// A node with the log it had: a node that lost its log comes back as another member.
+/// One incarnation of a node. A node that loses its log returns as a different member.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
     /// The node.
     pub peer: PeerKey,
-    /// New, and higher, whenever the node starts without its old log.
+    /// Increases whenever the node starts without its previous log.
     pub incarnation: u64,
 }
 
 impl Member {
-    /// The member `peer` is in its `incarnation`.
+    /// Creates the identity of `peer` in `incarnation`.
     pub const fn new(peer: PeerKey, incarnation: u64) -> Self {
         Self { peer, incarnation }
     }
@@ -164,15 +165,14 @@ impl fmt::Display for Member {
     }
 }
 
-/// An entry's place in the log together with the term that wrote it: what identifies an entry
-/// within a lineage (log matching, Raft §5.3).
+/// A term and index, which identify an entry within a lineage (log matching, Raft §5.3).
 ///
 /// Ordered as votes compare logs: by term, then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     /// Term of the leader that wrote the entry.
     pub term: Term,
-    /// Where it stands.
+    /// The entry's index in the log.
     pub index: LogIndex,
 }
 
@@ -183,7 +183,7 @@ impl Position {
         index: LogIndex::ZERO,
     };
 
-    /// The entry of `term` at `index`.
+    /// Returns the entry of `term` at `index`.
     pub const fn new(term: Term, index: LogIndex) -> Self {
         Self { term, index }
     }
@@ -195,28 +195,27 @@ impl fmt::Display for Position {
     }
 }
 
-/// Who numbered an operation. The number stays with the operation for ever, also when its command
-/// comes into another lineage.
+/// The issuer of an operation's sequence number. An operation keeps its id even when it is
+/// resubmitted to another lineage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
     /// A member; its sequence numbers only grow.
     Member(Member),
 }
 
-/// Operations `first .. first + count` of one origin: they were proposed together and stand
-/// next to each other in the log.
+/// Operations `first .. first + count` of one origin, proposed together and adjacent in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpRun {
-    /// Who numbered them.
+    /// The issuer of the sequence numbers.
     pub origin: Origin,
-    /// Sequence number of the first.
+    /// Sequence number of the first operation.
     pub first: u64,
-    /// How many; at least 1.
+    /// The number of operations; at least 1.
     pub count: u32,
 }
 
 impl OpRun {
-    /// Sequence number of the last.
+    /// Returns the sequence number of the last operation.
     pub const fn last(&self) -> u64 {
         self.first.saturating_add(self.count as u64 - 1)
     }

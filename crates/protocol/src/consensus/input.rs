@@ -1,17 +1,16 @@
-//! Everything a member can be told, and everything it can ask for.
+//! The inputs and outputs of the consensus core.
 //!
-//! The driver's contract, in full:
+//! The driver's contract:
 //!
-//! - [`Input`]s are handed over one at a time; outputs are carried out in order.
-//! - A message is handed to the transport as soon as it comes out: whatever it depends on is
-//!   stored already. The core keeps back what is not.
-//! - [`Output::Persist`] is stored in order and confirmed with [`Input::Persisted`], for which
-//!   confirming the latest is enough. A crash may leave any prefix of the writes. When storing
-//!   fails, [`Input::StorageFailed`] ends the member; there is no second try.
-//! - `Core::next_deadline` says when [`Input::Tick`] is due. Early and late ticks are
-//!   harmless.
-//! - Nothing told here about connections or discovery is ever an input to quorum. It speeds up
-//!   formation and elections.
+//! - Pass [`Input`]s one at a time, and execute the outputs in order.
+//! - Send messages immediately. The core holds a message back until the writes that it depends on
+//!   are persisted.
+//! - Execute [`Output::Persist`] in order and confirm it with [`Input::Persisted`]. Confirming the
+//!   latest token is enough. A crash may leave any prefix of the writes. If a write fails, do not
+//!   retry it: report [`Input::StorageFailed`], which stops the member.
+//! - Send [`Input::Tick`] at `Core::next_deadline`. Early and late ticks are harmless.
+//! - Inputs about connections and discovery speed up formation and elections, but never affect
+//!   quorums.
 
 use {
     super::{
@@ -27,31 +26,31 @@ use {
     mosaik_primitives::time::UnixMillis,
 };
 
-/// The driver's name for a proposal; it comes back with the outcome. Names of proposals that
-/// have no outcome yet must differ.
+/// A driver-chosen id, returned with the proposal's outcome. Must be unique among pending
+/// proposals.
 pub type ProposalId = u64;
-/// The driver's name for a strong read; it comes back with the outcome.
+/// A driver-chosen id, returned with the strong read's outcome.
 pub type ReadId = u64;
 
-/// Commands to be applied next to each other, or not at all.
+/// Commands that are applied consecutively or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// The driver's name for it.
+    /// The id under which the outcome is reported.
     pub id: ProposalId,
     /// The commands; at least one.
     pub commands: Vec<Bytes>,
 }
 
-/// What a member can be told.
+/// An input from the driver to the core.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Input {
     /// Time has passed.
     Tick,
-    /// What the wall clock shows now. Stamps commands when this member leads; never decides
-    /// anything. Said at the start and now and then.
+    /// The current wall-clock time, used only to timestamp commands. Send it at startup and
+    /// periodically afterwards.
     Clock(UnixMillis),
-    /// A message came from the peer it names as its sender; the driver has verified that.
+    /// A message arrived. The driver must have authenticated its sender.
     Receive(Message),
     /// Everything up to this token is stored.
     Persisted(Token),
@@ -63,27 +62,26 @@ pub enum Input {
     Read(ReadId),
     /// The state machine has applied the log up to here.
     Applied(LogIndex),
-    /// Answer to [`Output::Fetch`], one to each: entries from `from` on, without gaps. None: the
-    /// store does not hold `from`.
+    /// The response to one [`Output::Fetch`]: consecutive entries starting at `from`, or no entries
+    /// if the store does not hold `from`.
     Fetched {
-        /// Index asked for.
+        /// The requested start index.
         from: LogIndex,
-        /// What the store holds there.
+        /// The entries that were read.
         entries: Vec<Entry>,
     },
-    /// A snapshot with the meta that `Core::snapshot_meta` gave is stored durably. The
-    /// log may be cut up to `upto`, which is at most the snapshot's last index.
+    /// A snapshot with metadata from `Core::snapshot_meta` is durable. The log may be compacted up
+    /// to `upto`, which is at most the snapshot's last index.
     SnapshotTaken {
         /// What the snapshot covers.
         meta: SnapshotMeta,
-        /// Up to where entries are not needed any more.
+        /// The last entry that may be discarded.
         upto: LogIndex,
     },
-    /// The snapshot asked for with [`Output::FetchSnapshot`] is stored durably, with its meta,
-    /// and is the state machine's state now. Nothing happens when `Core::wants_snapshot` says that
-    /// it is not wanted any more.
+    /// The snapshot requested by [`Output::FetchSnapshot`] is durable, with its metadata, and is
+    /// loaded into the state machine. Ignored if `Core::wants_snapshot` returns `false`.
     SnapshotInstalled(Position),
-    /// It cannot be had now.
+    /// The requested snapshot is currently unavailable.
     SnapshotFailed(Position),
     /// A link to this peer, on which both sides have proven the group's key, is up.
     LinkUp(PeerKey),
@@ -91,21 +89,21 @@ pub enum Input {
     LinkDown(PeerKey),
     /// The peers, other than this node, that discovery shows in this group. Speeds formation up.
     Discovered(Vec<PeerKey>),
-    /// Hand leadership to this member, or to the best one. Nothing happens at a member that does
-    /// not lead.
+    /// Transfer leadership to the given voter, or to the most up-to-date one. Ignored by
+    /// non-leaders.
     Transfer(Option<Member>),
-    /// Take part in elections and commits from now on, with this preference. For a member that has
-    /// been an observer; nothing happens at any other.
+    /// Stop being an observer and vote with this preference. Ignored by non-observers.
     Vote(Preference),
-    /// Leave the group for good: hand over leadership, commit the own removal, then
+    /// Leave permanently: transfer leadership, commit this member's removal, then emit
     /// [`Event::Left`].
     Leave,
-    /// The majority is lost for good and this member shall go on alone, under a new lineage.
-    /// Dangerous: commits that only the lost majority knew are lost.
+    /// Continue alone in a new lineage, because the majority is permanently lost. Dangerous:
+    /// commits known only to that majority are lost.
     Recover,
     /// Ask the leader, once, to remove this member. A member that still runs joins again.
     Remove(Member),
-    /// Whether a proven member of the group refuses this node. A refused node does not found.
+    /// Whether an authenticated member refuses this node. A refused node does not bootstrap a
+    /// group.
     Refused(bool),
     /// Whether a peer that discovery shows in the group is certainly alive, and not known to be a
     /// stranger. Until it is heard, this member waits longer before it begins a lineage.
@@ -124,7 +122,7 @@ pub enum Input {
     SetAside,
 }
 
-/// One step for the store.
+/// A write to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Write {
@@ -132,55 +130,55 @@ pub enum Write {
     HardState(Bytes),
     /// Removes entries from this index on.
     Truncate(LogIndex),
-    /// Appends entries, without a gap to what is there.
+    /// Appends entries directly after the last stored entry.
     Append(Vec<Entry>),
-    /// Empties the log; the next entry follows this position. At [`Position::ZERO`] nothing is
-    /// kept, no snapshot either: the member belongs to another lineage from now on, or to none.
+    /// Empties the log; the next entry follows this position. [`Position::ZERO`] also deletes the
+    /// snapshot, because the member has left its lineage.
     Reset(Position),
     /// Removes entries up to and including this index. A snapshot covers them.
     Compact(LogIndex),
 }
 
-/// What a member asks for.
+/// A request or notification from the core to the driver.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// Send this to the peer it names. May be dropped when there is no link.
+    /// Send the message to its recipient. It may be dropped if there is no link.
     Send(Message),
-    /// Store these, in order.
+    /// Persist the writes in order.
     Persist {
-        /// To be confirmed.
+        /// The token to confirm with [`Input::Persisted`].
         token: Token,
         /// What to store.
         writes: Vec<Write>,
     },
-    /// These entries are committed: apply them. Without gaps, and each once in a run of the
-    /// process, except that a snapshot installed replaces what came before.
+    /// Apply these committed entries. Entries are emitted once per process run and without gaps,
+    /// except for those covered by an installed snapshot.
     Apply(Vec<CommittedEntry>),
     /// Read entries from the store and answer with [`Input::Fetched`].
     Fetch {
-        /// The first wanted.
+        /// The first entry to read.
         from: LogIndex,
-        /// The last wanted; fewer may be given, at least one if the store has it.
+        /// The last entry to read. The driver may stop earlier, but must return `from` if it is
+        /// stored.
         upto: LogIndex,
-        /// Bytes wanted at most, unless the first alone is larger.
+        /// Maximum total size, unless the first entry alone is larger.
         max_bytes: usize,
     },
-    /// Get the state machine's data for this snapshot, from `source` or whoever has it, store it
-    /// together with the meta, make it the state machine's state, and say so with
-    /// [`Input::SnapshotInstalled`]; but only if [`super::Core::wants_snapshot`] says at that
-    /// moment that it is still wanted.
+    /// Fetch this snapshot's data from `source` or any other member. If
+    /// [`super::Core::wants_snapshot`] then still returns `true`, store the data with its metadata,
+    /// load it into the state machine and report [`Input::SnapshotInstalled`].
     FetchSnapshot {
-        /// What it covers.
+        /// The snapshot's metadata.
         meta: Box<SnapshotMeta>,
         /// The leader that offered it.
         source: Member,
     },
-    /// What became of a proposal.
+    /// The outcome of a proposal.
     Proposal(ProposalId, Outcome),
-    /// What became of a strong read.
+    /// The outcome of a strong read.
     Read(ReadId, ReadOutcome),
-    /// Something the driver may want to show.
+    /// A notification for the driver.
     Event(Event),
     /// Find out whether a silent in-memory voter still runs, and answer with [`Input::Process`]. No
     /// answer is needed if that cannot be known.
@@ -195,24 +193,23 @@ pub enum Output {
     SetAside,
 }
 
-/// An entry handed out to be applied.
+/// A committed entry for the driver to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedEntry {
     /// The entry.
     pub entry: Entry,
-    /// Commands before it: the number of its first command is the one after.
+    /// The number of commands before this entry. Its first command has index `before + 1`.
     pub before: Index,
-    /// Commands in it; 0 for entries that concern the core alone.
+    /// The number of commands in this entry; 0 for internal entries.
     pub count: u32,
 }
 
-/// What became of a proposal. [`Outcome::Accepted`] may come first; exactly one of the others
-/// comes last.
+/// The outcome of a proposal: optionally [`Outcome::Accepted`], then exactly one other variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// A leader gave the first command this index. Holds unless that leader is deposed before it
-    /// commits.
+    /// A leader appended the commands. The index is final unless the leader is deposed before
+    /// committing them.
     Accepted {
         /// Index of the first command.
         first: Index,
@@ -224,9 +221,9 @@ pub enum Outcome {
         /// Index of the first command.
         first: Index,
     },
-    /// Surely not applied, now or ever.
+    /// The proposal was not applied and never will be.
     NotDone(NotDone),
-    /// It cannot be known now whether it is or will be applied.
+    /// The proposal may or may not be applied, now or later.
     Unknown,
 }
 
@@ -234,22 +231,22 @@ pub enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NotDone {
-    /// There was no leader to take it within the time allowed.
+    /// No leader was available before the timeout.
     Offline,
-    /// It has no commands, too many, or too many bytes.
+    /// The proposal is empty, or has too many commands or bytes.
     Size,
-    /// Too much is waiting already.
+    /// The queue of pending proposals is full.
     Overloaded,
     /// The member has stopped or left.
     Stopped,
 }
 
-/// What became of a strong read.
+/// The outcome of a strong read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadOutcome {
-    /// The state machine may answer once it has applied the log up to here; the [`Output::Apply`]
-    /// that leads there came before.
+    /// The read may be served once the log is applied up to this index. The necessary
+    /// [`Output::Apply`] has already been emitted.
     Ready(LogIndex),
     /// No leader confirmed in time.
     Offline,
@@ -257,23 +254,24 @@ pub enum ReadOutcome {
     Overloaded,
 }
 
-/// What happened to a member.
+/// A change in a member's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
-    /// Another leader, or none, or a new term.
+    /// The leader or the term changed.
     Leader {
-        /// Who leads.
+        /// The leader, if known.
         leader: Option<Member>,
-        /// In which term.
+        /// The current term.
         term: Term,
     },
     /// The membership in force changed.
     Membership(Membership),
     /// The member belongs to this lineage from now on.
     Lineage(Lineage),
-    /// This member begins a new lineage from its log, because the old one has lost its majority or
-    /// was sealed in vain. The state machine stays as it is. [`Event::Lineage`] follows.
+    /// This member starts a new lineage from its log, because the old one lost its majority or was
+    /// sealed for a winner that disappeared. The state machine is unchanged. [`Event::Lineage`]
+    /// follows.
     Continued {
         /// The lineage left.
         from: Lineage,
@@ -282,8 +280,8 @@ pub enum Event {
         /// Whether the log certainly holds everything that the old lineage has committed.
         complete: bool,
     },
-    /// This member moves to a lineage that another one has continued. The state machine stays as it
-    /// is. [`Event::Lineage`] follows.
+    /// This member moves to a continuation that another member started. The state machine is
+    /// unchanged. [`Event::Lineage`] follows.
     Followed {
         /// The lineage left.
         from: Lineage,
@@ -292,16 +290,16 @@ pub enum Event {
         /// As in [`Event::Continued`].
         complete: bool,
     },
-    /// This lineage gives way to another: nothing will be committed in it any more.
+    /// This lineage lost a merge and will commit nothing more.
     Sealed {
         /// The lineage that ends.
         lineage: Lineage,
-        /// The one that goes on.
+        /// The lineage that won the merge.
         winner: Lineage,
-        /// Commands committed in the one that ends.
+        /// The number of commands committed in the sealed lineage.
         commands: Index,
     },
-    /// This member has left a lineage that gave way; the state machine starts anew.
+    /// This member has left a lineage that lost a merge. The state machine is reset.
     Merged {
         /// The lineage left.
         from: Lineage,
@@ -315,20 +313,22 @@ pub enum Event {
         /// this member only reads, or a restore has taken them back.
         dropped: u64,
     },
-    /// Another lineage of the group was met, and this one stays apart: the policy says so, or
-    /// neither can give way, because of both only a snapshot has the effect of the first commands.
-    /// Somebody has to decide, by starting one side's members with [`super::MergePolicy::Discard`].
+    /// Another lineage of the group was found but cannot be merged, for example because the policy
+    /// forbids it or both logs are compacted. An operator must choose a side, such as by restarting
+    /// the other side's members with [`super::MergePolicy::Discard`].
     Apart(Lineage),
-    /// This node is another member from here on, with the log that it had. What it has stored is
-    /// less than the former one acknowledged, or may be: the store is a copy, a leader says so, or
-    /// the others know a later life than the present one. It is counted once they have let it in.
+    /// This node took a new incarnation and kept its log. It counts towards quorums again once it
+    /// is readmitted.
+    ///
+    /// This happens when the store may hold less than the node acknowledged: the store is a copy, a
+    /// leader detected lost entries, or peers know a later incarnation.
     Reborn {
-        /// Who it was.
+        /// The previous identity.
         was: Member,
-        /// Who it is.
+        /// The new identity.
         now: Member,
     },
-    /// The group cannot commit, for this reason, or (`None`) can again.
+    /// The group cannot commit for the given reason. `None` means that the stall has ended.
     Stalled(Option<Stall>),
     /// This in-memory voter stops, and no linked member holds all of its commands.
     LastCopy,
@@ -336,16 +336,16 @@ pub enum Event {
     Removed,
     /// This member has left the group, as asked.
     Left,
-    /// A peer sent something that no correct member sends; it was ignored.
+    /// A peer violated the protocol, and its message was ignored.
     Violation {
-        /// Who.
+        /// The offending peer.
         peer: PeerKey,
-        /// What.
+        /// A description of the violation.
         what: &'static str,
     },
-    /// The member has stopped and does nothing any more.
+    /// The member has stopped permanently, for the given reason.
     Stopped(&'static str),
 }
 
-/// Where outputs are put. Reused between calls to save allocations.
+/// The output buffer. Reuse it between calls to avoid allocations.
 pub type Outputs = Vec<Output>;

@@ -1,4 +1,4 @@
-//! Leading: replication, heartbeats, check-quorum, commit, and falling silent.
+//! The leader role: replication, heartbeats, check-quorum, commit and quiescence.
 
 use {
     super::{
@@ -25,50 +25,50 @@ use {
     },
 };
 
-/// A hand-over of leadership.
+/// A leadership transfer in progress.
 #[derive(Debug)]
 pub(super) struct Transfer {
     pub(super) to: Member,
-    /// When it is given up.
+    /// When the transfer times out.
     pub(super) until: Instant,
-    /// The target was told to stand.
+    /// Whether `TimeoutNow` was sent to the target.
     pub(super) told: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Leader {
-    /// Everyone in the membership in force but the leader.
+    /// The replication progress of every other member.
     pub(super) peers: BTreeMap<Member, Progress>,
-    /// The most voters there were since it leads. Other lineages are told this: what they were
-    /// told never becomes less while they decide on it.
+    /// The peak number of voters under this leader. Other lineages base merge decisions on the
+    /// advertised number, so it must not decrease.
     pub(super) most_voters: u32,
     /// The first entry of the leader's term.
     pub(super) term_start: LogIndex,
     /// Number of the latest heartbeat round.
     pub(super) round: u64,
-    /// The heartbeat that voters are expected to have answered by the next.
-    judged_at: Instant,
+    /// When the latest liveness check began. Voters not heard since then count as missing.
+    liveness_checked_at: Instant,
     pub(super) heartbeat_at: Instant,
     pub(super) since: Instant,
     pub(super) rounds: Rounds,
     pub(super) transfer: Option<Transfer>,
     pub(super) joins: Vec<(Member, Preference)>,
     pub(super) leaves: Vec<Member>,
-    /// Silent: no timers and no messages until something happens.
+    /// Whether the leader is quiescent: it runs no timers and sends nothing until it is woken.
     pub(super) quiet: bool,
-    /// What was told of the voters with the latest heartbeat, and how often the same was.
+    /// The strength sent with the latest heartbeat. `told_strength` counts its repetitions.
     pub(super) strength: Strength,
     told_strength: u32,
-    /// The committed membership that everyone was told of with a heartbeat.
+    /// The index of the committed membership at the latest heartbeat.
     told_members: LogIndex,
     pub(super) hello_at: Instant,
-    /// Since when the seal is committed, while its followers are told.
+    /// When the leader began to announce the committed seal.
     pub(super) sealed_since: Option<Instant>,
-    /// The round that told them.
+    /// The heartbeat round that announced the seal.
     pub(super) told_seal: Option<u64>,
 }
 
-/// What a leader works with.
+/// The parts of `Core` that the leader borrows.
 pub(super) struct Cx<'c> {
     pub(super) config: &'c Config,
     pub(super) storing: &'c mut Storing,
@@ -103,7 +103,7 @@ impl Cx<'_> {
     }
 }
 
-/// Those who are counted; the logged voters, and nobody else.
+/// Returns the membership used for quorums. It differs from `membership` only under a mutant.
 pub(super) fn electorate<'a>(
     membership: &'a Membership,
     links: &BTreeSet<PeerKey>,
@@ -144,7 +144,7 @@ impl Leader {
             most_voters: 0,
             term_start: log.last_index().next(),
             round: 0,
-            judged_at: now,
+            liveness_checked_at: now,
             heartbeat_at: now,
             since: now,
             rounds: Rounds::default(),
@@ -163,7 +163,7 @@ impl Leader {
         leader
     }
 
-    /// Makes the tracked members those of the membership in force.
+    /// Updates `peers` to match the current membership.
     pub(super) fn adopt_membership(&mut self, log: &Log, me: Member, now: Instant) {
         let membership = log.membership();
         self.most_voters = self.most_voters.max(membership.voters().len() as u32);
@@ -178,7 +178,7 @@ impl Leader {
         }
     }
 
-    /// Whether the leader knows what is committed: something of its own term is.
+    /// Returns whether the leader has committed in its own term, and so knows the commit index.
     pub(super) fn is_ready(&self, commit: LogIndex) -> bool {
         commit >= self.term_start
     }
@@ -189,7 +189,7 @@ impl Leader {
         [transfer, heartbeat].into_iter().flatten().min()
     }
 
-    /// Ends silence; everyone gets time to be heard again.
+    /// Ends quiescence and restarts the peers' liveness timeouts.
     pub(super) fn wake(&mut self, now: Instant) {
         if self.quiet {
             self.quiet = false;
@@ -205,7 +205,7 @@ impl Leader {
         }
     }
 
-    /// Whether a majority of the voters was heard within the election timeout.
+    /// Returns whether a majority of the voters was heard within the election timeout.
     pub(super) fn hears_quorum(&self, cx: &Cx<'_>) -> bool {
         let (me, limit) = (cx.me(), cx.config.election_timeout);
         electorate(cx.log.membership(), cx.links).is_quorum(|voter| {
@@ -217,7 +217,7 @@ impl Leader {
         })
     }
 
-    /// The index up to which a majority has stored the log.
+    /// Returns the index up to which a majority has stored the log.
     fn quorum_index(&self, cx: &Cx<'_>) -> LogIndex {
         let me = cx.me();
         let own = if mutant!("count-self-before-persist") {
@@ -234,7 +234,7 @@ impl Leader {
                 .map_or(LogIndex::ZERO, |progress| progress.matched)
         };
         let voters = cx.log.membership();
-        // The rule on every commit: kept free of allocations for the committee sizes there are.
+        // This runs on every commit, so avoid allocating for common group sizes.
         let plain = voters.replacement().is_none();
         if plain && voters.voters().len() <= 7 && !mutants::any_planted() {
             let mut values = [LogIndex::ZERO; 7];
@@ -248,8 +248,8 @@ impl Leader {
         electorate(voters, cx.links).quorum_value(matched)
     }
 
-    /// The index up to which the log is committed now: counted for entries of the own term
-    /// only; earlier ones follow (Raft §5.4.2).
+    /// Returns the new commit index. Only entries of the current term are committed by counting
+    /// replicas; earlier ones commit with them (Raft §5.4.2).
     pub(super) fn committed(&self, cx: &Cx<'_>) -> LogIndex {
         let index = self.quorum_index(cx);
         let countable = index >= self.term_start || mutant!("commit-older-term");
@@ -260,7 +260,7 @@ impl Leader {
         }
     }
 
-    /// Sends every member what it can take.
+    /// Sends pending entries to every member, subject to flow control.
     pub(super) fn replicate(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
         let last = cx.log.last_index();
         for (member, progress) in &mut self.peers {
@@ -273,14 +273,14 @@ impl Leader {
         }
     }
 
-    /// Tells everyone that the leader lives. With a new round, answers to it prove leadership.
+    /// Starts a heartbeat round. Responses from a majority confirm leadership.
     pub(super) fn heartbeat(&mut self, quiesce: bool, cx: &mut Cx<'_>, out: &mut Outputs) {
         let mut strength = self.strength_now(cx);
-        // Reads begin rounds as well, faster than a voter can answer: no voter is missing because of
-        // those.
+        // Reads can start rounds faster than voters respond. Such rounds must not make a voter
+        // count as missing.
         let interval = cx.config.heartbeat_interval;
-        if self.round == 0 || cx.now.since(self.judged_at) >= interval / 2 {
-            self.judged_at = cx.now;
+        if self.round == 0 || cx.now.since(self.liveness_checked_at) >= interval / 2 {
+            self.liveness_checked_at = cx.now;
         } else if !strength.whole {
             strength = self.strength;
         }
@@ -318,18 +318,18 @@ impl Leader {
         }
     }
 
-    /// How much more the group can lose. A voter counts if it was heard since the latest heartbeat that
-    /// it is judged by.
+    /// Computes the group's fault tolerance from the voters heard since the latest liveness check.
     fn strength_now(&self, cx: &Cx<'_>) -> Strength {
         let (me, limit) = (cx.me(), cx.config.death_timeout());
         let membership = cx.log.membership();
         let heard = |voter: &Member| self.peers.get(voter).map(|progress| progress.heard);
-        let answers = |voter: &Member| *voter == me || heard(voter) > Some(self.judged_at);
+        let answers =
+            |voter: &Member| *voter == me || heard(voter) > Some(self.liveness_checked_at);
         let silent = |voter: &&Member| !answers(voter);
         let given_up = |voter: &Member| heard(voter).is_some_and(|at| cx.now.since(at) > limit);
         let voters = membership.voters();
         let missing = voters.iter().filter(silent).count();
-        // Somebody is about to take the place of one who was given up.
+        // A learner is about to replace a missing voter.
         let replaced = missing > 0 && self.caught_up(membership, cx).is_some();
         Strength {
             spare: (voters.len() - missing).saturating_sub(membership.quorum()) as u32,
@@ -340,8 +340,8 @@ impl Leader {
         }
     }
 
-    /// Tells at once that no voter is missing any more, and that there are other members: some wait
-    /// for it.
+    /// Sends an early heartbeat when no voter is missing any more or the membership has changed,
+    /// because members may be waiting for that.
     fn tell_when_whole(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
         let is_told = self.strength.whole && self.told_members >= cx.log.membership_index();
         if !is_told && !self.quiet && self.strength_now(cx).whole {
@@ -349,7 +349,7 @@ impl Leader {
         }
     }
 
-    /// Whether there is nothing to do and everyone has everything.
+    /// Returns whether no work is pending and all members have caught up.
     pub(super) fn is_idle(&self, cx: &Cx<'_>) -> bool {
         let last = cx.log.last_index();
         let member = |peer: &PeerKey| {
@@ -369,7 +369,7 @@ impl Leader {
 }
 
 impl Core {
-    /// Everything a leader does when something has happened.
+    /// Runs the leader's duties after each input.
     pub(super) fn lead(&mut self, out: &mut Outputs) {
         if !matches!(self.role, Role::Leader(_)) {
             return;
@@ -421,13 +421,13 @@ impl Core {
         leader.heartbeat_at = next;
         let settled = cx.now.since(leader.since) >= cx.config.election_timeout;
         if settled && !leader.hears_quorum(&cx) && !mutant!("no-check-quorum") {
-            // Someone else may lead by now; whoever still asks here deserves to know.
+            // Check-quorum failed. Step down, because another leader may exist by now.
             let term = cx.storing.hard().term;
             self.become_follower(term, None, out);
             return;
         }
         let idle = may_rest && leader.is_idle(&cx);
-        // Who hears the same twice knows that it is of the time since it is here.
+        // Followers trust the strength only from the second report, as the first may predate them.
         let told = leader.told_strength >= 2 && leader.strength == leader.strength_now(&cx);
         if idle && told && leader.peers.values().all(|progress| progress.quiesced) {
             leader.quiet = true;
@@ -438,10 +438,10 @@ impl Core {
             return;
         }
         leader.heartbeat(idle, &mut cx, out);
-        self.greet_strangers(out);
+        self.greet_non_members(out);
     }
 
-    /// Ends a leader's silence.
+    /// Ends the leader's quiescence.
     pub(super) fn wake(&mut self) {
         let now = self.now;
         if let Role::Leader(leader) = &mut self.role {
@@ -543,8 +543,7 @@ impl Core {
         }
         match progress.mode {
             Mode::Probe { waiting: true } => progress.mode = Mode::Probe { waiting: false },
-            // What had been sent before the heartbeat has not arrived before it: it is lost, or
-            // was overtaken.
+            // Entries sent before this heartbeat had not arrived, so they were lost or reordered.
             Mode::Replicate if round == sent.round && matched < sent.upto => {
                 progress.probe(matched.max(progress.matched).next());
             }

@@ -47,8 +47,8 @@ impl Core {
         if !waits || self.following.leader.is_some() {
             self.leaderless = None;
         } else if self.leaderless.is_none() {
-            // An ordinary election is over before the first look.
-            let look_at = self.now + self.patience() / 4;
+            // Let an ordinary election finish before the first check.
+            let look_at = self.now + self.retry_interval() / 4;
             self.leaderless = Some(Box::new(Leaderless {
                 since: self.now,
                 look_at,
@@ -65,7 +65,8 @@ impl Core {
         state.map_or(Duration::ZERO, |state| self.now.since(state.since))
     }
 
-    /// Whether this very member is this one or in reach, in this lineage.
+    /// Returns whether this exact incarnation is able to vote here: as this member, or as a
+    /// reachable peer in the same lineage.
     pub(super) fn is_present(&self, voter: &Member) -> bool {
         if *voter == self.me() {
             return !self.is_observer();
@@ -74,7 +75,7 @@ impl Core {
             .any(|report| report.member == *voter && report.votes())
     }
 
-    /// Whether the voter's node is this one or in reach, as a later member of this lineage.
+    /// Returns whether the voter's node is present in this lineage with a later incarnation.
     pub(super) fn has_restarted(&self, voter: &Member) -> bool {
         let mut members = self
             .fellows()
@@ -83,9 +84,9 @@ impl Core {
         members.any(|now| now.peer == voter.peer && now.incarnation > voter.incarnation)
     }
 
-    /// Whether there is no leader, and too few voters have answered to elect one.
+    /// Returns whether there is no leader, and too few voters have answered to elect one.
     pub(super) fn is_cut_off(&self) -> bool {
-        self.leaderless_for() >= self.patience()
+        self.leaderless_for() >= self.retry_interval()
             && !self
                 .log
                 .membership()
@@ -140,7 +141,7 @@ impl Core {
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
         let is_electing = !self.is_cut_off();
-        // An election or a continuation that is under way needs no new advice.
+        // Do not update the stall during an election or a continuation.
         let is_under_way = is_electing || writers_help && lacking == 0;
         if is_electing && waited < timeout * 2 || is_under_way && self.stall.is_some() {
             return;
@@ -165,7 +166,7 @@ impl Core {
         }
     }
 
-    /// Why the group cannot commit, once that has lasted for a while.
+    /// Returns why the group cannot commit, once that has lasted for a while.
     pub const fn stall(&self) -> Option<&Stall> {
         self.stall.as_ref()
     }

@@ -1,26 +1,23 @@
-//! Lives of a node: a member that has less than it once acknowledged is another member.
+//! Incarnations: a node that may have lost acknowledged entries becomes a different member.
 //!
-//! A member is counted for what it acknowledged, by leaders that may be gone and for commits that it
-//! never heard of. Whoever puts an older copy of its store back takes that away from under the
-//! group. Nobody else can be relied on to notice: of three members, those two that had stored a
-//! command may be the one whose copy is older and one that is down.
+//! Commits rely on a member keeping what it acknowledged, and restoring an older copy of its store
+//! breaks that promise. Peers cannot always notice: in a group of three, the only other member that
+//! stored a command may be down.
 //!
-//! So what a store holds counts only in the place where it was written ([`Restored::place`]).
-//! Anywhere else the node begins a new life: it keeps the log, as a start, and is a stranger to
-//! every membership, so that no vote and no acknowledgement of its own is counted before the
-//! others have let it in and brought it up to date. A leader that notices the same of a member
-//! that it counts ([`Body::Forgot`]) has it do so too.
+//! A store is therefore trusted only in the location where it was written (`Restored::place`).
+//! Elsewhere, the node takes a new incarnation. It keeps the log, but its votes and
+//! acknowledgements do not count until it is readmitted and has caught up. A leader that detects
+//! lost entries triggers the same with [`Body::Forgot`].
 //!
-//! A copy may also run beside the original. To the others that looks like a restart, except that the
-//! former life goes on: as long as it answers, it keeps its place, and the copy stays outside. Neither
-//! of them stops here: which of the two is to go on is nothing that the core could know.
+//! A copy may also run beside the original. The original keeps its membership while it responds,
+//! and the copy is not admitted. The core stops neither, because it cannot know which one should
+//! survive.
 //!
-//! Where every voter comes from a copy there is nobody to be let in by, and nobody who could have
-//! more: the one with the latest log goes on from it in a new lineage, as after
-//! [`Input::Recover`](super::Input::Recover). A command that was committed and is in any of the copies is
-//! in that log: a leader of its term or a later one wrote the last entry there, and had it (Raft §5.4).
-//! Where only a majority of them has begun new lives, the others may have more. The group waits for
-//! somebody to decide, and says so.
+//! If every voter runs from a copy, none can admit the others. The one with the latest log then
+//! starts a new lineage, as after [`Input::Recover`](super::Input::Recover). That log has every
+//! committed command found in any of the copies, by leader completeness (Raft §5.4). If only a
+//! majority runs from copies, the remaining voters may hold more, so the group reports a stall and
+//! waits for an operator.
 
 use {
     super::{
@@ -37,11 +34,10 @@ use {
     mosaik_primitives::prng::Prng,
 };
 
-/// The life after `before`, of which others may have followed that nobody here knows of: the same copy
-/// may be put back again and again. Lives are numbered by the time at which they begin, and a second
-/// is drawn from. Where the clock shows an earlier time it tells none of them apart: then the draw
-/// alone has to.
-fn next_life(config: &Config, before: u64, rng: &mut Prng) -> u64 {
+/// Picks an incarnation above `before`. The same copy may be restored repeatedly, so the result
+/// must also differ from incarnations that this store never saw. It is the start time plus up to a
+/// second of jitter or, if the clock is behind, `before` plus a large random step.
+fn next_incarnation(config: &Config, before: u64, rng: &mut Prng) -> u64 {
     if config.incarnation > before {
         config.incarnation.saturating_add(rng.next() >> 54)
     } else {
@@ -49,9 +45,9 @@ fn next_life(config: &Config, before: u64, rng: &mut Prng) -> u64 {
     }
 }
 
-/// Takes note of the place that a hard state is found in. Says who the node was, where that is
-/// another place than it was written in.
-pub(super) fn settle_in(
+/// Records the store's location in the hard state. If the store has moved, takes a new incarnation
+/// and returns the previous identity.
+pub(super) fn record_location(
     hard: &mut HardState,
     (place, backup): (u64, u64),
     config: &Config,
@@ -66,7 +62,7 @@ pub(super) fn settle_in(
         return None;
     }
     let was = hard.member;
-    hard.member.incarnation = next_life(config, was.incarnation, rng);
+    hard.member.incarnation = next_incarnation(config, was.incarnation, rng);
     hard.history.outvotes = None;
     if is_restored && !hard.lineage.is_none() {
         hard.history.restored_at = config.incarnation.max(1);
@@ -76,25 +72,25 @@ pub(super) fn settle_in(
 }
 
 impl Core {
-    /// At the start, from a copy.
+    /// Reports the new incarnation of a member that starts from a copied store.
     pub(super) fn start_as_another(&mut self, was: Member, out: &mut Outputs) {
         let now = self.me();
         out.push(Output::Event(Event::Reborn { was, now }));
         let empty = self.log.last_index().is_zero() || self.has_only_genesis();
         if !self.lineage().is_none() && empty {
-            // Nothing to start from, and a genesis that names the former member.
+            // The log holds at most a genesis, which names the previous incarnation.
             self.forget_lineage(out);
         }
     }
 
-    /// Begins a new life, after one that may be later than the present one. The log stays.
-    fn be_reborn(&mut self, before: u64, out: &mut Outputs) {
+    /// Takes an incarnation above `before`, which may exceed the current one. Keeps the log.
+    fn renew_incarnation(&mut self, before: u64, out: &mut Outputs) {
         if matches!(self.role, Role::Leader(_)) {
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);
         }
         let was = self.me();
-        let incarnation = next_life(&self.config, before, &mut self.rng);
+        let incarnation = next_incarnation(&self.config, before, &mut self.rng);
         let hard = self.storing.change();
         hard.member.incarnation = incarnation;
         hard.history.outvotes = None;
@@ -103,7 +99,7 @@ impl Core {
         self.storing.drop_held();
         self.ask_at = self.now;
         self.reads.requeue();
-        // They were numbered in the former life.
+        // The ids of pending proposals belong to the previous incarnation.
         self.proposals.change_lineage(out);
         out.push(Output::Event(Event::Reborn { was, now }));
         if let Role::Fresh(fresh) = &mut self.role {
@@ -121,32 +117,32 @@ impl Core {
         self.seek(out);
     }
 
-    /// The leader says that this member had more than it has.
+    /// Handles the leader's report that this member has lost acknowledged entries.
     pub(super) fn on_forgot(&mut self, from: Member, had: LogIndex, out: &mut Outputs) {
         let follows = matches!(self.role, Role::Follower) && self.following.leader == Some(from);
         if follows && self.storing.durable() < had {
-            self.be_reborn(self.me().incarnation, out);
+            self.renew_incarnation(self.me().incarnation, out);
         }
     }
 
-    /// Somebody knows this node in a later life than the present one: it was given a number by a
-    /// clock that was wrong, or another process runs as this node.
+    /// Handles a report that this node has a later incarnation. Either a clock was wrong, or
+    /// another process uses this node's identity.
     pub(super) fn on_outlived(&mut self, incarnation: u64, surely: bool, out: &mut Outputs) {
         if incarnation < self.me().incarnation || incarnation > u64::MAX / 4 {
             return;
         }
         let is_member = self.log.membership().standing(&self.me()).is_some();
         if is_member && !surely && !mutant!("member-believes-those-behind") {
-            // Others than the leader may know a life before this one, that had a higher number.
+            // A lagging peer may remember an earlier incarnation that had a higher number.
             return;
         }
         if !matches!(self.role, Role::Retired(_)) {
-            self.be_reborn(incarnation, out);
+            self.renew_incarnation(incarnation, out);
         }
     }
 
-    /// As leader: whether another process runs as the node of `member`, which asks to be let in: this
-    /// one, or one that answers as a member.
+    /// As leader: returns whether the joiner's node identity is in use, by this process or by
+    /// another incarnation that still responds.
     pub(super) fn is_taken(&self, member: &Member) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -164,8 +160,13 @@ impl Core {
         }) && !mutant!("copy-ousts-original")
     }
 
-    /// Compares the life in which a peer speaks with the one in which the log knows it.
-    pub(super) fn compare_lives(&mut self, from: Member, lineage: Lineage, out: &mut Outputs) {
+    /// Compares the sender's incarnation with the one in the membership.
+    pub(super) fn compare_incarnations(
+        &mut self,
+        from: Member,
+        lineage: Lineage,
+        out: &mut Outputs,
+    ) {
         let membership = self.log.membership();
         let known = membership
             .members()
@@ -188,14 +189,14 @@ impl Core {
         }
     }
 
-    /// Whether the log counts this node as it was in an earlier life.
+    /// Returns whether an earlier incarnation of this node is listed as a voter.
     pub(super) fn is_outlived(&self) -> bool {
         let me = self.me();
         let mut voters = self.log.membership().voters().iter();
         voters.any(|voter| voter.peer == me.peer && voter.incarnation < me.incarnation)
     }
 
-    /// Voters that have come back as other members, without what they had: as voters they are lost.
+    /// Returns the voters whose nodes came back in a new incarnation, so that their votes are lost.
     pub fn lost_voters(&self) -> impl Iterator<Item = &Member> {
         self.log.membership().voters().iter().filter(|voter| {
             let later = self.later.get(&voter.peer);

@@ -1,9 +1,8 @@
-//! The log as the core sees it: the tail in memory, and what follows from all of it.
+//! The in-memory tail of the log, and the state derived from the whole log.
 //!
-//! The store holds every entry after [`Log::base`]. In memory are the latest ones: all that are
-//! not yet stored and handed out, and before them as many as the cache may hold. What the log
-//! implies (memberships, public indices, applied operations) is kept as of the log's end and cut
-//! back together with it.
+//! The store holds every entry after [`Log::base`]. Memory holds all entries that are not yet both
+//! stored and emitted, plus a cache of earlier ones. Derived state (memberships, command indices,
+//! the deduplication window) reflects the end of the log and is rolled back on truncation.
 
 use {
     super::{
@@ -19,7 +18,7 @@ use {
     std::collections::VecDeque,
 };
 
-/// What holds right after an entry.
+/// An entry's position, with the command count and time reached at that entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) at: Position,
@@ -36,7 +35,7 @@ struct Slot {
     body: Bytes,
 }
 
-/// Bytes an entry is taken to cost besides its body.
+/// Estimated size of an entry without its body, in bytes.
 pub(super) const ENTRY_OVERHEAD: usize = 64;
 
 #[derive(Debug, Default)]
@@ -47,15 +46,15 @@ pub(super) struct Log {
     edge: Mark,
     slots: VecDeque<Slot>,
     bytes: usize,
-    /// Memberships by the index that brought them in force; never empty in a lineage that has
-    /// an entry. Older ones than the one in force at the applied index are dropped.
+    /// Memberships with the indices of their entries; non-empty once the lineage has an entry.
+    /// Those superseded by the applied index are dropped.
     memberships: Vec<(LogIndex, Membership)>,
     window: Window,
     seal: Option<(LogIndex, Seal)>,
 }
 
 impl Log {
-    /// The log after a snapshot and nothing else.
+    /// Creates an empty log that follows a snapshot.
     pub(super) fn after(meta: &SnapshotMeta) -> Self {
         let edge = Mark {
             at: meta.last,
@@ -77,7 +76,7 @@ impl Log {
         log
     }
 
-    /// Takes note that the store holds what follows `base` too.
+    /// Moves the base back, because the store also holds entries from before the snapshot.
     pub(super) fn reach_back(&mut self, base: Mark) {
         assert!(
             base.at.index <= self.base.at.index,
@@ -90,7 +89,7 @@ impl Log {
         self.base
     }
 
-    /// The end of the log.
+    /// Returns the end of the log.
     pub(super) fn end(&self) -> Mark {
         self.slots.back().map_or(self.edge, |slot| slot.mark)
     }
@@ -103,7 +102,7 @@ impl Log {
         self.last().index
     }
 
-    /// The first index in memory, were it there.
+    /// Returns the index at which the cache starts, even if the cache is empty.
     pub(super) fn first_cached(&self) -> LogIndex {
         self.edge.at.index.next()
     }
@@ -113,7 +112,7 @@ impl Log {
         self.slots.get(usize::try_from(at).ok()?)
     }
 
-    /// What holds after `index`, when that is in memory or at its edge.
+    /// Returns the mark of `index`, if that entry is cached or directly precedes the cache.
     pub(super) fn mark(&self, index: LogIndex) -> Option<Mark> {
         if index == self.edge.at.index {
             return Some(self.edge);
@@ -137,14 +136,14 @@ impl Log {
         })
     }
 
-    /// The entry with the number of commands before it and in it.
+    /// Returns the entry with the number of commands before it and in it.
     pub(super) fn numbered(&self, index: LogIndex) -> Option<(Entry, Index, u32)> {
         let slot = self.slot(index)?;
         let before = Index(slot.mark.commands.0 - u64::from(slot.count));
         Some((self.entry(index)?, before, slot.count))
     }
 
-    /// Entries from `from` on that are in memory, at least one if there is one.
+    /// Returns cached entries starting at `from`. The first entry may exceed `max_bytes`.
     pub(super) fn slice(&self, from: LogIndex, max_bytes: usize, max: usize) -> Vec<Entry> {
         let Some(at) = from.0.checked_sub(self.first_cached().0) else {
             return Vec::new();
@@ -176,7 +175,7 @@ impl Log {
         slots.map(|slot| slot.body.len() + ENTRY_OVERHEAD).sum()
     }
 
-    /// The membership in force.
+    /// Returns the latest membership, committed or not.
     pub(super) fn membership(&self) -> &Membership {
         static NOBODY: std::sync::LazyLock<Membership> =
             std::sync::LazyLock::new(Membership::default);
@@ -185,14 +184,14 @@ impl Log {
             .map_or(&NOBODY, |(_, membership)| membership)
     }
 
-    /// Where the membership in force came from.
+    /// Returns the index of the latest membership.
     pub(super) fn membership_index(&self) -> LogIndex {
         self.memberships
             .last()
             .map_or(LogIndex::ZERO, |(index, _)| *index)
     }
 
-    /// The membership that was in force at `index`, which is not before the applied index.
+    /// Returns the membership that was in force at `index`, which is not before the applied index.
     pub(super) fn membership_at(&self, index: LogIndex) -> Option<&Membership> {
         self.memberships
             .iter()
@@ -205,13 +204,13 @@ impl Log {
         &self.window
     }
 
-    /// Where `lineage` was sealed, and for whom.
+    /// Returns the index of the seal of `lineage` and the winning lineage.
     pub(super) fn seal(&self, lineage: Lineage) -> Option<(LogIndex, Lineage)> {
         let (index, seal) = self.seal.as_ref()?;
         (seal.lineage == lineage).then_some((*index, seal.winner))
     }
 
-    /// Adds the entry that follows the end. `body` is its decoded body.
+    /// Appends the next entry. `body` is its decoded body.
     pub(super) fn append(&mut self, entry: Entry, body: &EntryBody) {
         let end = self.end();
         assert_eq!(entry.index, end.at.index.next(), "the log has no gaps");
@@ -262,8 +261,8 @@ impl Log {
         }
     }
 
-    /// Removes the entries from `from` on, all of which are in memory: only entries that are not
-    /// committed are ever removed, and those stay there.
+    /// Removes the entries starting at `from`. They must be uncommitted, and so are still in
+    /// memory.
     pub(super) fn truncate(&mut self, from: LogIndex) {
         assert!(
             from >= self.first_cached(),
@@ -302,7 +301,7 @@ impl Log {
         }
     }
 
-    /// Forgets operations that the window need not remember, of the first `applied` commands.
+    /// Prunes the deduplication window now that `applied` commands are applied.
     pub(super) fn forget_operations(&mut self, applied: Index) {
         self.window.forget(applied);
     }
@@ -318,7 +317,7 @@ impl Log {
         }
     }
 
-    /// Takes note that the store holds nothing up to `upto` any more.
+    /// Records that the store is compacted up to and including `upto`.
     pub(super) fn compact(&mut self, upto: Mark) {
         assert!(
             upto.at.index >= self.base.at.index,

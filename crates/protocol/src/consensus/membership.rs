@@ -1,4 +1,4 @@
-//! Who belongs to a group, as its log says, and what a quorum of them is.
+//! A group's logged membership and its quorums.
 //!
 //! Quorum is computed here and nowhere else, from a [`Membership`] that came out of the log.
 //! Connections, discovery and clocks are not inputs to anything in this file.
@@ -12,39 +12,39 @@ use {
     bytes::BytesMut,
 };
 
-/// What a member wants to be.
+/// The role that a member asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Preference {
-    /// Stands for election like everyone.
+    /// Votes and campaigns normally.
     #[default]
     Normal,
-    /// Votes, but waits `factor` times as long before it stands for election.
+    /// Votes, but waits `factor` times as long before campaigning.
     Reluctant {
         /// Multiplies the election timeout; at least 1.
         factor: u32,
     },
-    /// Replicates and reads; never votes, never leads, never founds.
+    /// Replicates and reads, but never votes, leads or bootstraps a group.
     Observer,
 }
 
-/// What a member is, as the log says.
+/// A member's role according to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Standing {
-    /// Counted.
+    /// Counts towards quorums.
     Voter,
-    /// Not counted: catching up, or standing by beyond the committee.
+    /// Does not vote yet: it is catching up, or the group has enough voters.
     Learner,
-    /// Never counted.
+    /// Never votes.
     Observer,
 }
 
-/// The members of a group at one place of its log.
+/// The members of a group at one position in its log.
 ///
 /// The lists are sorted and disjoint, and no peer is in them twice.
 ///
-/// One voter may be about to take the place of another. Two sets that differ by two voters have
-/// majorities without a common member, so until that is settled everything takes a majority of
-/// both: of the voters, and of those there were before (joint consensus; Ongaro's dissertation, §4.3).
+/// While one voter replaces another, majorities of the old and new voters need not overlap. Until
+/// the replacement is settled, a quorum therefore needs both majorities (joint consensus; Ongaro's
+/// dissertation, §4.3).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     voters: Vec<Member>,
@@ -53,18 +53,18 @@ pub struct Membership {
     replacement: Option<Replacement>,
 }
 
-/// A voter that takes the place of another.
+/// The replacement of one voter by another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replacement {
-    /// Was a voter, and counts among those that there were before until this is settled.
+    /// The outgoing voter, which counts towards the old majority until the replacement is settled.
     pub old: Member,
-    /// Is a voter.
+    /// The incoming voter.
     pub new: Member,
 }
 
 impl Membership {
-    /// The membership of these lists, in any order. Fails when a peer is in them twice or there
-    /// are more members than [`limits::MEMBERS`].
+    /// Creates a membership from lists in any order. Fails if a peer appears twice or there are
+    /// more than [`limits::MEMBERS`] members.
     pub fn new(
         mut voters: Vec<Member>,
         mut learners: Vec<Member>,
@@ -94,22 +94,22 @@ impl Membership {
         Ok(this)
     }
 
-    /// Those who are counted, sorted.
+    /// Returns the voters, sorted.
     pub fn voters(&self) -> &[Member] {
         &self.voters
     }
 
-    /// Those who catch up or stand by, sorted.
+    /// Returns the learners, sorted.
     pub fn learners(&self) -> &[Member] {
         &self.learners
     }
 
-    /// Those who only read, sorted.
+    /// Returns the observers, sorted.
     pub fn observers(&self) -> &[Member] {
         &self.observers
     }
 
-    /// Everyone with their standing: voters, learners, observers.
+    /// Iterates over all members and their standing: voters, then learners, then observers.
     pub fn members(&self) -> impl Iterator<Item = (&Member, Standing)> {
         let voters = self.voters.iter().map(|member| (member, Standing::Voter));
         let learners = self
@@ -123,17 +123,17 @@ impl Membership {
         voters.chain(learners).chain(observers)
     }
 
-    /// How many members there are.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.voters.len() + self.learners.len() + self.observers.len()
     }
 
-    /// Whether there is no member at all.
+    /// Returns whether there is no member at all.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What `member` is; `None` for strangers and for other incarnations of a member's peer.
+    /// Returns the standing of `member`, or `None` if this incarnation is not a member.
     pub fn standing(&self, member: &Member) -> Option<Standing> {
         if self.is_voter(member) {
             Some(Standing::Voter)
@@ -146,24 +146,24 @@ impl Membership {
         }
     }
 
-    /// Whether `member` is counted.
+    /// Returns whether `member` is a voter, including the outgoing voter of a replacement.
     pub fn is_voter(&self, member: &Member) -> bool {
         self.voters.binary_search(member).is_ok()
             || self.replacement.is_some_and(|one| one.old == *member)
     }
 
-    /// The replacement that is not settled.
+    /// Returns the replacement in progress.
     pub const fn replacement(&self) -> Option<Replacement> {
         self.replacement
     }
 
-    /// Everyone whose vote or acknowledgement counts for something.
+    /// Iterates over the voters, including the outgoing voter of a replacement.
     pub fn counted(&self) -> impl Iterator<Item = &Member> {
         let old = self.replacement.as_ref().map(|one| &one.old);
         self.voters.iter().chain(old)
     }
 
-    /// This membership with the learner `new` as a voter in the place of the voter `old`.
+    /// Returns the joint membership in which the learner `new` replaces the voter `old`.
     #[must_use]
     pub fn replace(&self, old: Member, new: Member) -> Self {
         let mut next = self.with(old, None).with(new, Some(Standing::Voter));
@@ -171,9 +171,9 @@ impl Membership {
         next
     }
 
-    /// This membership once its replacement is settled. Holds wherever it is known that the
-    /// replacement is committed: a majority of those there were before has it in its log by then, and
-    /// elects nobody who lacks it.
+    /// Returns this membership with its replacement completed. This is valid once the replacement
+    /// is committed: a majority of the old voters then has the entry and elects no candidate
+    /// without it.
     #[must_use]
     pub fn settled(&self) -> Self {
         Self {
@@ -182,19 +182,19 @@ impl Membership {
         }
     }
 
-    /// Those who were voters before the replacement that is not settled.
+    /// Returns the old voters, if a replacement is in progress.
     fn before(&self) -> Option<impl Iterator<Item = &Member>> {
         let one = self.replacement.as_ref()?;
         let others = self.voters.iter().filter(|voter| **voter != one.new);
         Some(others.chain([&one.old]))
     }
 
-    /// How many voters are a majority.
+    /// Returns the size of a majority of the voters.
     pub fn quorum(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 
-    /// Whether those voters for whom `holds` are a majority. Never true without voters.
+    /// Returns whether the voters that satisfy `holds` form a quorum. Never true without voters.
     pub fn is_quorum(&self, mut holds: impl FnMut(&Member) -> bool) -> bool {
         let quorum = self.quorum();
         self.voters.iter().filter(|voter| holds(voter)).count() >= quorum
@@ -203,7 +203,7 @@ impl Membership {
                 .is_none_or(|before| before.filter(|voter| holds(voter)).count() >= quorum)
     }
 
-    /// The highest value that a majority of voters has reached.
+    /// Returns the highest value that a majority of voters has reached.
     pub fn quorum_value<T: Copy + Ord + Default>(&self, mut value: impl FnMut(&Member) -> T) -> T {
         let mut reached = |voters: &mut dyn Iterator<Item = &Member>| {
             let mut values: Vec<T> = voters.map(&mut value).collect();
@@ -217,8 +217,8 @@ impl Membership {
         }
     }
 
-    /// This membership with `member` as `standing`, or without it. The old place of the peer,
-    /// in whatever incarnation, is given up.
+    /// Returns a copy in which `member` has `standing`, or is removed for `None`. Any other
+    /// incarnation of the same peer is removed.
     #[must_use]
     pub fn with(&self, member: Member, standing: Option<Standing>) -> Self {
         let without = |list: &[Member]| -> Vec<Member> {
@@ -244,9 +244,8 @@ impl Membership {
         next
     }
 
-    /// Whether the log may go from this membership to `next` in one step: with one voter more or
-    /// less (Ongaro's dissertation, §4.1), or with one in the place of another, which takes a
-    /// majority of both until it is settled.
+    /// Returns whether `next` is a valid single step: it adds or removes at most one voter
+    /// (Ongaro's dissertation, §4.1), or starts a replacement under joint consensus.
     pub fn leads_to(&self, next: &Self) -> bool {
         match next.replacement {
             Some(Replacement { old, new }) => {
@@ -259,7 +258,7 @@ impl Membership {
         }
     }
 
-    /// How many voters are in one of the two memberships but not in the other.
+    /// Returns how many voters are in one of the two memberships but not in the other.
     pub fn voters_changed(&self, other: &Self) -> usize {
         let missing = |a: &Self, b: &Self| {
             let lacks = |voter: &&Member| !b.voters.contains(voter);
@@ -277,7 +276,7 @@ impl Membership {
         }
     }
 
-    /// The members of a replacement, which follow the membership that they are about.
+    /// Encodes the membership, followed by the outgoing and incoming voters.
     pub(super) fn encode_replacement(&self, buf: &mut BytesMut) {
         self.encode(buf);
         if let Some(Replacement { old, new }) = &self.replacement {
@@ -293,7 +292,9 @@ impl Membership {
             .members()
             .any(|(member, _)| member.peer == old.peer);
         if stays || !membership.is_voter(&new) {
-            return Err(WireError::Invalid("a replacement is about other members"));
+            return Err(WireError::Invalid(
+                "replacement does not match the membership",
+            ));
         }
         membership.replacement = Some(Replacement { old, new });
         Ok(membership)

@@ -1,25 +1,24 @@
-//! Two lineages of one group meet, and each has commands of its own: they were founded or continued
-//! while unable to see each other. Only writers hand commands over, from where the logs part.
+//! Merges two lineages of one group that committed different commands while partitioned.
 //!
-//! The side with more committed commands goes on. The other side's leader seals its log: a last
-//! entry, after which nothing is committed, so that all its members agree on what was. Each
-//! member then proposes to the winner what the winner lacks, each command under the operation id
-//! it has had from the start and so once, and only then forgets the old log and joins.
+//! Normally the side with more committed commands wins (see `weight`). The losing leader appends a
+//! seal, after which nothing is committed, so that its members agree on the final log. Each writer
+//! then resubmits the commands after the point where the logs diverge. The commands keep their
+//! operation ids and are therefore applied once. Only then does the member drop its log and join
+//! the winner.
 //!
-//! A member of a losing side without a leader does the same, after a while, with all of its log:
-//! what it does not know to be committed may be. Where that was never committed, its proposer
-//! was told that the outcome is unknown.
+//! If the losing side has no leader, its members time out and resubmit their whole logs, because
+//! any entry may have been committed. The proposer of an entry that was not committed was told that
+//! the outcome is unknown.
 //!
-//! Only hellos of leaders that have committed in their term decide: a leader's figures never go
-//! back, and one that has decided to give way says so, so that never two leaders give way to each
-//! other. Of leaders that follow one another the commands never become fewer, but the later one may
-//! have fewer voters, or more of its log. Where that alone decides, and leaders change while a hello
-//! is on its way, both sides can be sealed: each goes on by itself after a while, as below.
+//! Decisions use only hellos from leaders that have committed in their term. A leader's figures
+//! never decrease, and it advertises its decision to yield, so two leaders never yield to each
+//! other. Its successor has at least as many commands, but may have fewer voters or a less
+//! compacted log. If that changes the ranking while a hello is in flight, both sides can be sealed.
+//! Each then continues alone, as described below.
 //!
-//! Giving way ends in one of three ways, so that nobody waits for ever (see
-//! [`Core::give_up_waiting`]): all is handed over; or the side chosen is not heard of any more, and
-//! a member whose lineage is not sealed goes back to it as if it had only been away, while one
-//! whose lineage is sealed goes on from it under a new name once no other lineage opens for it.
+//! No member waits forever (see [`Core::give_up_waiting`]). If the winner disappears before the
+//! resubmission completes, a member of an unsealed lineage becomes a follower again. A writer of a
+//! sealed lineage starts a new lineage from its log, unless another lineage accepts it first.
 
 use {
     super::{
@@ -47,10 +46,11 @@ pub(super) struct Foreign {
     pub(super) lineage: Lineage,
 }
 
-/// What decides which of two lineages goes on: greater wins.
+/// A lineage's rank in a merge. The greater one wins.
 type Weight = (bool, bool, Index, u32, Reverse<Lineage>);
 
-/// Compacting the `inherited` commands, which both lineages hold, is no obstacle to giving way.
+/// Ranks a lineage. A compacted log ranks higher because it cannot be resubmitted, unless only the
+/// `inherited` commands, which both lineages hold, were compacted.
 fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
     let profile = hello.profile.as_ref();
     (
@@ -63,43 +63,42 @@ fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
 }
 
 impl Core {
-    /// Whether the log is about to be handed over to another lineage, and must stay whole.
+    /// Returns whether the log is needed for resubmission and must not be compacted.
     pub(super) fn is_giving_way(&self) -> bool {
         self.seal_in_log().is_some() || matches!(self.role, Role::Retired(_))
     }
 
-    /// Where the log is sealed, and for whom. A seal of the lineage that this one went on from is
-    /// an entry like others.
+    /// Returns the index and the winner of this lineage's seal. An ancestor's seal is ignored.
     pub(super) fn seal_in_log(&self) -> Option<(LogIndex, Lineage)> {
         self.log.seal(self.lineage())
     }
 
-    /// Whether there are commands whose effect only a snapshot has.
-    pub(super) fn is_cut(&self) -> bool {
+    /// Returns whether any commands have been compacted out of the log.
+    pub(super) fn is_compacted(&self) -> bool {
         !self.log.base().commands.is_zero()
     }
 
-    /// Whether this member proposes its lineage's commands to the winner. Readers never do.
+    /// Returns whether this member proposes its lineage's commands to the winner. Readers never do.
     fn hands_over(&self) -> bool {
         self.config.merge != MergePolicy::Discard
             && (!self.is_observer() || mutant!("reader-resubmits"))
     }
 
-    /// Whether giving way would drop what was acknowledged.
+    /// Returns whether yielding would lose acknowledged commands, because they are compacted.
     fn must_stay(&self, shared: Prefix) -> bool {
         self.hands_over()
             && self.log.base().commands > shared.commands
             && !mutant!("cut-log-gives-way")
     }
 
-    /// Whether nothing can be committed in this lineage any more.
+    /// Returns whether nothing can be committed in this lineage any more.
     pub(super) fn is_sealed(&self) -> bool {
         self.seal_in_log()
             .is_some_and(|(index, _)| index <= self.commit)
     }
 
-    /// As leader: says hello to linked peers that are no members.
-    pub(super) fn greet_strangers(&mut self, out: &mut Outputs) {
+    /// As leader: sends hellos to linked peers that are not members.
+    pub(super) fn greet_non_members(&mut self, out: &mut Outputs) {
         let interval = self.config.election_timeout / 2;
         let now = self.now;
         let Role::Leader(leader) = &mut self.role else {
@@ -110,7 +109,7 @@ impl Core {
         }
         leader.hello_at = now + interval;
         let membership = self.log.membership();
-        let strangers: Vec<_> = self
+        let non_members: Vec<_> = self
             .links
             .iter()
             .filter(|peer| {
@@ -120,12 +119,12 @@ impl Core {
             })
             .copied()
             .collect();
-        for peer in strangers {
+        for peer in non_members {
             self.say_hello(Member::new(peer, 0), true, out);
         }
     }
 
-    /// Someone of another lineage has said hello, here or to someone who passed it on.
+    /// Handles a hello from another lineage, received directly or relayed by a follower.
     pub(super) fn on_foreign(
         &mut self,
         member: Member,
@@ -137,7 +136,7 @@ impl Core {
             return;
         }
         if member.peer == self.config.peer {
-            // Somebody passed on what this node said in an earlier life, which is over.
+            // A relayed hello from an earlier incarnation of this node.
             return;
         }
         if self.foreign.len() < limits::MEMBERS || self.foreign.contains_key(&member.peer) {
@@ -175,7 +174,8 @@ impl Core {
         self.give_way_if_due(member, lineage, hello, out);
     }
 
-    /// As leader, or without one: the leader of another lineage has been heard.
+    /// Decides whether to yield to another lineage's leader. Runs on leaders and leaderless
+    /// members.
     fn give_way_if_due(
         &mut self,
         member: Member,
@@ -202,23 +202,23 @@ impl Core {
         // Earlier versions name only their parent lineage.
         let goes_on = descends && self.is_cut_off()
             || hello.continues == self.lineage() && self.is_outlived();
-        // No election here needs a member without a vote.
+        // A non-voter can leave without affecting elections in this lineage.
         let is_spare = self.is_cut_off()
             && self.is_outsider(self.me().peer)
             && self
                 .fellows()
                 .all(|report| !report.votes() || self.is_outsider(report.member.peer));
-        // A lineage that has had no leader for very long gives way however much it holds.
+        // A lineage that has been leaderless for very long yields regardless of its weight.
         let hopeless =
             !leads && (goes_on || is_spare || silence >= self.config.death_timeout() * 5);
         if !heavier && !hopeless {
             return;
         }
-        let patient = silence >= self.config.death_timeout() * 2;
+        let waited_enough = silence >= self.config.death_timeout() * 2;
         let is_fork = !goes_on || !self.is_outlived() && self.log.end().commands > shared.commands;
         if self.has_only_genesis() && !leads {
-            // There is nothing to hand over or to keep apart, and nobody relies on this one.
-            if patient {
+            // The lineage has no commands, so it can simply be dropped.
+            if waited_enough {
                 self.forget_lineage(out);
                 self.role = Role::Fresh(Box::new(Fresh::joining(self.now, lineage, member)));
             }
@@ -228,16 +228,17 @@ impl Core {
             out.push(Output::Event(Event::Apart(lineage)));
         } else if leads {
             self.seal(lineage, member, out);
-        } else if hopeless || patient && !self.must_stay(shared) {
-            // A member that has compacted its log can seldom hand over, and is more use in an election.
+        } else if hopeless || waited_enough && !self.must_stay(shared) {
+            // A member with a compacted log waits longer: it can rarely resubmit, but can still
+            // vote.
             self.retire(lineage, Some(member), out);
         }
     }
 
-    /// While giving way: whom to hand over to, in the lineage chosen or, when that one is not
-    /// heard of any more, in any that is open.
+    /// Updates the contact for resubmission. Switches to any open lineage if the winner has gone
+    /// silent.
     fn on_foreign_while_retired(&mut self, member: Member, lineage: Lineage, hello: &Hello) {
-        let (now, patience) = (self.now, self.config.death_timeout());
+        let (now, death_timeout) = (self.now, self.config.death_timeout());
         let kinship = self.kinship(lineage, hello);
         let (start, lacking) = (
             self.hand_over_after(kinship.shared),
@@ -247,7 +248,7 @@ impl Core {
             return;
         };
         let other = lineage != retired.winner;
-        let lost = now.since(retired.heard) > patience;
+        let lost = now.since(retired.heard) > death_timeout;
         let open = hello.formed && !hello.sealed && hello.leader.is_some();
         if !open || other && !lost || kinship.generation.is_ne() {
             return;
@@ -256,8 +257,7 @@ impl Core {
         retired.winner = lineage;
         retired.contact = retired.contact.filter(|_| !lost && !leads).or(Some(member));
         if other {
-            // That one has not seen what the one before was given. Operations reach a lineage in
-            // their order or not at all.
+            // The new winner lacks the earlier batches, and accepts operations only in order.
             retired.heard = now;
             retired.start_over(start, lacking);
         } else if retired.next <= start.index || retired.lacks_commands() && lacking.is_none() {
@@ -266,7 +266,8 @@ impl Core {
         }
     }
 
-    /// The part of the log that is not handed over: the winner has it, or it has been compacted.
+    /// Returns the log prefix that is not resubmitted, because the winner has it or it is
+    /// compacted.
     fn hand_over_after(&self, shared: Prefix) -> Prefix {
         let base = self.log.base();
         shared.max(Prefix {
@@ -275,8 +276,8 @@ impl Core {
         })
     }
 
-    /// What others have to hand over, or have handed over, before this member may: operations of
-    /// which it has the effect only.
+    /// Returns a query for the operations that this member has compacted. Other members must
+    /// resubmit those before this one can resubmit the rest.
     fn lacking(&self, shared: Prefix) -> Option<Resubmit> {
         let base = self.log.base();
         self.must_stay(shared).then(|| Resubmit {
@@ -306,7 +307,7 @@ impl Core {
         leader.wake(cx.now);
     }
 
-    /// As leader of a sealed lineage: retires once the followers know, or after a while.
+    /// As leader: retires once the followers know that the seal is committed, or after a timeout.
     pub(super) fn retire_when_told(&mut self, out: &mut Outputs) {
         let emitted = self.emitted;
         let Some((leader, mut cx)) = self.leading() else {
@@ -338,7 +339,7 @@ impl Core {
         }
     }
 
-    /// As follower: retires once the seal is committed and everything before it is handed out.
+    /// As follower: retires once the seal is committed and emitted.
     pub(super) fn retire_when_sealed(&mut self, out: &mut Outputs) {
         if !matches!(self.role, Role::Follower | Role::Candidate(_)) {
             return;
@@ -378,8 +379,8 @@ impl Core {
         if mutant!("merge-loses-last") {
             limit = limit.prev();
         }
-        let patience = self.config.death_timeout();
-        let grace = patience * 8 + self.rng.upto(patience);
+        let death_timeout = self.config.death_timeout();
+        let grace = death_timeout * 8 + self.rng.upto(death_timeout);
         let of_winner = self
             .survey
             .reports
@@ -391,7 +392,7 @@ impl Core {
             .unwrap_or_default();
         let start = self.hand_over_after(shared);
         let discard = !self.hands_over();
-        // The writers of a sealed lineage hand over what its readers let go.
+        // In a sealed lineage, the writers resubmit the commands that the readers drop.
         let is_kept = !discard || sealed && self.config.merge != MergePolicy::Discard;
         let retired = Retired {
             winner,
@@ -424,14 +425,12 @@ impl Core {
         self.retired_tick(out);
     }
 
-    /// Stops waiting for a lineage that does not answer. Says whether it did.
+    /// Stops waiting for an unresponsive winner after a timeout. Returns whether it stopped.
     ///
-    /// A member of a lineage that is not sealed has promised nothing by retiring and has its log
-    /// still: it goes back and helps to elect a leader, from which it may be all that is missing.
-    /// A sealed lineage has an end that all its members agree on, and commits nothing more. When
-    /// none of those it could be handed over to has been heard of for very long, each member goes
-    /// on from that end in a lineage of its own. Those meet like any that formed apart, and know
-    /// by the operation ids what they have in common.
+    /// A member of an unsealed lineage still has its log and promised nothing by retiring. It
+    /// becomes a follower again, since an election may need its vote. A sealed lineage can commit
+    /// nothing more, so after a long wait each writer starts its own lineage from the sealed log.
+    /// Those lineages merge as usual, and operation ids deduplicate their common commands.
     pub(super) fn give_up_waiting(&mut self, out: &mut Outputs) -> bool {
         let Role::Retired(retired) = &self.role else {
             return false;
@@ -451,13 +450,13 @@ impl Core {
             self.set_stall(Some(super::Stall::default()), out);
         }
         if self.is_sealed() && waited > grace && !self.is_observer() {
-            self.go_on_alone(true, out);
+            self.continue_alone(true, out);
             return true;
         }
         false
     }
 
-    /// All is handed over: forgets the old lineage and joins the other as a new member.
+    /// Completes the merge: drops the old lineage and joins the winner as a new member.
     pub(super) fn rejoin(&mut self, out: &mut Outputs) {
         if let Role::Retired(retired) = &self.role {
             let counts = (retired.resubmitted, retired.dropped);
@@ -465,7 +464,7 @@ impl Core {
         }
     }
 
-    /// Belongs to no lineage from here on, as a new member with an empty log.
+    /// Erases the lineage and its log, and takes a new incarnation.
     pub(super) fn leave_lineage(&mut self, out: &mut Outputs) {
         let hard = self.storing.change();
         hard.lineage = Lineage::NONE;

@@ -1,8 +1,8 @@
-//! What members say to each other.
+//! The messages that members exchange.
 //!
-//! Every message names its lineage, both members with their incarnations, and the sender's term.
-//! What does not fit the receiver's lineage or incarnation is ignored or answered, never obeyed.
-//! A message may be lost, duplicated, delayed and reordered.
+//! Every message carries the sender's lineage and term, and both members' incarnations. Raft
+//! messages for another lineage or incarnation have no effect on the receiver. Messages may be
+//! lost, duplicated, delayed and reordered.
 
 use super::{
     entry::Entry,
@@ -13,24 +13,25 @@ use super::{
 };
 use bytes::Bytes;
 
-/// A message of one member to another.
+/// A message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The sender's lineage; [`Lineage::NONE`] while it has none. A [`Body::Genesis`] names the
     /// lineage it proposes.
     pub lineage: Lineage,
-    /// Who says it.
+    /// The sender.
     pub from: Member,
-    /// To whom. Other incarnations of the same peer ignore it.
+    /// The recipient. Its other incarnations accept only [`Body::Hello`] and [`Body::Farewell`].
     pub to: Member,
     /// The sender's term in its lineage.
     pub term: Term,
-    /// What it says.
+    /// The payload.
     pub body: Body,
 }
 
 impl Message {
-    /// This message as a peer reads it that predates [`Profile`]s; `None` if it has no such form.
+    /// Converts this message for a peer that predates [`Profile`]s. Returns `None` if that peer
+    /// does not know this kind of message.
     pub fn for_legacy_peer(mut self) -> Option<Self> {
         match &mut self.body {
             Body::Hello(hello) | Body::Foreign { hello, .. } => hello.profile = None,
@@ -44,36 +45,36 @@ impl Message {
     }
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Body {
-    /// Who I am, in which lineage, and whom I see. The only message that crosses lineages
-    /// besides [`Body::Resubmit`].
+    /// Describes the sender and the peers that it hears. Also accepted from other lineages.
     Hello(Box<Hello>),
-    /// The sender founds the lineage named in the envelope; the body is an encoded
+    /// Proposes the lineage named in the envelope. Carries an encoded
     /// [`super::EntryBody::Genesis`], which becomes the first entry.
     Genesis(Bytes),
-    /// Whether the genesis was taken and is stored. A grant is a vote in term 1.
+    /// Answer to [`Body::Genesis`]. A grant is a vote in term 1.
     GenesisAnswer {
-        /// Taken and stored.
+        /// Whether the genesis was accepted and persisted.
         granted: bool,
     },
-    /// Asks for `member` to be made a member. Goes to the leader; others pass it on.
+    /// Asks the leader to add `member`. Followers relay the request.
     Join {
-        /// Who wants to join; the sender, or whom it passes on.
+        /// The joining member, which is the sender unless the request was relayed.
         member: Member,
-        /// What it wants to be.
+        /// The role that the member asks for.
         preference: Preference,
     },
-    /// Asks for `member` to be removed. Goes to the leader; others pass it on.
+    /// Asks the leader to remove `member`. Followers relay the request.
     Leave {
-        /// Who wants to leave.
+        /// The member to remove.
         member: Member,
     },
-    /// The receiver is no member of the sender's lineage (any more).
+    /// The receiver is not in the sender's committed membership.
     Removed,
-    /// Would you vote for me in the term after mine? Changes nothing at the receiver.
+    /// Asks whether the receiver would vote for the sender in the sender's next term. Changes
+    /// neither the receiver's term nor its vote.
     PreVote {
         /// End of the sender's log.
         last: Position,
@@ -82,19 +83,19 @@ pub enum Body {
     PreVoteAnswer {
         /// The term asked for.
         term: Term,
-        /// Would.
+        /// Whether the sender would grant its vote.
         granted: bool,
     },
-    /// Vote for me in the envelope's term.
+    /// Requests a vote in the envelope's term.
     Vote {
         /// End of the sender's log.
         last: Position,
-        /// The leader told the sender to stand, so that its being alive is no objection.
+        /// Whether this is a leadership transfer, so that a live leader is no reason to refuse.
         transfer: bool,
     },
     /// Answer to [`Body::Vote`], for the envelope's term.
     VoteAnswer {
-        /// Voted, and stored.
+        /// Whether the vote was granted and persisted.
         granted: bool,
     },
     /// Entries that follow `prev`.
@@ -106,17 +107,17 @@ pub enum Body {
         /// The entries, without gaps.
         entries: Vec<Entry>,
     },
-    /// The receiver's log holds the leader's log up to `matched`, stored.
+    /// The follower has persisted the leader's log up to `matched`.
     AppendAck {
-        /// The last entry known to be the leader's and stored.
+        /// The last persisted entry known to match the leader's log.
         matched: LogIndex,
     },
-    /// The receiver's log does not hold `prev`.
+    /// The follower's log does not hold `prev`.
     AppendReject {
         /// Index of the `prev` that was refused.
         prev: LogIndex,
-        /// Where the two logs may meet: the last place of the receiver's log, at or before
-        /// `prev`, whose term does not exceed `prev`'s.
+        /// Where the logs may match: the follower's last entry at or before `prev` whose term does
+        /// not exceed that of `prev`.
         hint: Position,
     },
     /// The leader is alive.
@@ -125,81 +126,82 @@ pub enum Body {
         commit: LogIndex,
         /// Number of this round; an answer shows that the sender was leader when it was sent.
         round: u64,
-        /// There is nothing to do: fall silent once this is answered.
+        /// Whether the group is idle, so that the follower may quiesce after responding.
         quiesce: bool,
-        /// What the leader makes of its voters.
+        /// The group's fault tolerance, as the leader sees it.
         strength: Strength,
     },
     /// Answer to [`Body::Heartbeat`].
     HeartbeatAck {
         /// The round answered.
         round: u64,
-        /// How far the sender's log, stored or not, is known to be the leader's: shows losses.
+        /// The last entry known to match the leader's log, persisted or not. Reveals lost appends.
         matched: LogIndex,
-        /// How far it is stored: counts like an [`Body::AppendAck`].
+        /// The last matching entry that is persisted. Counts like a [`Body::AppendAck`].
         stored: LogIndex,
-        /// The last entry that the sender has stored, whoever's it is. Less than it once
-        /// acknowledged to this leader: it has lost something.
+        /// The follower's last persisted entry, matching or not. A value below an earlier
+        /// acknowledgement reveals data loss.
         end: LogIndex,
-        /// The receiver fell silent.
+        /// Whether the follower has quiesced.
         quiesced: bool,
     },
-    /// The receiver lags behind the leader's log: it must fetch this snapshot's data, by means
-    /// of its driver, from the leader or whoever has it.
+    /// The follower needs compacted entries. Its driver must fetch this snapshot from the leader or
+    /// another member.
     Snapshot(Box<SnapshotMeta>),
     /// Commands for the leader to append, in the sender's order.
     Forward(Forward),
-    /// What became of forwarded commands.
+    /// Answer to [`Body::Forward`].
     ForwardAnswer(ForwardAnswer),
-    /// Up to where must I have applied to answer a strong read?
+    /// Asks the leader for the index that must be applied before serving a strong read.
     ReadIndex {
-        /// Number given by the sender, growing.
+        /// An increasing request number.
         seq: u64,
     },
     /// Answer to [`Body::ReadIndex`], after a majority confirmed the sender's leadership.
     ReadIndexAnswer {
-        /// The number asked with.
+        /// The number of the request.
         seq: u64,
-        /// Where to read; `None`: not now.
+        /// The read index, or `None` if the request must be retried.
         index: Option<LogIndex>,
     },
-    /// Stand for election at once.
+    /// Tells the target of a leadership transfer to campaign immediately.
     TimeoutNow,
-    /// Are you there? Sent to a leader whose heartbeat is late; wakes a silent one.
+    /// Probes a leader whose heartbeat is late. Also wakes a quiescent leader.
     Ping,
-    /// Yes.
+    /// Answer to [`Body::Ping`].
     Pong,
-    /// Commands that another lineage had committed and that are to be applied here, once.
+    /// Commands from a lineage that lost a merge, to be applied once in the receiver's lineage.
     Resubmit(Resubmit),
-    /// How far a batch of another lineage's commands is in this one.
+    /// Reports the progress of a [`Body::Resubmit`] batch.
     ResubmitAnswer {
-        /// The lineage they come from.
+        /// The lineage that the commands come from.
         lineage: Lineage,
-        /// Whether the answer is the leader's; otherwise only `leader` means something.
+        /// Whether the sender is a leader that accepts batches. If not, the progress is
+        /// meaningless.
         leading: bool,
-        /// Whom to ask instead.
+        /// The leader to contact instead.
         leader: Option<Member>,
         /// The batch, by the index of its last command in its own lineage.
         upto: Index,
-        /// All of it is in the leader's log.
+        /// Whether the whole batch is in the leader's log.
         taken: bool,
-        /// All of it is committed.
+        /// Whether the whole batch is committed.
         committed: bool,
     },
-    /// The receiver had acknowledged entries up to `had`, and does not have them any more: it is not
-    /// counted, and has to come back as another member.
+    /// The receiver has lost entries that it acknowledged. It no longer counts towards quorums and
+    /// must rejoin with a new incarnation.
     Forgot {
-        /// How far it was.
+        /// The last entry that the receiver had acknowledged.
         had: LogIndex,
     },
-    /// The receiver's peer is known in a later life than the one that the receiver is in.
+    /// The sender knows a later incarnation of the receiver's node.
     Outlived {
-        /// That life.
+        /// The later incarnation.
         incarnation: u64,
-        /// Whether the sender leads, and what it has committed says so.
+        /// Whether the sender is the leader and its committed membership excludes the receiver.
         surely: bool,
     },
-    /// The sender, a voter, stops for good and its state ends with it.
+    /// The sender, a voter, is stopping permanently and its state will be lost.
     Farewell {
         /// The end of its log if it was the only voter; otherwise [`Position::ZERO`].
         last: Position,
@@ -220,68 +222,69 @@ pub enum Body {
     },
     /// Answer to [`Body::CopyRequest`] for entries that have been compacted.
     CopySnapshot(Box<SnapshotMeta>),
-    /// Passed on to the leader: a member of another lineage said this.
+    /// A hello from another lineage, relayed to the leader.
     Foreign {
-        /// Who.
+        /// The original sender.
         member: Member,
-        /// Of which lineage.
+        /// The original sender's lineage.
         lineage: Lineage,
-        /// What.
+        /// The relayed hello.
         hello: Box<Hello>,
     },
 }
 
-/// How much a group can lose, as its leader sees it.
+/// A group's fault tolerance, as its leader sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Strength {
-    /// Voters that may fail, of those that answer, before there is no majority.
+    /// How many more responsive voters can fail without losing the majority.
     pub spare: u32,
-    /// Whether no voter has just fallen silent: each answers, or was given up.
+    /// Whether the voters are stable: each one either responds or is already considered dead.
     pub whole: bool,
-    /// Whether a learner that has caught up becomes a voter, in a free place or that of a silent one.
+    /// Whether a caught-up learner would become a voter, by filling a vacancy or replacing a silent
+    /// voter.
     pub open: bool,
 }
 
-/// Who a member is and what it sees.
+/// A member's description of itself and its lineage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hello {
-    /// The group; others are ignored.
+    /// The sender's group. Hellos from other groups are ignored.
     pub group: GroupKeyId,
-    /// How long the sender has been running, milliseconds.
+    /// The sender's uptime in milliseconds.
     pub age_ms: u64,
-    /// What the sender wants to be.
+    /// The role that the sender asks for.
     pub preference: Preference,
-    /// Whether the sender's lineage is known to have committed anything: before that, nobody
-    /// can rely on it, and fresh members do not wait for it.
+    /// Whether the sender's lineage is known to have committed an entry. Fresh members do not ask
+    /// to join it before that.
     pub formed: bool,
     /// The leader the sender follows; itself when it leads and has committed in its term.
     pub leader: Option<Member>,
-    /// Commands known committed.
+    /// The number of commands known to be committed.
     pub committed: Index,
-    /// Voters of the sender's lineage; the most there were since it leads, where it does.
+    /// The number of voters. A leader reports the peak since its election.
     pub voters: u32,
     /// The end of the sender's log.
     pub last: Position,
-    /// The lineage that the sender's one goes on from; [`Lineage::NONE`] where it was founded.
+    /// The parent of the sender's lineage, if the sender started that continuation; otherwise
+    /// [`Lineage::NONE`].
     pub continues: Lineage,
     /// Whether the sender's log ends in a seal.
     pub sealed: bool,
-    /// Whether the sender's log was cut: only a snapshot has the effect of its first commands, and
-    /// they cannot be handed over to another lineage.
+    /// Whether the sender has compacted commands, which it therefore cannot resubmit.
     pub cut: bool,
     /// Fresh members the sender hears.
     pub sees: Vec<Member>,
-    /// Whether the sender would like to hear the receiver's hello.
+    /// Whether the sender requests a hello in return.
     pub answer: bool,
-    /// `None` from and to earlier versions.
+    /// The sender's storage and history. `None` if either side runs an earlier version.
     pub profile: Option<Profile>,
 }
 
 /// Commands on their way to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forward {
-    /// The operation just before the first that is still to be applied; 0 when there is none.
-    /// The leader waits for it to keep the sender's order.
+    /// The sender's pending operation before `first`, or 0. To preserve the order, the leader
+    /// refuses these commands until its log has that operation.
     pub after: u64,
     /// Sequence number of the first command.
     pub first: u64,
@@ -289,36 +292,36 @@ pub struct Forward {
     pub commands: Vec<Bytes>,
 }
 
-/// What became of forwarded commands.
+/// The response to a [`Forward`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardAnswer {
-    /// Sequence number of the first command answered for.
+    /// Sequence number of the first command that the verdict covers.
     pub first: u64,
-    /// How many commands.
+    /// The number of commands that the verdict covers.
     pub count: u32,
-    /// What became of them.
+    /// The verdict on these commands.
     pub verdict: Verdict,
 }
 
 /// A leader's verdict on forwarded commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// In the leader's log, from this command on. Not committed yet.
+    /// Appended starting at this index, but not necessarily committed.
     At(Index),
-    /// Not taken: an earlier operation of the sender is missing. Send from there again.
+    /// Refused, because an earlier operation is missing. Resend everything after `last`.
     Missing {
         /// The last operation of the sender in the log.
         last: u64,
     },
-    /// Not taken, and never will be: later operations were.
+    /// Refused permanently, because later operations of the sender are already in the log.
     Skipped,
-    /// Their turn passed so long ago that the leader cannot say.
+    /// Unknown, because the operations are older than the deduplication window.
     Forgotten,
-    /// Not taken: the leader is handing over, or overloaded. Try again later.
+    /// Refused for now, for example during a leadership transfer or overload. Retry later.
     Busy,
-    /// Not taken: the receiver is not the leader.
+    /// Refused, because the member is not the leader.
     NotLeader {
-        /// Who is, if known.
+        /// The leader, if known.
         leader: Option<Member>,
     },
 }
@@ -330,6 +333,6 @@ pub struct Resubmit {
     pub upto: Index,
     /// Operation ids, one for each command, as runs.
     pub runs: Vec<OpRun>,
-    /// The commands. None: only asks how far they are.
+    /// The commands. If empty, the message only queries the batch's progress.
     pub commands: Vec<Bytes>,
 }

@@ -1,13 +1,14 @@
 //! The consensus core: Raft with pre-vote, check-quorum, learners, logged membership, `ReadIndex`
 //! and leader transfer, for groups that form by themselves.
 //!
-//! Pure: [`Core::handle`] takes the time and one [`Input`] and puts
-//! [`Output`]s; no I/O, no clock, no entropy but the seed in [`Config`]. Sources: Ongaro and
-//! Ousterhout, "In Search of an Understandable Consensus Algorithm"; Ongaro's dissertation
-//! (§3.10 transfer, §4 membership, §6.4 `ReadIndex`, §9.6 pre-vote).
+//! The core is a pure state machine: [`Core::handle`] takes the time and one [`Input`] and produces
+//! [`Output`]s. It does no I/O, reads no clock, and derives all randomness from the seed in
+//! [`Config`]. Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus
+//! Algorithm"; Ongaro's dissertation (§3.10 transfer, §4 membership, §6.4 `ReadIndex`, §9.6
+//! pre-vote).
 //!
-//! Absent on purpose: the state machine and its snapshots' data (the driver's), the transport,
-//! proof of the group's key, and any use of connections in deciding what a quorum is.
+//! The driver owns the replicated state machine, snapshot data, networking and the proof of the
+//! group's key. Quorums never depend on which connections exist.
 
 mod abandon;
 pub mod ancestry;

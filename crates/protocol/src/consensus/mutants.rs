@@ -1,9 +1,9 @@
-//! Faults that can be planted to see whether tests and the simulator notice.
+//! Deliberate bugs for checking that the tests and the simulator detect them.
 //!
-//! Compiled in only with the feature `mutants`; without it every check is the constant `false`
-//! and none of this exists. With it, `plant` switches one on for the calling thread.
+//! With the `mutants` feature, `plant` enables one bug for the calling thread. Without the feature,
+//! every check compiles to `false`.
 
-/// Every fault, with what it breaks. A checker that misses one is not good enough.
+/// The name and effect of every mutant. The tests must detect each one.
 pub const MUTANTS: &[(&str, &str)] = &[
     (
         "quorum-from-links",

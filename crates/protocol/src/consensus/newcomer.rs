@@ -1,4 +1,4 @@
-//! Join or wait: a member without a lineage never founds beside a peer that holds the group's state.
+//! Keeps a fresh member from bootstrapping an empty group while a peer holds the group's state.
 
 use super::{
     core::{Core, Role},
@@ -10,14 +10,14 @@ use super::{
 };
 
 impl Core {
-    /// The linked peers whose state keeps this member from founding.
+    /// Returns the linked peers whose state prevents a bootstrap.
     fn holders(&self) -> impl Iterator<Item = &Report> {
         let reports = self.survey.reports.values().map(|report| &**report);
         reports.filter(|report| report.has_state() && !is_orphan(report))
     }
 
-    /// Time in which the process did not run is no time spent looking for peers. A member without a
-    /// lineage is ticked at least every heartbeat, so a much longer gap is a pause.
+    /// Excludes process pauses from the bootstrap delay. A fresh member ticks at least once per
+    /// heartbeat interval, so a much longer gap is a pause.
     pub(super) fn discount_pause(&mut self, now: mosaik_primitives::time::Instant) {
         if let Role::Fresh(fresh) = &mut self.role
             && let gap = now.since(self.now)
@@ -27,13 +27,14 @@ impl Core {
         }
     }
 
-    pub(super) fn must_not_found(&self) -> bool {
+    pub(super) fn must_not_bootstrap(&self) -> bool {
         let is_told_to = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
         self.refused
             || !is_told_to && self.holders().next().is_some() && !mutant!("found-beside-state")
     }
 
-    /// The lineage to copy, if all that are in reach have lost their majority.
+    /// Returns the lineage to copy, if no reachable lineage has a leader and the best one has lost
+    /// its majority.
     pub(super) fn lineage_to_copy(&self) -> Option<Lineage> {
         if self.holders().any(|report| report.hello.leader.is_some())
             || mutant!("found-beside-state")
@@ -54,7 +55,8 @@ impl Core {
         profile.cut_off.then_some(report.lineage)
     }
 
-    /// Enters a leaderless lineage to copy it, or reports that nobody lets this member in.
+    /// Enters a leaderless lineage to copy it, or reports a stall if no leader can admit this
+    /// member.
     pub(super) fn wait_beside_state(&mut self, out: &mut Outputs) {
         let Role::Fresh(fresh) = &self.role else {
             return;
@@ -87,8 +89,8 @@ impl Core {
     }
 }
 
-/// Whether the peer is a reader that may not write, and whose in-memory voters are all gone. Nobody
-/// can vouch for its copy any more.
+/// Returns whether the peer is read-only and has lost its voters, which were all in memory. Its
+/// copy of the state can no longer be trusted.
 fn is_orphan(report: &Report) -> bool {
     report.hello.profile.as_ref().is_some_and(|profile| {
         !profile.trusted

@@ -14,7 +14,8 @@ use super::{
 };
 
 impl Core {
-    /// As leader: takes or gives up the role. Must run between appending and sending a membership.
+    /// As leader: takes or gives up the tie-breaker role. Must run between appending a membership
+    /// and sending it.
     pub(super) fn update_tie_breaker(&mut self) {
         let Role::Leader(leader) = &self.role else {
             return;
@@ -30,7 +31,8 @@ impl Core {
             return;
         };
         let caught_up = leader.peers.get(&partner).is_some_and(|progress| {
-            progress.matched >= self.commit && self.now.since(progress.heard) < self.patience()
+            progress.matched >= self.commit
+                && self.now.since(progress.heard) < self.retry_interval()
         });
         // A partner of an earlier version sends no profile, and could not follow a continuation.
         let report = self
@@ -51,12 +53,13 @@ impl Core {
             && caught_up
             && !matches!(report.hello.preference, Preference::Reluctant { .. })
         {
-            // Writes must not end up only in memory beside a durable voter.
+            // Let the durable voter lead, so that writes never end up only in memory.
             self.on_transfer(Some(partner));
         }
     }
 
-    /// The other voter, if there are two and no earlier membership can have a quorum without this one.
+    /// Returns the other of two voters, if both the latest and the committed membership need this
+    /// member for a quorum.
     fn partner(&self) -> Option<Member> {
         let me = self.me();
         let needs_me =

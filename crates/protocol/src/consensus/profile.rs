@@ -23,13 +23,13 @@ pub struct Volatile {
     pub fate: Fate,
 }
 
-/// What is known about the end of a [`Volatile`] voter. Later variants say more.
+/// Whether a [`Volatile`] voter has ended. When reports are combined, the greatest value wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
-    /// The voter may still run, in this process.
+    /// The voter may still be running in the given process.
     Open(ProcessId),
-    /// The voter has provably ended. If it said farewell as the only voter, this is the end of its
-    /// log; otherwise [`Position::ZERO`].
+    /// The voter has provably ended. Holds the end of its log if it announced its exit as the sole
+    /// voter, and otherwise [`Position::ZERO`].
     Ended(Position),
 }
 

@@ -1,4 +1,4 @@
-//! What a leader knows of one other member's log.
+//! The leader's replication state for one follower.
 
 use {
     super::{
@@ -11,20 +11,20 @@ use {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Where the logs meet is not known: one append at a time.
+    /// The match point is unknown, so appends are sent one at a time.
     Probe {
-        /// One is on its way.
+        /// Whether a response is outstanding.
         waiting: bool,
     },
-    /// Appends follow one another without waiting.
+    /// Appends are pipelined.
     Replicate,
     /// Entries are being read from the store.
     Fetch {
-        /// From this index on.
+        /// The first index being read.
         from: LogIndex,
-        /// The entry before, where it was read already.
+        /// The preceding entry, if it has already been read.
         prev: Option<Position>,
-        /// Where the logs meet is not known: an answer is awaited after what was read is sent.
+        /// Whether to resume probing after the entries are sent.
         probing: bool,
     },
     /// A snapshot up to `last` was offered.
@@ -38,7 +38,7 @@ pub(super) enum Mode {
 
 #[derive(Debug)]
 pub(super) struct Progress {
-    /// Known to be equal and stored up to here.
+    /// The last entry known to match and to be persisted by the follower.
     pub(super) matched: LogIndex,
     /// The next entry to send.
     pub(super) next: LogIndex,
@@ -46,32 +46,33 @@ pub(super) struct Progress {
     /// Last index and size of appends that are not acknowledged.
     inflight: VecDeque<(LogIndex, usize)>,
     inflight_bytes: usize,
-    /// When something came from it.
+    /// When the follower last responded.
     pub(super) heard: Instant,
-    /// The first heartbeat round that it is sent.
+    /// The first heartbeat round that includes the follower.
     pub(super) first_round: u64,
-    /// The latest heartbeat round it answered.
+    /// The latest heartbeat round that the follower answered.
     pub(super) acked_round: u64,
-    /// The latest heartbeat round sent, and what was known by then.
+    /// The latest heartbeat sent to the follower.
     pub(super) round_sent: Sent,
-    /// The commit index it was told.
+    /// The latest commit index sent to the follower.
     pub(super) commit_sent: LogIndex,
-    /// The commit index it is known to know.
+    /// The commit index that the follower has confirmed receiving.
     pub(super) knows_commit: LogIndex,
     pub(super) quiesced: bool,
-    /// It had acknowledged entries up to here and has fewer: it is not counted any more.
+    /// The previously acknowledged index, if the follower has lost entries. It then no longer
+    /// counts towards quorums.
     pub(super) forgot: Option<LogIndex>,
 }
 
-/// A heartbeat, and what was known of its receiver.
+/// A follower's progress at the time when a heartbeat was sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sent {
     pub(super) round: u64,
-    /// What had been sent.
+    /// The last entry sent.
     pub(super) upto: LogIndex,
-    /// The commit index in it.
+    /// The commit index in the heartbeat.
     pub(super) commit: LogIndex,
-    /// What had been acknowledged.
+    /// The last entry acknowledged.
     pub(super) acked: LogIndex,
 }
 
@@ -94,13 +95,12 @@ impl Progress {
         }
     }
 
-    /// The first heartbeat that it gets is the one of this round.
     pub(super) fn since_round(mut self, round: u64) -> Self {
         self.first_round = round;
         self
     }
 
-    /// It has lost what it had acknowledged up to `had`.
+    /// Records that the follower lost entries after acknowledging up to `had`.
     pub(super) fn forget(&mut self, had: LogIndex) {
         *self = Self {
             heard: self.heard,
@@ -114,27 +114,27 @@ impl Progress {
             || self.inflight_bytes >= config.inflight_bytes
     }
 
-    /// Entries up to `last` are on their way.
+    /// Records an in-flight append that ends at `last`.
     pub(super) fn sent(&mut self, last: LogIndex, bytes: usize) {
         self.next = last.next();
         self.inflight.push_back((last, bytes));
         self.inflight_bytes += bytes;
     }
 
-    /// Its log is the leader's, stored, up to `matched`. Says whether that is news.
+    /// Records an acknowledgement up to `matched`. Returns whether the match index advanced.
     pub(super) fn acked(&mut self, matched: LogIndex) -> bool {
         while let Some((_, bytes)) = self.inflight.pop_front_if(|(last, _)| *last <= matched) {
             self.inflight_bytes -= bytes;
         }
-        let news = matched > self.matched;
+        let is_new = matched > self.matched;
         self.matched = self.matched.max(matched);
         match self.mode {
-            Mode::Probe { .. } if news || matched.next() >= self.next => self.replicate(),
+            Mode::Probe { .. } if is_new || matched.next() >= self.next => self.replicate(),
             Mode::Snapshot { last, .. } if matched >= last => self.replicate(),
             _ => {}
         }
         self.next = self.next.max(self.matched.next());
-        news
+        is_new
     }
 
     fn replicate(&mut self) {
@@ -143,7 +143,7 @@ impl Progress {
         self.forget_inflight();
     }
 
-    /// Something was lost, or the logs differ: start over from `next`.
+    /// Restarts probing at `next`, after a lost append or a log mismatch.
     pub(super) fn probe(&mut self, next: LogIndex) {
         self.mode = Mode::Probe { waiting: false };
         self.next = next.max(self.matched.next());
@@ -155,7 +155,6 @@ impl Progress {
         self.inflight_bytes = 0;
     }
 
-    /// Gives memory back.
     pub(super) fn shrink(&mut self) {
         self.inflight.shrink_to_fit();
     }

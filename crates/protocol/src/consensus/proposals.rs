@@ -1,7 +1,7 @@
-//! Proposals of this member's callers that have no outcome yet.
+//! The queue of local proposals that have no final outcome yet.
 //!
-//! Each gets the next sequence numbers of the member, is sent as often as it takes, and ends when
-//! the log that was handed out says what became of it, or its time is up.
+//! Each proposal gets the member's next sequence numbers and is resent as needed. It completes when
+//! the emitted log shows its outcome, or when it times out.
 
 use {
     super::{
@@ -15,22 +15,23 @@ use {
     std::collections::VecDeque,
 };
 
-/// What commands count as where their bytes are bounded, the same everywhere: what a member takes
-/// from its callers, every leader takes from it.
+/// Returns the size that counts against byte limits. All members use this formula, so a proposal
+/// that passes the local size check also passes the leader's.
 pub(super) fn command_bytes(commands: &[Bytes]) -> usize {
     commands.iter().map(|command| command.len() + 8).sum()
 }
 
-/// Sequence numbers one run of a process may use up.
+/// The low bits of a sequence number, which count within one process run. The start counter fills
+/// the rest.
 pub(super) const SEQUENCES_BITS: u32 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Not on its way to the present leader.
+    /// Not yet sent to the current leader.
     Queued,
-    /// On its way since then.
+    /// Sent at this time, and not yet accepted.
     Sent(Instant),
-    /// In the present leader's log.
+    /// Appended to the current leader's log.
     Taken,
 }
 
@@ -42,7 +43,7 @@ pub(super) struct Pending {
     pub(super) bytes: usize,
     pub(super) deadline: Instant,
     pub(super) state: State,
-    /// A leader may have it: it cannot be said any more that it is surely not done.
+    /// Whether a leader may have received the proposal, which rules out `Outcome::NotDone`.
     pub(super) exposed: bool,
     pub(super) accepted: bool,
 }
@@ -59,11 +60,11 @@ pub(super) struct Proposals {
     pub(super) pending: VecDeque<Pending>,
     pub(super) bytes: usize,
     pub(super) next: u64,
-    /// How many at the front are not queued; those after may be.
+    /// The number of proposals at the front of `pending` that have been sent.
     pub(super) sent: usize,
-    /// The leader was busy: not before then.
+    /// When to retry after the leader reported that it is busy.
     pub(super) retry_at: Option<Instant>,
-    /// What is on its way has been for so long then that it must be lost.
+    /// When in-flight proposals are presumed lost and resent.
     pub(super) resend_at: Option<Instant>,
 }
 
@@ -90,7 +91,7 @@ impl Proposals {
         [expiry, retry, resend].into_iter().flatten().min()
     }
 
-    /// All proposals have to be sent (again), to whoever leads now.
+    /// Queues all proposals again for a new leader.
     pub(super) fn requeue(&mut self) {
         for pending in &mut self.pending {
             pending.state = State::Queued;
@@ -117,7 +118,7 @@ impl Proposals {
         Some(pending)
     }
 
-    /// Ends what has waited for too long.
+    /// Fails timed-out proposals and requeues those that are due for a retry.
     pub(super) fn expire(&mut self, now: Instant, out: &mut Outputs) {
         while self
             .pending
@@ -144,7 +145,7 @@ impl Proposals {
         }
     }
 
-    /// Ends everything.
+    /// Fails all proposals because the member stops.
     pub(super) fn fail(&mut self, out: &mut Outputs) {
         while let Some(pending) = self.remove_front() {
             let outcome = match lost(&pending) {
@@ -155,7 +156,8 @@ impl Proposals {
         }
     }
 
-    /// Ends what a leader may have taken; keeps the rest, renumbered, for another lineage.
+    /// Completes the proposals that were sent as unknown, and renumbers the rest for the new
+    /// lineage.
     pub(super) fn change_lineage(&mut self, out: &mut Outputs) {
         let mut kept = VecDeque::new();
         while let Some(mut pending) = self.remove_front() {
@@ -209,7 +211,7 @@ impl Proposals {
         Ok(())
     }
 
-    /// Ends what the first `emitted` commands of the log, which were handed out, have decided.
+    /// Completes the proposals whose outcome follows from the first `emitted` commands.
     pub(super) fn settle(
         &mut self,
         me: Member,
@@ -222,8 +224,8 @@ impl Proposals {
             let outcome = match window.settled(&origin, pending.first, emitted) {
                 Seen::New => return,
                 Seen::At(first) => Outcome::Committed { first },
-                // A later one of this member is committed. This one never will be, here; but a
-                // member that has it may bring it into another lineage.
+                // A later proposal is committed, so this lineage will not append this one. But a
+                // member that holds it may still resubmit it to another lineage.
                 Seen::Skipped | Seen::Forgotten => Outcome::Unknown,
             };
             let pending = self.remove_front().expect("there is one");
@@ -231,7 +233,7 @@ impl Proposals {
         }
     }
 
-    /// The next queued proposals that fit one entry or message, marked as sent.
+    /// Returns the next queued proposals that fit one entry or message, and marks them as sent.
     pub(super) fn next_batch(&mut self, max_bytes: usize, now: Instant) -> Option<Batch> {
         let first = self.pending.get(self.sent)?.first;
         let after = self
@@ -262,7 +264,7 @@ impl Proposals {
         Some(batch)
     }
 
-    /// The leader has taken `count` operations from `first` on, the first as command `at`.
+    /// Records that the leader appended `count` operations, starting with `first` at index `at`.
     pub(super) fn taken(
         &mut self,
         first: u64,
@@ -289,7 +291,7 @@ impl Proposals {
         }
     }
 
-    /// Messages on their way, judged by proposals: enough to bound them.
+    /// Counts the trailing unanswered proposals, which is used to limit the messages in flight.
     pub(super) fn waiting(&self) -> usize {
         let sent = self.pending.range(..self.sent);
         sent.rev()
@@ -297,7 +299,7 @@ impl Proposals {
             .count()
     }
 
-    /// When the oldest message on its way left.
+    /// Returns when the oldest unanswered proposal was sent.
     pub(super) fn oldest_sent(&self) -> Option<Instant> {
         self.pending
             .range(..self.sent)

@@ -1,7 +1,8 @@
-//! Strong reads by `ReadIndex` (dissertation §6.4): a leader that has committed in its term notes
-//! its commit index, proves with one round of heartbeats that it still leads, and may then read
-//! there. One round serves all reads that wait. Followers ask the leader and read locally; where
-//! asker and leader are a majority, the question itself is the round.
+//! Strong reads with `ReadIndex` (Ongaro's dissertation, §6.4).
+//!
+//! A leader that has committed in its term records its commit index and confirms its leadership
+//! with one heartbeat round, which serves all waiting reads. Followers request the index and read
+//! locally. If the follower and the leader form a majority, the request itself is the confirmation.
 
 use {
     super::{
@@ -18,9 +19,8 @@ use {
     std::collections::VecDeque,
 };
 
-/// Rounds of one leader, or questions of one follower, on their way at one time. More reads wait
-/// for the next.
-const IN_FLIGHT: usize = 4;
+/// Maximum number of a leader's rounds, or a follower's requests, in flight. Further reads queue.
+const MAX_IN_FLIGHT: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
@@ -31,20 +31,20 @@ pub(super) struct Waiting {
 /// Strong reads of this member's callers.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    /// Not asked for yet.
+    /// Reads whose index has not been requested yet.
     queue: VecDeque<Waiting>,
-    /// Asked for at the leader, by question.
+    /// Requests sent to the leader: sequence number, reads and retry time.
     asked: VecDeque<(u64, Vec<Waiting>, Instant)>,
-    /// Allowed, once the log is handed out up to there.
+    /// Confirmed reads that wait for the log to be emitted up to their index.
     ready: VecDeque<(LogIndex, Waiting)>,
     seq: u64,
 }
 
-/// Reads that a leader has noted an index for, by the round that confirms them.
+/// The leader's reads, grouped by the heartbeat round that will confirm them.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     pending: VecDeque<Round>,
-    /// Questions of followers that wait for a round.
+    /// Followers' requests that wait for the next round.
     questions: Vec<(Member, u64)>,
 }
 
@@ -61,7 +61,7 @@ impl Rounds {
         self.pending.is_empty() && self.questions.is_empty()
     }
 
-    /// Takes this member's own reads out.
+    /// Cancels all rounds and returns the local reads.
     pub(super) fn drain(&mut self) -> Vec<Waiting> {
         self.questions.clear();
         self.pending.drain(..).flat_map(|round| round.own).collect()
@@ -69,8 +69,8 @@ impl Rounds {
 }
 
 impl Reads {
-    /// No reads. Questions are numbered on from where no earlier start of this member can have
-    /// come: an answer to one of its questions may arrive late.
+    /// Creates an empty queue. Request numbers include `starts`, so that a late response to an
+    /// earlier run cannot match a new request.
     pub(super) fn new(starts: u64) -> Self {
         Self {
             seq: starts << SEQUENCES_BITS,
@@ -82,7 +82,7 @@ impl Reads {
         self.queue.is_empty() && self.asked.is_empty() && self.ready.is_empty()
     }
 
-    /// When something is due. Asking again is due only while there is somebody to ask.
+    /// Returns the next timeout. Retries count only if there is a leader to ask.
     pub(super) fn deadline(&self, can_ask: bool) -> Option<Instant> {
         let queue = self.queue.front().map(|waiting| waiting.deadline);
         let asked = self.asked.front().and_then(|(_, waiting, retry)| {
@@ -94,7 +94,7 @@ impl Reads {
         [queue, asked, ready].into_iter().flatten().min()
     }
 
-    /// Questions have to be asked again, of whoever leads now.
+    /// Queues the unanswered reads again for a new leader.
     pub(super) fn requeue(&mut self) {
         for (_, waiting, _) in self.asked.drain(..).rev() {
             for waiting in waiting.into_iter().rev() {
@@ -103,7 +103,7 @@ impl Reads {
         }
     }
 
-    /// A read index means nothing in another lineage, so even allowed reads have to ask again.
+    /// Requeues even confirmed reads, because a read index is meaningless in another lineage.
     pub(super) fn change_lineage(&mut self) {
         self.requeue();
         if mutant!("read-outlives-lineage") {
@@ -160,7 +160,7 @@ impl Reads {
         }
     }
 
-    /// Lets go what the log handed out so far allows.
+    /// Completes the reads whose index has been emitted.
     pub(super) fn release(&mut self, emitted: LogIndex, out: &mut Outputs) {
         while let Some((index, waiting)) = self.ready.pop_front_if(|(at, _)| *at <= emitted) {
             out.push(Output::Read(waiting.id, ReadOutcome::Ready(index)));
@@ -196,7 +196,7 @@ impl Core {
         self.ask_to_read(out);
     }
 
-    /// As follower: asks the leader where to read; repeats questions that seem lost.
+    /// As follower: requests a read index, and repeats overdue requests.
     pub(super) fn ask_to_read(&mut self, out: &mut Outputs) {
         if !matches!(self.role, Role::Follower) {
             return;
@@ -212,7 +212,7 @@ impl Core {
                 questions.push(*seq);
             }
         }
-        if !self.reads.queue.is_empty() && self.reads.asked.len() < IN_FLIGHT {
+        if !self.reads.queue.is_empty() && self.reads.asked.len() < MAX_IN_FLIGHT {
             self.reads.seq += 1;
             let waiting = self.reads.queue.drain(..).collect();
             self.reads.asked.push_back((self.reads.seq, waiting, retry));
@@ -241,10 +241,10 @@ impl Core {
         }
     }
 
-    /// Whether this member leads and, by a question of this term, surely still did when the reads
-    /// behind it began: the asker had voted for nobody later when it asked, this member has not
-    /// by now, and the two are a majority. Then no round is needed. True of voters of groups of
-    /// up to three.
+    /// Returns whether the request alone confirms leadership, so that no heartbeat round is needed.
+    ///
+    /// The sender was still in this term after its reads began, and this member still is. If the
+    /// two are a majority, as with up to three voters, no later leader existed at that time.
     fn is_vouched_for(&self, from: Member, term: Term) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -273,7 +273,7 @@ impl Core {
         }
     }
 
-    /// As leader: starts rounds for reads that wait, and lets go those that are confirmed.
+    /// As leader: starts a round for waiting reads, and completes the confirmed rounds.
     pub(super) fn serve_reads(&mut self, out: &mut Outputs) {
         self.start_round(out);
         self.finish_rounds(out);
@@ -286,7 +286,7 @@ impl Core {
         };
         let nothing = queue.is_empty() && leader.rounds.questions.is_empty();
         let ready = leader.is_ready(self.commit) || mutant!("read-before-own-term");
-        if nothing || !ready || leader.rounds.pending.len() >= IN_FLIGHT {
+        if nothing || !ready || leader.rounds.pending.len() >= MAX_IN_FLIGHT {
             return;
         }
         let own = queue.drain(..).collect();

@@ -1,4 +1,4 @@
-//! What a message has to get past before it means anything.
+//! Checks an incoming message's recipient, lineage and term, and dispatches it.
 
 use super::{
     core::{Core, Role},
@@ -32,8 +32,8 @@ impl Core {
                 incarnation,
                 surely,
             } => {
-                // A leader that let this member in since would have left an entry of its term here. The
-                // member's own term may be higher: it counts elections stood for in vain, too.
+                // Compare with the log's term: a later leader that admitted this member would have
+                // left an entry. The member's own term may be inflated by failed elections.
                 let known = if mutant!("futile-term-shuts-out") {
                     self.storing.hard().term
                 } else {
@@ -47,7 +47,7 @@ impl Core {
         }
     }
 
-    /// The lineage this member belongs to; [`Lineage::NONE`] for none.
+    /// Returns the lineage this member belongs to; [`Lineage::NONE`] for none.
     pub(super) fn lineage(&self) -> Lineage {
         self.storing.hard().lineage
     }
@@ -167,7 +167,7 @@ impl Core {
         }
     }
 
-    /// What this member says about itself.
+    /// Builds this member's hello.
     pub(super) fn hello(&self, answer: bool) -> Box<Hello> {
         let leader = match &self.role {
             Role::Leader(leader) => Some(self.me()).filter(|_| leader.is_ready(self.commit)),
@@ -193,7 +193,7 @@ impl Core {
             last: self.log.last(),
             continues: self.storing.hard().continued.unwrap_or_default().1,
             sealed: self.seal_in_log().is_some() || matches!(self.role, Role::Retired(_)),
-            cut: self.is_cut(),
+            cut: self.is_compacted(),
             sees,
             answer,
             profile: Some(self.profile()),
@@ -206,7 +206,7 @@ impl Core {
     }
 }
 
-/// A hello may come before its sender knows which incarnation it talks to.
+/// Returns whether the message may be sent without knowing the recipient's incarnation.
 fn is_for_any_incarnation(body: &Body) -> bool {
     matches!(body, Body::Hello(_) | Body::Farewell { .. })
 }

@@ -1,9 +1,8 @@
-//! Going on alone, in a new lineage that starts where this member's log ends.
+//! Starts a new lineage from the end of this member's log.
 //!
-//! This happens at an operator's request, on the grounds in `continuation`, and for a sealed lineage
-//! that nobody takes in. The new lineage shares the old one's past, the numbering of its commands
-//! and the operations known to be applied, and treats this member's whole log as committed. It
-//! starts with one voter.
+//! This happens at an operator's request, under the conditions in `continuation`, and when no
+//! winner accepts a sealed lineage. The new lineage inherits the log, the command indices and the
+//! deduplication window, and treats the whole log as committed. It starts with one voter.
 
 use super::{
     ancestry::Branch,
@@ -14,7 +13,7 @@ use super::{
 };
 
 impl Core {
-    /// An operator says that the majority is lost for good.
+    /// Handles an operator's request to continue without the lost majority.
     pub(super) fn recover(&mut self, out: &mut Outputs) {
         if self.is_observer() {
             return;
@@ -31,12 +30,13 @@ impl Core {
             (Role::Fresh(fresh), _) => fresh.recovering = is_stalled,
             (Role::Leader(_) | Role::Stopped, _) => self.gathering = None,
             (_, Some(state)) if must_copy => state.recovering = true,
-            _ => self.go_on_alone(false, out),
+            _ => self.continue_alone(false, out),
         }
     }
 
-    /// Begins the new lineage. `complete`: the old one has committed nothing that this log lacks.
-    pub(super) fn go_on_alone(&mut self, complete: bool, out: &mut Outputs) {
+    /// Starts the new lineage. `complete` means that this log has every entry the old one
+    /// committed.
+    pub(super) fn continue_alone(&mut self, complete: bool, out: &mut Outputs) {
         if self.lineage().is_none() || self.log.last_index().is_zero() {
             return;
         }
@@ -92,10 +92,10 @@ impl Core {
         }));
         out.push(Output::Event(Event::Lineage(lineage)));
         self.announce_membership(out);
-        self.stand(false, out);
+        self.campaign(false, out);
     }
 
-    /// The first entry of the new lineage, unless the log has it.
+    /// Appends the continuation's first entry, unless the log already has it.
     pub(super) fn append_recovery(&mut self) {
         let hard = self.storing.hard();
         let Some((index, parent)) = hard.continued else {

@@ -1,4 +1,4 @@
-//! Sending a member what it lacks: from memory, from the store, or as a snapshot.
+//! Sends a follower its missing entries: from memory, from the store, or as a snapshot.
 
 use super::{
     config::limits,
@@ -13,7 +13,7 @@ use super::{
     progress::{Mode, Progress},
 };
 
-/// Sends a member what it can take.
+/// Sends as many entries to `member` as flow control allows.
 pub(super) fn replicate_to(
     member: Member,
     progress: &mut Progress,
@@ -67,7 +67,7 @@ pub(super) fn replicate_to(
     }
 }
 
-/// Gets what the member needs from the store, or has it fetch a snapshot.
+/// Reads evicted entries from the store, or offers a snapshot if they are compacted.
 fn reach_back(
     member: Member,
     progress: &mut Progress,
@@ -77,7 +77,7 @@ fn reach_back(
 ) {
     let base = cx.log.base().at.index;
     if progress.next > base {
-        // The entry before is read along, for its term.
+        // Also read the preceding entry, to learn its term.
         let from = progress.next.prev().max(base.next());
         progress.mode = Mode::Fetch {
             from,
@@ -90,7 +90,7 @@ fn reach_back(
     }
 }
 
-/// Has entries read for a member, if not at once then when it answers the next heartbeat.
+/// Requests entries from the store. If it is busy, the next heartbeat response triggers a retry.
 fn read_for(
     member: Member,
     from: LogIndex,
@@ -116,7 +116,7 @@ fn offer_snapshot(member: Member, progress: &mut Progress, cx: &mut Cx<'_>, out:
 }
 
 impl Core {
-    /// Entries for a member that lags have been read.
+    /// Sends entries read from the store to a lagging follower.
     pub(super) fn on_fetched_for_peer(
         &mut self,
         member: Member,
@@ -147,7 +147,7 @@ impl Core {
             .find(|at| at.index == next.prev());
         let short = entries.last().is_some_and(|last| last.index < next);
         if prev.is_some() && short && !cached {
-            // What may be read at once holds the entry before and nothing else.
+            // Only the preceding entry fit into the read's byte limit, so read again.
             progress.mode = Mode::Fetch {
                 from: next,
                 prev,
@@ -157,14 +157,14 @@ impl Core {
             return;
         }
         let wanted = entries.iter().filter(|entry| entry.index >= next);
-        // A store bounds what it reads by bytes alone.
+        // The store limits only bytes, so limit the number of entries here.
         let entries: Vec<_> = wanted.take(limits::APPEND_ENTRIES).cloned().collect();
         let (Some(prev), Some(last)) = (prev, entries.last().map(|entry| entry.index)) else {
-            // The store has cut its log meanwhile: a snapshot will do.
+            // Offer a snapshot if the entries were compacted in the meantime.
             if entries.is_empty() && cx.snapshot.is_some_and(|meta| meta.last.index >= next) {
                 offer_snapshot(member, progress, &mut cx, out);
             } else if !cached {
-                // Nothing was sent, but the next heartbeat that is answered has it tried again.
+                // Retry after the next heartbeat response.
                 progress.mode = Mode::Probe { waiting: true };
             }
             return;

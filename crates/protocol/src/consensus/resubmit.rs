@@ -1,8 +1,8 @@
-//! Handing a lineage's commands over to the one it gives way to.
+//! Resubmits a lineage's commands to the winner of a merge.
 //!
-//! Batch by batch, each after the one before is committed over there, every command under the
-//! operation id it has had from the start. Whoever of the old lineage comes first does the work;
-//! the others only ask. The old log is kept until the end, so a crash in between costs nothing.
+//! Each batch is sent after the winner has committed the previous one, and commands keep their
+//! operation ids. Members query a batch before sending it, so usually only the first one transfers
+//! it. The old log is kept until the end, so a crash loses nothing.
 
 use {
     super::{
@@ -22,28 +22,28 @@ use {
     mosaik_primitives::time::Instant,
 };
 
-/// Whom a member hands its lineage's commands to, and how far it has come.
+/// The target and progress of a resubmission.
 #[derive(Debug)]
 pub(super) struct Retired {
     pub(super) winner: Lineage,
     pub(super) contact: Option<Member>,
     /// When the winner was last heard.
     pub(super) heard: Instant,
-    /// How long a sealed lineage waits for a winner before it goes on by itself.
+    /// How long a sealed lineage waits for a winner before continuing alone.
     pub(super) grace: Duration,
-    /// The last entry to hand over from.
+    /// The last entry to resubmit.
     pub(super) upto: LogIndex,
-    /// The last command to hand over.
+    /// The last command to resubmit.
     pub(super) limit: Index,
 
-    /// What is being handed over; the next is read when it is committed over there.
+    /// The current batch. The next one is read once the winner has committed it.
     pub(super) batch: Option<Resubmit>,
-    /// Where the next command is looked for.
+    /// The next entry to read.
     pub(super) next: LogIndex,
-    /// Its number.
+    /// The index of the next command to read.
     pub(super) next_command: Index,
     pub(super) resubmitted: u64,
-    /// The last command that is counted there.
+    /// The last command counted in `resubmitted`.
     pub(super) counted: Index,
     pub(super) dropped: u64,
     pub(super) retry_at: Instant,
@@ -54,14 +54,14 @@ impl Retired {
         self.retry_at
     }
 
-    /// Nothing is known to be handed over.
+    /// Restarts the resubmission after the given prefix.
     pub(super) fn start_over(&mut self, after: Prefix, lacking: Option<Resubmit>) {
         self.next = after.index.next();
         self.next_command = after.commands.next();
         self.batch = lacking;
     }
 
-    /// Whether it waits for others to hand over commands whose effect is all that it has.
+    /// Returns whether this member waits for others to resubmit commands that it has compacted.
     pub(super) fn lacks_commands(&self) -> bool {
         self.batch
             .as_ref()
@@ -69,14 +69,14 @@ impl Retired {
     }
 }
 
-/// Bytes of commands in one batch, about.
+/// Soft limit on the command bytes in one batch.
 const BATCH_BYTES: usize = 1 << 20;
-/// Runs of operation ids in one batch, about; one entry may add more.
+/// Soft limit on the runs of operation ids in one batch; the last entry may exceed it.
 const BATCH_RUNS: usize = 256;
 
 impl Resubmit {
-    /// Whether a batch of `bytes` takes an entry's commands too, and can be sent then. The
-    /// commands of one entry always fit.
+    /// Returns whether `commands` fit into this batch, which holds `bytes` so far. An empty batch
+    /// accepts any entry.
     fn takes(&self, commands: &Commands, bytes: usize) -> bool {
         let fits = bytes <= BATCH_BYTES
             && self.runs.len() <= BATCH_RUNS
@@ -123,7 +123,7 @@ impl Core {
         self.seek(out);
     }
 
-    /// Looks up the commands that come next.
+    /// Reads the next batch, or joins the winner if no commands are left.
     fn read_to_resubmit(&mut self, out: &mut Outputs) {
         loop {
             let Role::Retired(retired) = &self.role else {
@@ -140,7 +140,7 @@ impl Core {
             if cached.first().is_none_or(|first| first.index != from) {
                 let (log, config) = (&self.log, &self.config);
                 let purpose = Purpose::Resubmit;
-                // Where too much is being read already, the next tick tries again.
+                // If too many reads are pending, the next tick retries.
                 self.fetches.ask(from, purpose, log, config, out);
                 return;
             }
@@ -161,7 +161,7 @@ impl Core {
         }
     }
 
-    /// Makes the next batch of these entries' commands, if they have any.
+    /// Builds the next batch from the commands in `entries`, if there are any.
     fn make_batch(&mut self, entries: &[Entry]) {
         let Role::Retired(retired) = &mut self.role else {
             return;
@@ -201,7 +201,7 @@ impl Core {
         }
     }
 
-    /// Asks the winner about the batch. Says whether there is one.
+    /// Queries the winner for the current batch's progress. Returns `false` if there is no batch.
     fn ask_about_batch(&mut self, out: &mut Outputs) -> bool {
         let Role::Retired(retired) = &self.role else {
             return false;
@@ -224,7 +224,7 @@ impl Core {
         true
     }
 
-    /// As leader of the winning side: takes another lineage's commands, in their order, once.
+    /// As the winning leader: appends another lineage's commands in order, skipping duplicates.
     pub(super) fn on_resubmit(
         &mut self,
         from: Member,
@@ -245,13 +245,14 @@ impl Core {
         let fits = counted == resubmit.commands.len() as u64
             && counted <= limits::ENTRY_COMMANDS as u64
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
-        // Readers of earlier versions resubmit. They are told that there is nothing to hand over.
+        // Readers of earlier versions also resubmit. Report their batches as done without appending
+        // them.
         let report = self.survey.reports.get(&from.peer);
         let reads_only =
             report.is_some_and(|report| !report.votes() && report.hello.profile.is_none());
         if leading && fits && !reads_only && !resubmit.commands.is_empty() {
-            if !self.has_room(self.backlog_entries()) {
-                // Whoever hands them over asks again how far they are, and brings them again.
+            if !self.has_capacity(self.backlog_entries()) {
+                // The sender will query again and resend the batch.
                 return;
             }
             self.append_resubmitted(resubmit);
@@ -272,7 +273,7 @@ impl Core {
         self.send(from, body, out);
     }
 
-    /// Appends what is not in the log yet.
+    /// Appends the commands that are not in the log yet.
     fn append_resubmitted(&mut self, resubmit: &Resubmit) {
         let mut runs: Vec<OpRun> = Vec::new();
         let mut commands: Vec<Bytes> = Vec::new();
@@ -333,7 +334,7 @@ impl Core {
             return;
         }
         if !leading {
-            // Who followed an earlier life of this member may not know yet that it is over.
+            // The sender may still believe that an earlier incarnation of this node is its leader.
             let leader = leader.filter(|leader| leader.peer != me);
             retired.contact = leader.or(retired.contact);
             return;
@@ -351,7 +352,7 @@ impl Core {
             self.read_to_resubmit(out);
         } else if !taken && !batch.commands.is_empty() {
             if retired.counted < batch.upto {
-                // What is lost on the way is sent again, and counted once.
+                // Count a batch only once, even if it is resent.
                 retired.counted = batch.upto;
                 retired.resubmitted += batch.commands.len() as u64;
             }

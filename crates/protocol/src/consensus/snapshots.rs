@@ -1,4 +1,4 @@
-//! Snapshots: what goes into one, cutting the log, and catching up from another member's.
+//! Snapshot metadata, log compaction and snapshot installation.
 
 use super::{
     core::{Core, Role, violation},
@@ -11,9 +11,10 @@ use super::{
 };
 
 impl Core {
-    /// What a snapshot of the state machine at the applied index has to carry. `None` when
-    /// nothing is applied, `at` is not the index last reported applied, or the lineage gives way
-    /// to another one, which gets its commands from the log.
+    /// Returns the metadata for a snapshot at the applied index `at`.
+    ///
+    /// Returns `None` if nothing is applied, if `at` is not the index last reported as applied, or
+    /// if the log is needed for resubmission to another lineage.
     pub fn snapshot_meta(&self, at: LogIndex) -> Option<SnapshotMeta> {
         if at != self.applied || at.is_zero() || self.is_giving_way() {
             return None;
@@ -28,7 +29,7 @@ impl Core {
             last: mark.at,
             commands: mark.commands,
             time: mark.time,
-            // It is committed.
+            // The membership is committed, so any replacement is complete.
             membership: self.log.membership_at(at)?.settled(),
             window,
         })
@@ -43,13 +44,12 @@ impl Core {
             return;
         }
         if self.is_giving_way() {
-            // The log is handed over, and stays whole. The snapshot has replaced the one before
-            // all the same, and is the one to offer should this member go back to its lineage.
+            // Resubmission needs the whole log, so do not compact it. Still record the snapshot: it
+            // has replaced the previous one, and this member may return to its lineage.
             self.snapshot = Some(Box::new(meta));
             return;
         }
-        // The log can be cut where its numbering is known: at an entry in memory, or where a
-        // snapshot was taken.
+        // Compaction needs a known command count, which only cached entries and snapshots have.
         let mark = |meta: &SnapshotMeta| Mark {
             at: meta.last,
             commands: meta.commands,
@@ -72,7 +72,7 @@ impl Core {
         }
     }
 
-    /// The leader has cut its log beyond what this member has.
+    /// Handles a snapshot that is offered in place of compacted entries.
     pub(super) fn on_snapshot(&mut self, from: Member, meta: Box<SnapshotMeta>, out: &mut Outputs) {
         self.following.quiet = false;
         let last = meta.last;
@@ -81,9 +81,9 @@ impl Core {
             || meta.membership.voters().is_empty()
             || last.index.0.max(meta.commands.0) > u64::MAX / 4
         {
-            violation(from.peer, "offered a snapshot that makes no sense", out);
+            violation(from.peer, "offered an invalid snapshot", out);
         } else if stale || self.log.term(last.index) == Some(last.term) {
-            // It is all here already.
+            // The log already covers the snapshot.
             self.commit_to(last.index, out);
             self.following.matched = self.following.matched.max(last.index);
             self.following.ack_due = true;
@@ -106,7 +106,8 @@ impl Core {
             return;
         }
         if self.log.term(position.index) == Some(position.term) {
-            // It is of this log's own past: what follows it here may have been acknowledged.
+            // The snapshot covers a prefix of this log. Keep the rest, which may have been
+            // acknowledged.
             self.commit = self.commit.max(position.index);
         } else {
             self.log = Log::after(&meta);
@@ -128,16 +129,16 @@ impl Core {
     }
 
     pub(super) fn on_snapshot_failed(&mut self, position: Position) {
-        // The leader offers one again, after a while.
+        // The leader repeats its offer after a timeout.
         self.installing.take_if(|meta| meta.last == position);
     }
 
-    /// Whether a snapshot may be installed still: not when the log has overtaken it, nor while
-    /// this member leads or hands its log over.
+    /// Returns whether the requested snapshot should still be installed. It should not once the
+    /// commit index has reached it, or while this member leads or resubmits its log.
     ///
-    /// [`Input::SnapshotInstalled`] of a snapshot that is not wanted changes nothing: entries that
-    /// it covers are handed out all the same. A driver asks right before it replaces the state,
-    /// or leaves out commands that the state has seen.
+    /// [`Input::SnapshotInstalled`] is ignored for an unwanted snapshot, so the entries that it
+    /// covers are still emitted. The driver must either call this right before replacing the state,
+    /// or skip commands that the state already includes.
     ///
     /// [`Input::SnapshotInstalled`]: super::Input::SnapshotInstalled
     pub fn wants_snapshot(&self, position: Position) -> bool {

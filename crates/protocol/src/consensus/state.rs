@@ -1,5 +1,4 @@
-//! What outlives a member's process: its hard state, and what a snapshot must carry besides the
-//! state machine's own data.
+//! Persistent state: a member's hard state and the metadata of snapshots.
 
 use {
     super::{
@@ -14,34 +13,33 @@ use {
     mosaik_primitives::time::UnixMillis,
 };
 
-/// Versions of hard states: the second adds a place, the third a [`History`].
+/// Hard state format versions. Version 2 adds `place`, and version 3 adds [`History`].
 const HARD_STATE_VERSIONS: [u8; 3] = [1, 2, 3];
 const SNAPSHOT_VERSION: u8 = 1;
 
-/// What a member must not forget, besides its log.
+/// The state that a member must persist besides its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
-    /// The member this node is; a node that finds no hard state becomes a new one.
+    /// This member's identity. A node without a hard state takes a new incarnation.
     pub member: Member,
-    /// The lineage it belongs to; [`Lineage::NONE`] while it belongs to none. A log that is
-    /// found next to no lineage is left over and not used.
+    /// The member's lineage. If it is [`Lineage::NONE`], any stored log is stale and is discarded.
     pub lineage: Lineage,
-    /// The latest term it has seen in that lineage.
+    /// The latest term seen in the lineage.
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The candidate voted for in that term.
     pub vote: Option<Member>,
-    /// How often it started; makes operation ids of different runs differ.
+    /// The number of starts, which keeps operation ids unique across restarts.
     pub starts: u64,
-    /// An index up to which the log was known to be committed, and was stored before this. May lag.
+    /// A lower bound on the commit index. The entries up to it were persisted before this state.
     pub commit: LogIndex,
-    /// The entry with which this lineage began here, when this member went on from the log of
-    /// another one, and which that was. The entry is written right after the hard state; a member
-    /// that finds this without it writes it again.
+    /// The index of the recovery entry and the parent lineage, if this member started a
+    /// continuation. The entry is written after the hard state, and is rewritten at startup if it
+    /// is missing.
     pub continued: Option<(LogIndex, Lineage)>,
-    /// The place of the store in which this was written, see [`super::Restored::place`]. 0 where it
-    /// was written before there were places, or where nobody can tell.
+    /// The store's location when this state was written; see [`super::Restored::place`]. 0 if
+    /// unknown or written in format version 1.
     pub place: u64,
-    /// What decides whether this member may continue the group without the other voters.
+    /// The facts that decide whether this member may continue without the other voters.
     pub history: History,
 }
 
@@ -81,7 +79,7 @@ impl History {
 }
 
 impl HardState {
-    /// The bytes to store.
+    /// Encodes the hard state for storage.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(160);
         // The oldest version that can hold the state, so that earlier releases read it if they can.
@@ -137,7 +135,9 @@ impl HardState {
         if version == HARD_STATE_VERSIONS[1] {
             state.place = reader.u64_le()?;
             if state.place == 0 {
-                return Err(WireError::Invalid("a store in no place names none"));
+                return Err(WireError::Invalid(
+                    "version 2 hard state has no store location",
+                ));
             }
         }
         if version == HARD_STATE_VERSIONS[2] {
@@ -149,24 +149,23 @@ impl HardState {
     }
 }
 
-/// What a snapshot carries besides the state machine's data: everything the core would know had
-/// it read the log up to there.
+/// The metadata of a snapshot: the core's state derived from the entries that the snapshot covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMeta {
     /// The last entry the snapshot covers.
     pub last: Position,
-    /// Commands applied up to there.
+    /// The number of commands that the snapshot covers.
     pub commands: Index,
     /// Committed time of the latest command.
     pub time: UnixMillis,
-    /// The membership in force there.
+    /// The membership as of the last entry.
     pub membership: Membership,
     /// Operations known to be applied.
     pub window: Window,
 }
 
 impl SnapshotMeta {
-    /// The bytes to store and to send.
+    /// Encodes the metadata for storage or transmission.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::new();
         buf.put_u8(SNAPSHOT_VERSION);

@@ -1,4 +1,4 @@
-//! What a member can tell about itself.
+//! A member's observable status.
 
 use super::{
     core::{Core, Role},
@@ -7,23 +7,23 @@ use super::{
     message::Strength,
 };
 
-/// What a member does at the moment.
+/// A member's current role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RoleName {
     /// Belongs to no lineage.
     Fresh,
-    /// Follows, or waits for someone to follow. Learners and observers do nothing else.
+    /// Follows a leader or waits for one. Includes learners and observers.
     Follower,
-    /// Asks whether it would be elected.
+    /// Is collecting pre-votes.
     PreCandidate,
-    /// Stands for election, or founds.
+    /// Is campaigning, or bootstrapping a group.
     Candidate,
-    /// Leads.
+    /// Leads the group.
     Leader,
-    /// Hands over what its lineage had committed.
+    /// Is resubmitting its commands to the winner of a merge.
     Retired,
-    /// Does nothing any more.
+    /// Has stopped permanently.
     Stopped,
 }
 
@@ -33,50 +33,50 @@ pub enum RoleName {
 pub struct Status {
     /// This member.
     pub me: Member,
-    /// Its lineage; [`Lineage::NONE`] for none.
+    /// The member's lineage, or [`Lineage::NONE`].
     pub lineage: Lineage,
-    /// What it does.
+    /// The current role.
     pub role: RoleName,
-    /// Its term.
+    /// The current term.
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The candidate voted for in the current term.
     pub vote: Option<Member>,
-    /// Whom it follows; itself when it leads.
+    /// The current leader, which may be this member.
     pub leader: Option<Member>,
-    /// The end of its log.
+    /// The last entry of the log.
     pub last: Position,
-    /// Commands in its log, committed or not.
+    /// The number of commands in the log, committed or not.
     pub last_command: Index,
-    /// How much of its log is stored.
+    /// The last persisted entry.
     pub durable: LogIndex,
-    /// How much of it is known committed.
+    /// The last entry known to be committed.
     pub commit: LogIndex,
-    /// Commands known committed.
+    /// The number of commands known to be committed.
     pub committed: Index,
-    /// How much was handed out to be applied.
+    /// The last entry emitted to the driver.
     pub emitted: LogIndex,
-    /// How much is reported applied.
+    /// The last entry reported as applied.
     pub applied: LogIndex,
-    /// The last entry the store has dropped.
+    /// The last entry removed by compaction.
     pub base: LogIndex,
-    /// The membership in force.
+    /// The latest membership in the log.
     pub membership: Membership,
-    /// The entry that brought it in force.
+    /// The index at which that membership took effect.
     pub membership_index: LogIndex,
     /// Whether the log ends in a seal.
     pub sealed: bool,
     /// Whether commands must wait although there may be a leader: until the other members have
     /// joined a continuation, or while another generation has a leader.
     pub suspended: bool,
-    /// Whether the group has fallen silent, as far as this member is concerned.
+    /// Whether this member is quiescent, so that it neither sends nor expects heartbeats.
     pub quiet: bool,
-    /// What the leader makes of its voters. `None` while there is no leader, or none that has said it
-    /// twice since it is followed: what it says first may be of the time before.
+    /// The group's fault tolerance, as the leader sees it. On a follower, `None` until the current
+    /// leader has reported it twice, because the first report may be stale.
     pub strength: Option<Strength>,
 }
 
 impl Core {
-    /// What this member does.
+    /// Returns this member's current role.
     pub fn role(&self) -> RoleName {
         match &self.role {
             Role::Fresh(_) => RoleName::Fresh,
@@ -97,12 +97,12 @@ impl Core {
         (self.following.leader.is_some() && told >= 2).then_some(strength)
     }
 
-    /// Whether this member leads.
+    /// Returns whether this member leads.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// A view of everything; costs a copy of the membership.
+    /// Returns this member's full status. Clones the membership.
     pub fn status(&self) -> Status {
         let hard = self.storing.hard();
         let end = self.log.end();

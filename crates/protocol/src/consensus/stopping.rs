@@ -1,4 +1,4 @@
-//! A member's clean stop: whether it keeps its vote, and what it hands over first.
+//! Graceful shutdown: whether a member keeps its vote, and what it hands over first.
 
 use {
     super::{
@@ -17,7 +17,7 @@ pub(super) enum Intent {
     Pause,
     /// Keeps its data, and gives up its vote unless it is the last voter.
     Resign,
-    /// Gives up both.
+    /// Gives up its data and its vote.
     Leave,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Stopping {
 }
 
 impl Core {
-    /// Whether this member wants to be removed from the membership.
+    /// Returns whether this member wants to be removed from the membership.
     pub(super) fn is_leaving(&self) -> bool {
         self.stopping
             .is_some_and(|stopping| stopping.intent != Intent::Pause)
@@ -40,7 +40,8 @@ impl Core {
             .iter()
             .filter(|voter| **voter != me && self.fate(voter).is_none())
             .collect();
-        // The other of two durable voters could do nothing alone. Of three, any two can restart.
+        // With two durable voters, resign so that the other can commit alone. With three, any two
+        // can restart the group.
         let resigns = matches!(durable[..], [other] if self.links.contains(&other.peer))
             && self.is_voter()
             && self.following.leader.is_some()
@@ -60,13 +61,13 @@ impl Core {
         });
         self.ask_at = self.now;
         self.wake();
-        // One of two voters that keeps its vote has nobody to hand over to, and stays the tie-breaker.
+        // A pausing leader of two voters stays the tie-breaker: its partner could not lead alone.
         if intent != Intent::Pause || self.log.membership().voters().len() > 2 {
             self.on_transfer(None);
         }
     }
 
-    /// Asks to be let go until that is granted, or nothing is left to hand over.
+    /// Advances the shutdown, repeating the leave request or leadership transfer until it is done.
     pub(super) fn stopping_tick(&mut self, out: &mut Outputs) {
         let Some(Stopping { intent, since }) = self.stopping else {
             return;
@@ -87,7 +88,7 @@ impl Core {
         if self.now < self.ask_at || intent == Intent::Pause {
             return;
         }
-        self.ask_at = self.now + self.patience();
+        self.ask_at = self.now + self.retry_interval();
         match (&self.role, self.following.leader) {
             (Role::Leader(leader), _) if leader.transfer.is_none() => self.on_transfer(None),
             (Role::Follower | Role::Candidate(_), Some(leader)) => {
@@ -142,7 +143,7 @@ impl Core {
         };
         for peer in &self.links {
             self.storing
-                .send_last_words(Member::new(*peer, 0), Body::Farewell { last }, out);
+                .send_immediately(Member::new(*peer, 0), Body::Farewell { last }, out);
         }
         let mut members = self.log.membership().members();
         let survives = match &self.role {

@@ -1,9 +1,8 @@
-//! What must be on disk before what: tokens, writes of the current step, and messages held back.
+//! Orders writes and messages: batches each step's writes and holds back dependent messages.
 //!
-//! The rule, in one place: nothing that depends on a write leaves, and nothing is counted, before
-//! the write is confirmed. Votes and terms are hard state: while a change of it is unconfirmed,
-//! every message waits. Entries are acknowledged, and counted for a leader itself, up to
-//! [`Storing::durable`] only.
+//! Nothing that depends on a write is sent or counted before the write is confirmed. While a change
+//! to the hard state, such as a vote or term, is unconfirmed, all messages wait. Entries are
+//! acknowledged, or counted by the leader for itself, only up to [`Storing::durable`].
 
 use {
     super::{
@@ -20,7 +19,7 @@ use {
 
 #[derive(Debug, Default)]
 pub(super) struct Storing {
-    /// As it shall be stored; changed through the methods only.
+    /// The latest hard state, which may not be persisted yet.
     hard: HardState,
     hard_dirty: bool,
     /// The write that carries the latest hard state.
@@ -36,7 +35,7 @@ pub(super) struct Storing {
     commit_stored: LogIndex,
 }
 
-/// Entries that may be committed before the commit index is written along with the next append.
+/// How many entries the persisted commit index may lag before it is added to the next write.
 const COMMIT_HINT_EVERY: u64 = 1_024;
 
 impl Storing {
@@ -54,34 +53,34 @@ impl Storing {
         &self.hard
     }
 
-    /// The hard state, to be changed and stored.
+    /// Marks the hard state as dirty and returns it for modification.
     pub(super) fn change(&mut self) -> &mut HardState {
         self.hard_dirty = true;
         &mut self.hard
     }
 
-    /// Raises the commit index that goes along with the next write of the hard state, as far as
-    /// the entries are stored by then.
+    /// Updates the commit index without forcing a write. The persisted value is capped at
+    /// `durable`.
     pub(super) fn note_commit(&mut self, commit: LogIndex) {
         self.hard.commit = commit;
     }
 
-    /// Whether the hard state is stored as it is.
+    /// Returns whether the current hard state is persisted.
     pub(super) fn hard_stored(&self) -> bool {
         !self.hard_dirty && self.hard_token <= self.confirmed
     }
 
-    /// The last entry that is stored and will not be removed by a write on its way.
+    /// Returns the last persisted entry that no pending write will remove.
     pub(super) fn durable(&self) -> LogIndex {
         self.durable
     }
 
-    /// Whether writes await their confirmation, or are about to be made.
+    /// Returns whether any writes are queued or unconfirmed.
     pub(super) fn is_busy(&self) -> bool {
         self.confirmed < self.issued || !self.writes.is_empty() || self.hard_dirty
     }
 
-    /// Confirmations of appends outstanding.
+    /// Returns the number of unconfirmed appends.
     pub(super) fn appends_waiting(&self) -> usize {
         self.appends.len()
     }
@@ -107,8 +106,8 @@ impl Storing {
         self.withdraw(from.prev());
     }
 
-    /// Drops confirmations held back of entries behind `last`: by the time they could leave, those
-    /// entries are gone.
+    /// Drops held acknowledgements of entries after `last`, because those entries are being
+    /// removed.
     fn withdraw(&mut self, last: LogIndex) {
         self.held.retain(|(_, message)| match message.body {
             Body::AppendAck { matched } | Body::HeartbeatAck { matched, .. } => matched <= last,
@@ -116,7 +115,7 @@ impl Storing {
         });
     }
 
-    /// The log is emptied; what follows `after` counts as stored: a snapshot holds it.
+    /// Empties the log. Entries up to `after` count as durable, because a snapshot covers them.
     pub(super) fn reset(&mut self, after: Position) {
         self.writes.push(Write::Reset(after));
         self.appends.clear();
@@ -128,7 +127,7 @@ impl Storing {
         self.writes.push(Write::Compact(upto));
     }
 
-    /// Sends, or holds back while the hard state is not stored.
+    /// Sends a message, or holds it back until the hard state is persisted.
     pub(super) fn send(&mut self, to: Member, body: Body, out: &mut Outputs) {
         let (lineage, from, term) = (self.hard.lineage, self.hard.member, self.hard.term);
         self.post(
@@ -165,7 +164,7 @@ impl Storing {
     }
 
     /// Sends at once: the member stops, and the message depends on nothing that is being stored.
-    pub(super) fn send_last_words(&self, to: Member, body: Body, out: &mut Outputs) {
+    pub(super) fn send_immediately(&self, to: Member, body: Body, out: &mut Outputs) {
         let (lineage, from, term) = (self.hard.lineage, self.hard.member, Term::ZERO);
         out.push(Output::Send(Message {
             lineage,
@@ -189,15 +188,15 @@ impl Storing {
         }
     }
 
-    /// Forgets messages held back: they speak of a lineage that was left.
+    /// Drops the held messages, which belong to a previous lineage or incarnation.
     pub(super) fn drop_held(&mut self) {
         self.held.clear();
     }
 
-    /// Puts the step's writes, if there are any.
+    /// Emits this step's writes, if there are any.
     pub(super) fn flush(&mut self, out: &mut Outputs) {
-        // A store that keeps a prefix of this step's writes, or of those on their way, keeps this
-        // before what they replace.
+        // Cap the commit index. A crash may persist it without the pending writes, and it must not
+        // cover entries that those would have replaced.
         let commit = self.hard.commit.min(self.durable);
         let lags = commit.distance(self.commit_stored) >= COMMIT_HINT_EVERY;
         if self.writes.is_empty() && !self.hard_dirty {
@@ -207,8 +206,8 @@ impl Storing {
         let mut writes = std::mem::take(&mut self.writes);
         if self.hard_dirty || lags {
             self.commit_stored = commit;
-            // First, so that a store that keeps a prefix never keeps entries without the term
-            // they were taken in, or an emptied log under the member that had it full.
+            // Write the hard state first. A crash must not leave entries without their term, or an
+            // emptied log under the old incarnation.
             let mut hard = self.hard.clone();
             hard.commit = commit;
             hard.vote = hard.vote.filter(|_| !mutant!("vote-not-stored"));
@@ -224,7 +223,8 @@ impl Storing {
         });
     }
 
-    /// Everything up to `token` is stored. Says whether that is news.
+    /// Confirms the writes up to `token` and releases their messages. Returns `false` for a stale
+    /// or unknown token.
     pub(super) fn confirm(&mut self, token: Token, out: &mut Outputs) -> bool {
         if token <= self.confirmed || token > self.issued {
             return false;

@@ -27,7 +27,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// The profile, if the peer may write and is therefore believed.
+    /// Returns the peer's profile if it is trusted, which requires write permission.
     pub(super) fn trusted(&self) -> Option<&Profile> {
         self.hello
             .profile
@@ -39,7 +39,8 @@ impl Report {
         self.hello.preference != Preference::Observer
     }
 
-    /// Whether the peer's lineage has had a leader. After a restart, only the log shows that.
+    /// Returns whether the peer's lineage has had a leader. After a restart, only the log shows
+    /// that.
     pub(super) fn has_state(&self) -> bool {
         !self.lineage.is_none() && (self.hello.formed || self.hello.last.index > LogIndex(1))
     }
@@ -50,7 +51,7 @@ pub(super) struct Survey {
     pub(super) reports: BTreeMap<PeerKey, Box<Report>>,
     /// Silent voters whose process ran on this machine when the driver last looked.
     pub(super) running: BTreeSet<Member>,
-    /// The membership for which the hard state lists the volatile voters.
+    /// The membership index at the last update of the volatile voters. `None` forces an update.
     noted: Option<LogIndex>,
     ask_at: Instant,
     /// See [`Input::Connecting`](super::Input::Connecting).
@@ -91,8 +92,8 @@ impl Core {
         self.survey.noted = None;
     }
 
-    /// The hellos that are recent enough to describe their senders. A member without a leader keeps
-    /// asking, so it has one from every peer in reach.
+    /// Returns the hellos that are recent enough to describe their senders. A member without a
+    /// leader keeps asking, so it has one from every peer in reach.
     pub(super) fn in_reach(&self) -> impl Iterator<Item = &Report> {
         let since = self.leaderless.as_ref().map(|state| state.since);
         self.survey
@@ -106,18 +107,19 @@ impl Core {
             })
     }
 
-    /// Whether a hello has come over the current link to this peer.
+    /// Returns whether a hello has come over the current link to this peer.
     pub fn has_heard(&self, peer: &PeerKey) -> bool {
         self.survey.reports.contains_key(peer)
     }
 
-    /// The peers in reach that belong to this member's lineage.
+    /// Returns the peers in reach that belong to this member's lineage.
     pub(super) fn fellows(&self) -> impl Iterator<Item = &Report> {
         self.in_reach()
             .filter(|report| report.lineage == self.lineage())
     }
 
-    /// Whether every peer that is linked or that discovery shows has been heard, or has ended.
+    /// Returns whether every peer that is linked or that discovery shows has been heard, or has
+    /// ended.
     pub(super) fn has_heard_everyone(&self) -> bool {
         let volatile = self.storing.hard().history.volatile.iter();
         let ended = volatile
@@ -132,9 +134,10 @@ impl Core {
         self.links.is_subset(&known) && self.discovered.is_subset(&known)
     }
 
-    /// How long to wait for peers before beginning a lineage. An unheard peer gets more time, and
-    /// much more if it is certainly alive. The wait is bounded, so strangers cannot block a group.
-    pub(super) fn look_around(&self) -> core::time::Duration {
+    /// Returns how long to wait for peers before beginning a lineage. An unheard peer gets more
+    /// time, and much more if it is certainly alive. The wait is bounded, so strangers cannot block
+    /// a group.
+    pub(super) fn peer_wait(&self) -> core::time::Duration {
         let factor = if self.has_heard_everyone() {
             1
         } else if self.survey.connecting {
@@ -145,7 +148,7 @@ impl Core {
         self.config.bootstrap_delay.saturating_mul(factor)
     }
 
-    /// `None` unless the voter is known to keep its state in memory.
+    /// Returns the voter's fate, or `None` unless it is known to keep its state in memory.
     pub(super) fn fate(&self, voter: &Member) -> Option<Fate> {
         fate_in(&self.storing.hard().history.volatile, voter)
     }
@@ -216,7 +219,7 @@ impl Core {
         let reports = self.survey.reports.values();
         let hearsay = reports.filter_map(|report| fate_in(&report.trusted()?.volatile, voter));
         let fate = hearsay.chain(own_word).chain(self.fate(voter)).max()?;
-        // An in-memory node that speaks as a later member no longer has the voter's state.
+        // An in-memory node with a later incarnation no longer has the voter's state.
         let mut current = direct.map(|report| report.member).into_iter().chain([me]);
         if current.any(|now| now.peer == voter.peer && now.incarnation > voter.incarnation) {
             return Some(fate.max(Fate::Ended(Position::ZERO)));
@@ -224,12 +227,12 @@ impl Core {
         Some(fate)
     }
 
-    /// Asks voters for the hellos that were lost, and the driver about voters that are silent.
+    /// Requests missing hellos from voters, and asks the driver to check silent voters' processes.
     pub(super) fn survey_tick(&mut self, out: &mut Outputs) {
         if self.now < self.survey.ask_at || self.lineage().is_none() {
             return;
         }
-        self.survey.ask_at = self.now + self.patience();
+        self.survey.ask_at = self.now + self.retry_interval();
         let me = self.me();
         let voters: Vec<_> = self.log.membership().counted().copied().collect();
         for member in voters.into_iter().filter(|voter| voter.peer != me.peer) {
@@ -260,7 +263,7 @@ impl Core {
         }
     }
 
-    /// A member has provably ended, and its state with it.
+    /// Records that a member has provably ended and its state is lost.
     pub(super) fn on_ended(&mut self, member: Member, last: Position, out: &mut Outputs) {
         let fate = Fate::Ended(last);
         if self.log.membership().is_voter(&member) && self.fate(&member) < Some(fate) {
@@ -277,7 +280,7 @@ impl Core {
         {
             return;
         }
-        // No timeout needs to confirm that the majority is gone.
+        // The majority is provably gone, so do not wait for a timeout.
         if self.is_leader() || self.following.leader == Some(member) {
             self.become_follower(self.storing.hard().term, None, out);
         }

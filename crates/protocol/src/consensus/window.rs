@@ -1,12 +1,11 @@
-//! Which operations the log holds, so that a retry is not applied twice.
+//! The deduplication window, which keeps a retried operation from being applied twice.
 //!
-//! The window is a function of the log: every member derives the same answer from the same
-//! entries, and a snapshot carries it. Each origin numbers its operations upwards and the log
-//! takes them in that order only, so an origin needs a high mark and, to answer retries with
-//! their index, a few runs.
+//! The window is derived from the log, so it is the same on all members, and snapshots include it.
+//! The log accepts an origin's operations only in increasing order. Each origin therefore needs
+//! only a high-water mark, plus a few runs to look up the index of a retried operation.
 //!
-//! What is not applied yet is never forgotten: whoever proposed it waits to be told where it
-//! stands, and the log may be cut back. A member holds as many such runs as it holds entries.
+//! Runs are pruned only once they are applied, because their proposer still needs the index and the
+//! log may be truncated. The number of unapplied runs grows only with the entries held.
 
 use {
     super::{
@@ -19,20 +18,20 @@ use {
     std::collections::{BTreeMap, BTreeSet, VecDeque},
 };
 
-/// What is known of an operation.
+/// The result of looking up an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// Not in the log; its turn has not passed.
+    /// Not in the log, and may still be appended.
     New,
-    /// In the log, as this command.
+    /// In the log at this command index.
     At(Index),
-    /// Not in the log, and never will be: later ones of its origin are.
+    /// Not in the log and never will be, because later operations of its origin are.
     Skipped,
-    /// So long ago that it is not remembered whether it was skipped.
+    /// Too old to tell whether it was appended or skipped.
     Forgotten,
 }
 
-/// Neighbours both in their origin's numbering and in the log.
+/// Operations that are consecutive both in sequence number and in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
     seq: u64,
@@ -42,9 +41,9 @@ struct Run {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Track {
-    /// Nothing is known of operations up to here, except that their turn has passed.
+    /// The highest pruned sequence number. Operations up to it can no longer be appended.
     forgotten: u64,
-    /// In order of sequence and of index alike.
+    /// Sorted by both sequence number and index.
     runs: VecDeque<Run>,
 }
 
@@ -61,8 +60,8 @@ impl Track {
             .map_or(Index::ZERO, |run| run.index.plus(run.count - 1))
     }
 
-    /// Drops the oldest of more than [`limits::WINDOW_RUNS`] runs among the first `applied`
-    /// commands of the log. Says whether that is all the runs there may be.
+    /// Keeps only the latest [`limits::WINDOW_RUNS`] runs among the first `applied` commands.
+    /// Returns whether the total number of runs is now within that limit.
     fn forget(&mut self, applied: Index) -> bool {
         while let Some(next) = self.runs.get(limits::WINDOW_RUNS) {
             if next.index > applied {
@@ -90,12 +89,12 @@ impl Track {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Window {
     origins: BTreeMap<Origin, Track>,
-    /// Those of whom more runs are known than are remembered once they are applied.
+    /// Origins with more than [`limits::WINDOW_RUNS`] runs, to be pruned once those are applied.
     crowded: BTreeSet<Origin>,
 }
 
 impl Window {
-    /// What is known of operation `seq` of `origin`.
+    /// Looks up operation `seq` of `origin`.
     pub fn seen(&self, origin: &Origin, seq: u64) -> Seen {
         let Some(track) = self.origins.get(origin) else {
             return Seen::New;
@@ -113,12 +112,13 @@ impl Window {
         }
     }
 
-    /// The highest sequence number of `origin` in the log; 0 when there is none.
+    /// Returns the highest sequence number of `origin` in the log; 0 when there is none.
     pub fn last(&self, origin: &Origin) -> u64 {
         self.origins.get(origin).map_or(0, Track::last)
     }
 
-    /// The highest sequence number of `origin` among the first `committed` commands of the log.
+    /// Returns the highest sequence number of `origin` among the first `committed` commands of the
+    /// log.
     pub(super) fn last_committed(&self, origin: &Origin, committed: Index) -> u64 {
         let Some(track) = self.origins.get(origin) else {
             return 0;
@@ -129,7 +129,7 @@ impl Window {
         })
     }
 
-    /// The latest operation of each origin among the first `commands` commands of the log.
+    /// Returns the latest operation of each origin among the first `commands` commands of the log.
     pub(super) fn latest(&self, commands: Index) -> Vec<OpRun> {
         let latest = self.origins.keys().map(|origin| OpRun {
             origin: *origin,
@@ -139,10 +139,10 @@ impl Window {
         latest.filter(|run| run.first > 0).collect()
     }
 
-    /// Takes note that `run` is in the log, its first command being `index`.
+    /// Records that `run` is in the log, starting at command `index`.
     pub(super) fn record(&mut self, run: &OpRun, index: Index) {
         if !self.origins.contains_key(&run.origin) {
-            self.make_room();
+            self.evict_stalest_origin();
         }
         let track = self.origins.entry(run.origin).or_default();
         let count = u64::from(run.count);
@@ -154,8 +154,7 @@ impl Window {
             return;
         }
         if run.first <= track.last() {
-            // A log that holds an operation twice was not written by this code; what is known
-            // of it stays the first.
+            // A correct leader never appends an operation twice. Keep the first occurrence.
             return;
         }
         track.runs.push_back(Run {
@@ -168,8 +167,7 @@ impl Window {
         }
     }
 
-    /// The first `applied` commands of the log are applied: of what they were, only the latest is
-    /// remembered.
+    /// Prunes old runs among the first `applied` commands.
     pub(super) fn forget(&mut self, applied: Index) {
         let origins = &mut self.origins;
         self.crowded.retain(|origin| {
@@ -178,12 +176,12 @@ impl Window {
         });
     }
 
-    /// What is known of operation `seq` of `origin` when only commands up to `committed` count.
+    /// Like [`Self::seen`], but considers only the first `committed` commands.
     pub(super) fn settled(&self, origin: &Origin, seq: u64, committed: Index) -> Seen {
         match self.seen(origin, seq) {
             Seen::At(index) if index > committed => Seen::New,
             Seen::Skipped => {
-                // Skipped for good only when what skipped it is committed.
+                // The skip is final only once the later operation is committed.
                 let track = &self.origins[origin];
                 let at = track.runs.partition_point(|run| run.seq <= seq);
                 match track.runs.get(at) {
@@ -195,7 +193,7 @@ impl Window {
         }
     }
 
-    fn make_room(&mut self) {
+    fn evict_stalest_origin(&mut self) {
         if self.origins.len() < limits::WINDOW_ORIGINS {
             return;
         }
@@ -208,7 +206,7 @@ impl Window {
         }
     }
 
-    /// Forgets what stands after command `last`: the log was cut there.
+    /// Removes the operations after command `last`, when the log is truncated.
     pub(super) fn truncate(&mut self, last: Index) {
         self.origins
             .values_mut()
@@ -216,7 +214,7 @@ impl Window {
         self.origins.retain(|_, track| track.last() > 0);
     }
 
-    /// The window as it was when `last`, the last command applied or one after it, was the last.
+    /// Returns the window as of command `last`, which must not precede the last applied command.
     pub(super) fn as_of(&self, last: Index) -> Self {
         let mut window = self.clone();
         window.truncate(last);

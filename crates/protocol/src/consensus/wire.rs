@@ -1,4 +1,4 @@
-//! Bytes in, bytes out: varints and slices, without copying payloads.
+//! Encoding primitives: varints and length-prefixed slices, decoded without copying payloads.
 //!
 //! Reading never allocates more than the input justifies: every count is checked against its
 //! named limit and against what the rest of the input could hold before anything is reserved.
@@ -12,17 +12,17 @@ use {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
-    /// The bytes end before the value does.
-    #[error("the bytes end before the value does")]
+    /// The input ended in the middle of a value.
+    #[error("unexpected end of input")]
     Truncated,
-    /// The value ends before the bytes do.
+    /// This many bytes remain after the value.
     #[error("{0} bytes follow the value")]
     TrailingBytes(usize),
-    /// The version in front is not one this program reads.
+    /// The format version is not supported.
     #[error("format version {0} is not supported")]
     UnknownVersion(u8),
-    /// A tag names no known alternative.
-    #[error("{what} has no alternative {tag}")]
+    /// An enum tag is unknown.
+    #[error("unknown {what} tag {tag}")]
     UnknownTag {
         /// What was being read.
         what: &'static str,
@@ -34,12 +34,12 @@ pub enum WireError {
     TooLarge {
         /// What was being read.
         what: &'static str,
-        /// What the bytes claim.
+        /// The count or size declared in the input.
         len: u64,
         /// The limit.
         max: u64,
     },
-    /// Well-formed bytes that say something impossible.
+    /// The input is well-formed but violates an invariant.
     #[error("{0}")]
     Invalid(&'static str),
 }
@@ -52,7 +52,7 @@ pub(super) fn put_varint(buf: &mut BytesMut, mut value: u64) {
     buf.put_u8(value as u8);
 }
 
-/// Bytes [`put_varint`] writes for `value`.
+/// Returns the number of bytes that [`put_varint`] writes for `value`.
 pub(super) const fn varint_len(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
@@ -83,7 +83,7 @@ pub(super) fn put_position(buf: &mut BytesMut, position: Position) {
     put_varint(buf, position.index.0);
 }
 
-/// Reads from the front of some bytes; what it returns shares their memory.
+/// A cursor over a buffer. The slices that it returns share the buffer's memory.
 #[derive(Clone, Debug)]
 pub(super) struct Reader(Bytes);
 
@@ -96,12 +96,12 @@ impl Reader {
         self.0.len()
     }
 
-    /// What has not been read.
+    /// Returns the unread bytes.
     pub(super) fn into_rest(self) -> Bytes {
         self.0
     }
 
-    /// Ends reading: nothing may be left.
+    /// Fails if any bytes are unread.
     pub(super) fn finish(self) -> Result<(), WireError> {
         match self.0.len() {
             0 => Ok(()),
@@ -146,8 +146,8 @@ impl Reader {
         }
     }
 
-    /// A count of things of at least `min_bytes` each: at most `max`, and no more than the rest
-    /// of the input could hold.
+    /// Reads the number of items, each at least `min_bytes` long. Fails if it exceeds `max` or the
+    /// items cannot fit into the remaining input.
     pub(super) fn count(
         &mut self,
         what: &'static str,
@@ -174,13 +174,13 @@ impl Reader {
         Ok(array)
     }
 
-    /// Bytes with their length in front; shares memory.
+    /// Reads a length-prefixed slice without copying it.
     pub(super) fn bytes(&mut self, what: &'static str, max: usize) -> Result<Bytes, WireError> {
         let len = self.count(what, max, 1)?;
         Ok(self.0.split_to(len))
     }
 
-    /// Passes over bytes with their length in front.
+    /// Skips a length-prefixed slice.
     pub(super) fn skip_bytes(&mut self, what: &'static str, max: usize) -> Result<(), WireError> {
         let len = self.count(what, max, 1)?;
         self.0.advance(len);
