@@ -1,4 +1,4 @@
-//! What can be said on the command line.
+//! The command line: the list of commands, and the arguments and parsers that they share.
 
 use {
     super::{
@@ -60,14 +60,14 @@ pub(crate) enum Command {
     /// Run a node through which others can join the network, until interrupted.
     #[command(after_help = BEACON_HELP)]
     Beacon(BeaconArgs),
-    /// Run a relay, through which nodes reach each other that cannot do so directly, until interrupted.
+    /// Run a relay for nodes that cannot connect to each other directly, until interrupted.
     #[cfg(feature = "relay")]
     #[command(after_help = super::relay::HELP)]
     Relay(super::relay::RelayArgs),
-    /// Call a function, and write its answer to standard output.
+    /// Call a function and write its response to standard output.
     #[command(after_help = call::HELP)]
     Call(CallArgs),
-    /// Answer the calls of a function with a command.
+    /// Serve a function by running a command for each call.
     #[command(after_help = serve::HELP)]
     Serve(ServeArgs),
     /// Read, write and watch a map that all nodes of a network share.
@@ -76,14 +76,14 @@ pub(crate) enum Command {
     /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
     #[command(subcommand, after_help = GROUP_HELP)]
     Group(GroupCommand),
-    /// Look into evidence of trusted hardware, verify it, and compute what it should say.
+    /// Inspect and verify hardware attestations, and compute expected measurements.
     #[cfg(feature = "attest")]
     #[command(subcommand)]
     Attest(super::attest::AttestCommand),
-    /// Make tickets that let peers in, and check them.
+    /// Issue and verify tickets, which admit peers.
     #[command(subcommand)]
     Ticket(TicketCommand),
-    /// Write a script that completes this tool's arguments in a shell.
+    /// Write a shell completion script.
     #[command(after_help = COMPLETIONS_HELP)]
     Completions(CompletionsArgs),
 }
@@ -160,7 +160,7 @@ pub(crate) enum MapCommand {
     Keep {
         #[command(flatten)]
         map: MapArgs,
-        /// Keep it on disk as well, in this directory.
+        /// Also store the map on disk, in this directory.
         #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
         data_dir: Option<PathBuf>,
     },
@@ -199,8 +199,8 @@ pub(crate) enum MapCommand {
     },
     /// Write all entries, and then every change: `set`, `rm` or `clear`, with tabs in between.
     ///
-    /// With --timeout, fails once the map has been unavailable for that long. A map that merely does
-    /// not change is no failure.
+    /// With --timeout, fails once the map has been unavailable for that long. A lack of changes
+    /// does not count as a timeout.
     Watch {
         #[command(flatten)]
         map: MapArgs,
@@ -220,32 +220,32 @@ pub(crate) enum MapCommand {
         /// Act as the stopped keeper with this data directory, and erase the map from it too.
         #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
         data_dir: Option<PathBuf>,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
 }
 
-/// Which map.
+/// The arguments that identify a map.
 #[derive(Debug, Args)]
 pub(crate) struct MapArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
     #[command(flatten)]
-    pub(crate) patience: PatienceArgs,
+    pub(crate) timeout: TimeoutArgs,
     /// The map's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     pub(crate) store: String,
-    /// Found the map only with this many nodes that keep it. With more than half of all that will ever keep it,
-    /// it cannot be founded twice with different content. Must be the same in all commands: another
-    /// value opens another map.
+    /// Create the map only once this many keepers are present. A majority of all keepers prevents
+    /// the map from being created twice with different content. Must be the same in all commands:
+    /// another value opens another map.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=5))]
     pub(crate) min_keepers: u32,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
-    /// Show the groups of a node: who leads, who is silent, and how many failures they survive.
+    /// Show a node's groups: their leaders, unresponsive members and fault tolerance.
     #[command(after_help = STATUS_HELP)]
     Status(StatusArgs),
     /// Copy the data of a node, which may be running, into a new directory.
@@ -307,13 +307,13 @@ GROUP and MEMBER are ids as `mosaik group status` shows them; the first digits a
 Stop the member first. The group needs a majority to remove it; without one, see `mosaik group
 recover`. Removal is not a ban: a member that starts again rejoins.";
 
-/// Which of the nodes on this machine.
+/// Filters for the nodes on this machine.
 #[derive(Debug, Args)]
 pub(crate) struct NodeArgs {
     /// Only nodes in this network: its name, or the beginning of its id.
     #[arg(short, long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) network: Option<String>,
-    /// Only the node whose id begins like this.
+    /// Only the node whose id has this prefix.
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     pub(crate) node: Option<String>,
 }
@@ -345,7 +345,7 @@ pub(crate) struct RestoreArgs {
     /// The backup.
     #[arg(value_hint = ValueHint::DirPath)]
     pub(crate) from: PathBuf,
-    /// The new data directory. It does not exist yet, or is empty.
+    /// The new data directory, which must be empty or not exist yet.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
 }
@@ -357,7 +357,7 @@ pub(crate) struct RecoverArgs {
     pub(crate) operands: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) nodes: NodeArgs,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub(crate) yes: bool,
 }
@@ -371,7 +371,7 @@ pub(crate) struct RemoveArgs {
     pub(crate) nodes: NodeArgs,
 }
 
-/// The beginning of an id, in lower case.
+/// Parses an id prefix and converts it to lower case.
 pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
     let text = text.trim().to_ascii_lowercase();
     let is_hex = text.chars().all(|letter| letter.is_ascii_hexdigit());
@@ -388,14 +388,14 @@ impl Command {
     }
 }
 
-/// Which network, and how to get into it.
+/// The arguments that identify a network and configure how to join it.
 #[derive(Debug, Args)]
 pub(crate) struct NetworkArgs {
     /// The network's name, or its id as 64 hex digits.
     #[arg(short, long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) network: String,
-    /// How far the network reaches: isolated, local, lan or internet [default: `MOSAIK_PRESET`, or
-    /// local; for `doctor` and `dht`, what programs do: internet]
+    /// How far the network reaches: isolated, local, lan or internet [default: `MOSAIK_PRESET` if
+    /// set, otherwise local, or internet for `doctor` and `dht`]
     #[arg(long, value_name = "PRESET", value_parser = preset(), hide_possible_values = true, ignore_case = true)]
     pub(crate) preset: Option<Preset>,
     /// A node through which to join: its id, or `id@host:port`. Repeatable. Not needed between
@@ -409,25 +409,23 @@ pub(crate) struct NetworkArgs {
     /// Do not use the DHT, even if the preset does.
     #[arg(long)]
     pub(crate) no_dht: bool,
-    /// A node of a DHT of your own, to use in place of BitTorrent's. Repeatable. Private addresses are published there,
-    /// so never name a public one.
+    /// A node of a private DHT to use instead of BitTorrent's. Repeatable. Never name a public DHT,
+    /// because private addresses are published there.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_dht", value_parser = parse_host)]
     pub(crate) private_dht: Vec<String>,
-    /// A relay through which others are reached that cannot be reached directly, in place of the preset's.
-    /// Repeatable.
+    /// A relay for peers that cannot be reached directly. Replaces the preset's relays. Repeatable.
     #[arg(long = "relay", value_name = "URL", value_parser = parse_relay)]
     pub(crate) relays: Vec<RelayUrl>,
-    /// A file with what these relays are shown, such as a ticket.
+    /// A file with the access token for these relays, such as a ticket.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "relays")]
     pub(crate) relay_token: Option<PathBuf>,
 }
 
-/// How long to wait for others.
+/// The `--timeout` option.
 #[derive(Debug, Args)]
-pub(crate) struct PatienceArgs {
-    /// Give up when something is expected but nothing has happened for this long: `10`, `500ms`,
-    /// `2m` [default: never]
-    #[arg(long, value_name = "TIME", value_parser = parse_patience)]
+pub(crate) struct TimeoutArgs {
+    /// Give up after waiting this long without progress: `10`, `500ms`, `2m` [default: never]
+    #[arg(long, value_name = "TIME", value_parser = parse_timeout)]
     pub(crate) timeout: Option<Duration>,
 }
 
@@ -459,7 +457,7 @@ pub(crate) struct PubArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
     #[command(flatten)]
-    pub(crate) patience: PatienceArgs,
+    pub(crate) timeout: TimeoutArgs,
     /// The stream's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     pub(crate) stream: String,
@@ -486,7 +484,7 @@ pub(crate) struct SubArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
     #[command(flatten)]
-    pub(crate) patience: PatienceArgs,
+    pub(crate) timeout: TimeoutArgs,
     /// The stream's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     pub(crate) stream: String,
@@ -554,7 +552,7 @@ pub(crate) struct CompletionsArgs {
     pub(crate) shell: clap_complete::Shell,
 }
 
-/// A node's id, and where it is if that is known.
+/// A `--peer` argument: a node's id and, optionally, its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
     pub(crate) id: PeerId,
@@ -580,7 +578,7 @@ impl FromStr for Peer {
     }
 }
 
-/// A secret key that does not show itself.
+/// A secret key that is redacted in `Debug` output.
 #[derive(Clone)]
 pub(crate) struct Secret(pub(crate) SecretKey);
 
@@ -592,7 +590,7 @@ impl core::fmt::Debug for Secret {
 
 fn parse_secret(text: &str) -> Result<Secret, &'static str> {
     if text.trim().is_empty() {
-        // All who make this mistake would be one node.
+        // Otherwise all nodes started with an unset variable would share one identity.
         return Err("an identity cannot be empty; is a variable unset?");
     }
     Ok(Secret(SecretKey::from_bytes(Digest::from(text).as_bytes())))
@@ -612,21 +610,21 @@ fn parse_frame(text: &str) -> Result<usize, String> {
     }
 }
 
-fn parse_patience(text: &str) -> Result<Duration, &'static str> {
+fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
     match parse_time(text)? {
-        Duration::ZERO => Err("nothing comes in no time; leave --timeout out to wait for ever"),
+        Duration::ZERO => Err("the timeout must be positive; omit --timeout to wait indefinitely"),
         time => Ok(time),
     }
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, &'static str> {
     match parse_time(text)? {
-        Duration::ZERO => Err("that would be over at once"),
+        Duration::ZERO => Err("the time to live must be positive"),
         time => Ok(time),
     }
 }
 
-/// A time with its unit, seconds where there is none; or several, such as `1h30m`.
+/// Parses a duration such as `500ms` or `1h30m`. A number without a unit means seconds.
 pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
     let (mut rest, mut all) = (text.trim(), 0.0);
     loop {
@@ -656,7 +654,7 @@ pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
     }
 }
 
-/// An address in the form that [`tokio::net::lookup_host`] takes.
+/// Validates a `host:port` address for [`tokio::net::lookup_host`].
 fn parse_host(text: &str) -> Result<String, String> {
     match text.trim().rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
@@ -668,7 +666,7 @@ fn parse_host(text: &str) -> Result<String, String> {
     }
 }
 
-/// The presets' names, which shells complete.
+/// Parses a preset from a fixed list of names, so that shells can complete them.
 fn preset() -> impl TypedValueParser<Value = Preset> {
     let names = PossibleValuesParser::new(["isolated", "local", "lan", "internet"]);
     names.try_map(|name| name.parse::<Preset>())

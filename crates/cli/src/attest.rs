@@ -1,5 +1,4 @@
-//! `mosaik attest`: evidence of trusted hardware, for those who write policies and those who check them.
-//! Works on files, without a network.
+//! `mosaik attest`: inspects and verifies TDX quotes and predicts measurements, offline.
 
 use {
     super::failure::Failure,
@@ -20,7 +19,7 @@ use {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AttestCommand {
-    /// Show what a quote or a ticket says. Verifies nothing.
+    /// Show the content of a quote or ticket without verifying it.
     Inspect {
         /// A TDX quote, or a ticket that contains one.
         file: PathBuf,
@@ -34,13 +33,13 @@ pub(crate) enum AttestCommand {
         /// Intel's collateral for the family of processors, in JSON.
         #[arg(long, value_name = "FILE")]
         collateral: PathBuf,
-        /// Judge as at this time, in seconds since 1970, instead of now.
+        /// Verify as of this Unix time instead of now.
         #[arg(long, value_name = "SECONDS")]
         at: Option<u64>,
         #[command(flatten)]
         form: FormArgs,
     },
-    /// Compute what the registers of a guest are, from the files that it starts with or from its log.
+    /// Compute a guest's measurement registers from its boot files or its event log.
     #[command(after_help = MEASURE_HELP)]
     Measure(MeasureArgs),
 }
@@ -60,7 +59,7 @@ pub(crate) struct MeasureArgs {
     /// The kernel's command line, as it is given to QEMU.
     #[arg(long, value_name = "TEXT", default_value = "", requires = "kernel")]
     command_line: String,
-    /// The initial file system.
+    /// The initial RAM disk.
     #[arg(long, value_name = "FILE", requires = "kernel")]
     initrd: Option<PathBuf>,
     /// The host's QEMU and the firmware, which decide what is measured.
@@ -76,7 +75,7 @@ pub(crate) struct MeasureArgs {
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct FormArgs {
-    /// Write one object of JSON.
+    /// Write one JSON object.
     #[arg(long)]
     json: bool,
 }
@@ -101,7 +100,7 @@ const MEASURE_HELP: &str = "\
 The registers of an event log are what they were when the log was read. The log proves nothing by itself:
 compare them with those of a quote that was verified.";
 
-/// Does what is asked, and writes the result.
+/// Runs the subcommand and prints its result.
 pub(crate) fn run(command: &AttestCommand) -> Result<(), Failure> {
     let (shown, form) = match command {
         AttestCommand::Inspect { file, form } => (inspect(&read(file)?)?, form),
@@ -114,8 +113,8 @@ pub(crate) fn run(command: &AttestCommand) -> Result<(), Failure> {
             let at =
                 at.map(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
             let at = at.unwrap_or_else(|| Some(SystemTime::now()));
-            let at = at.ok_or_else(|| Failure::usage("there is no such time"))?;
-            (judge(&read(file)?, &read(collateral)?, at)?, form)
+            let at = at.ok_or_else(|| Failure::usage("--at is out of range"))?;
+            (verify_quote(&read(file)?, &read(collateral)?, at)?, form)
         }
         AttestCommand::Measure(args) => (measure(args)?, &args.form),
     };
@@ -147,7 +146,7 @@ fn refused(why: &impl ToString) -> Failure {
     Failure::new(why.to_string())
 }
 
-/// A quote by itself, or the one in a ticket.
+/// Parses either a bare quote or a ticket that contains one.
 fn quote_in(bytes: &[u8]) -> Result<(Quote, Option<TdxTicket>), Failure> {
     match TdxTicket::try_from(bytes) {
         Ok(ticket) => Ok((ticket.quote().clone(), Some(ticket))),
@@ -196,13 +195,13 @@ fn inspect(bytes: &[u8]) -> Result<Shown, Failure> {
     show(&mut shown, "attributes", json!(attributes));
     let mut report_data = String::new();
     for byte in quote.report_input_data() {
-        write!(report_data, "{byte:02x}").expect("text takes everything");
+        write!(report_data, "{byte:02x}").expect("writing to a string cannot fail");
     }
     show(&mut shown, "report_data", json!(report_data));
     Ok(shown)
 }
 
-fn judge(bytes: &[u8], collateral: &[u8], at: SystemTime) -> Result<Shown, Failure> {
+fn verify_quote(bytes: &[u8], collateral: &[u8], at: SystemTime) -> Result<Shown, Failure> {
     let (quote, _) = quote_in(bytes)?;
     let collateral = Collateral::from_json(collateral).map_err(|why| refused(&why))?;
     let (intel, requirements) = (TrustAnchor::Intel, Requirements::DEFAULT);

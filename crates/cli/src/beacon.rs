@@ -1,11 +1,11 @@
-//! `mosaik beacon`: a node that is only there, for others to join the network through.
+//! `mosaik beacon`: a bootstrap node through which others join the network.
 
 use {
     super::{
         args::BeaconArgs,
         failure::Failure,
         names,
-        session::{self, interrupted, say, tell_peers},
+        session::{self, interrupted, say, report_peers},
     },
     mosaik::{
         Network, Tag,
@@ -18,9 +18,9 @@ use {
     },
 };
 
-/// Is there until a signal comes.
+/// Runs the beacon until interrupted.
 pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
-    session::tell_odd(args.tags.iter().map(String::as_str));
+    session::warn_odd_names(args.tags.iter().map(String::as_str));
     let tags = args.tags.iter().map(|tag| Tag::from(tag.as_str()));
     let preset = args.network.preset()?;
     let mut builder = args.network.builder(tags.collect()).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     }
     let network = session::start(builder).await?;
     names::announce(&network, args.tags.iter().map(String::as_str));
-    // Who reads only the beginning, to configure others with it, wants a beacon all the same.
+    // Keep running if a script reads only the first lines and closes the pipe.
     if let Err(error) = print_own(&network, &args)
         && error.kind() != io::ErrorKind::BrokenPipe
     {
@@ -45,17 +45,17 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
         );
     }
     if args.network.identity.is_none() || (args.port.is_none() && args.listen.is_empty()) {
-        say!("what to join with changes at every start, unless --identity and --port are given");
+        say!("the --peer value changes at every start, unless --identity and --port are given");
     }
     tokio::select! {
-        () = tell_peers(&network) => {}
+        () = report_peers(&network) => {}
         () = interrupted() => {}
     }
     network.close().await;
     Ok(())
 }
 
-/// Where to listen; nowhere in particular if the user does not say.
+/// Returns the addresses to bind, or an empty set to use the library's defaults.
 fn addresses(args: &BeaconArgs, preset: Preset) -> BTreeSet<SocketAddr> {
     let mut addresses: BTreeSet<SocketAddr> = args.listen.iter().copied().collect();
     let Some(port) = args.port else {

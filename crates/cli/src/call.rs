@@ -2,7 +2,7 @@
 
 use {
     super::{
-        args::{NetworkArgs, PatienceArgs},
+        args::{NetworkArgs, TimeoutArgs},
         failure::Failure,
         names,
         serve::definition,
@@ -14,21 +14,20 @@ use {
     std::io::{self, Read, Write},
 };
 
-/// Whoever sets no time waits for ever.
-const FOR_EVER: Duration = Duration::from_secs(1 << 30);
+/// The practically infinite timeout that applies without `--timeout`.
+const NO_TIMEOUT: Duration = Duration::from_secs(1 << 30);
 
 pub(crate) const HELP: &str = "\
 The answer goes to standard output. If the function returns an error, it goes to standard error, and the
 exit code is 1. Programs answer such calls as a function `String -> Result<String, String>`:
   mosaik::function!(Upper = String -> Result<String, String>, \"upper\");";
 
-/// A function, and a request.
 #[derive(Debug, Args)]
 pub(crate) struct CallArgs {
     #[command(flatten)]
     network: NetworkArgs,
     #[command(flatten)]
-    patience: PatienceArgs,
+    timeout: TimeoutArgs,
     /// The function's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     function: String,
@@ -37,16 +36,16 @@ pub(crate) struct CallArgs {
     request: Option<String>,
 }
 
-/// Calls, and writes the answer.
+/// Calls the function and prints the response.
 pub(crate) async fn run(args: CallArgs) -> Result<(), Failure> {
-    session::tell_odd([args.function.as_str()]);
+    session::warn_odd_names([args.function.as_str()]);
     let request = match args.request {
         Some(request) => request,
         None => tokio::task::spawn_blocking(|| {
             let mut request = String::new();
             match io::stdin().read_to_string(&mut request) {
                 Err(why) if why.kind() == io::ErrorKind::InvalidData => Err(Failure::new(
-                    "the request on standard input is no text (UTF-8)",
+                    "the request on standard input is not valid UTF-8",
                 )),
                 read => Ok(read.map(|_| request)?),
             }
@@ -58,7 +57,7 @@ pub(crate) async fn run(args: CallArgs) -> Result<(), Failure> {
     let caller = network.functions().caller_of(definition(&args.function));
     let caller = caller.build();
     let call = caller.request(request);
-    let call = call.timeout(args.patience.timeout.unwrap_or(FOR_EVER));
+    let call = call.timeout(args.timeout.timeout.unwrap_or(NO_TIMEOUT));
     let answer = tokio::select! {
         answer = meanwhile(call.send(), "waiting for an answer") => answer,
         () = interrupted() => return Err(Failure::interrupted()),
@@ -67,7 +66,7 @@ pub(crate) async fn run(args: CallArgs) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let answer = answer.map_err(|error| match error {
         CallError::Application(text) => Failure::new(text),
-        // A handler that cannot be reached is tried until the time is over.
+        // Unreachable handlers are retried until the deadline, so these are all timeouts.
         CallError::Timeout | CallError::Unavailable | CallError::Transport(_) => {
             Failure::timeout(error.to_string())
         }

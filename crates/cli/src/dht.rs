@@ -1,4 +1,4 @@
-//! `mosaik dht`: who published itself in the DHT under a network's name.
+//! `mosaik dht`: lists the nodes published in the DHT under a network's name.
 
 use {
     super::{
@@ -26,16 +26,15 @@ pub(crate) const HELP: &str = "\
 Nodes whose preset is internet publish themselves. They stay in the list for up to two hours, so some of them may have
 ended since. The command publishes nothing itself.";
 
-/// Between two looks at what has come.
-const LOOK: Duration = Duration::from_millis(50);
-/// When nobody new is found for so long, the list is taken for complete.
-const QUIET: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The list counts as complete once no new node has been found for this long.
+const SETTLE_TIME: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Args)]
 pub(crate) struct DhtArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
-    /// Whether to ask each node that is found how it is doing.
+    /// Whether to contact each listed node for its status.
     #[arg(
         long,
         value_name = "BOOL",
@@ -54,7 +53,7 @@ pub(crate) struct DhtArgs {
     pub(crate) json: bool,
 }
 
-/// Looks, asks, and lists.
+/// Queries the DHT and prints the nodes found.
 pub(crate) async fn run(args: DhtArgs) -> Result<(), Failure> {
     if args.network.no_dht {
         return Err(Failure::usage("without the DHT there is nothing to list"));
@@ -87,14 +86,14 @@ async fn list(network: &Network, args: &DhtArgs) -> Result<(), Failure> {
             if peers.len() != found {
                 (found, since) = (peers.len(), Instant::now());
             }
-            let is_told = |peer: &DhtPeer| !args.check_status || state(network, peer).is_some();
-            if found > 0 && since.elapsed() > QUIET && peers.iter().all(is_told) {
+            let has_status = |peer: &DhtPeer| !args.check_status || state(network, peer).is_some();
+            if found > 0 && since.elapsed() > SETTLE_TIME && peers.iter().all(has_status) {
                 return;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    // What is there by then is listed.
+    // On timeout, list the nodes found so far.
     let _ = timeout(args.timeout, complete).await;
     let status = dht.borrow().clone();
     print(network, &status, args)?;
@@ -112,7 +111,7 @@ async fn list(network: &Network, args: &DhtArgs) -> Result<(), Failure> {
     }
 }
 
-/// What a peer has answered, or why it has not.
+/// Returns the peer's entry or the reason it was not reached, or `None` if neither is known yet.
 fn state(network: &Network, peer: &DhtPeer) -> Option<Result<PeerEntry, Obstacle>> {
     let id = &peer.address.id;
     if let Some(entry) = network.discovery().catalog().get(id) {
@@ -143,7 +142,7 @@ fn addresses(peer: &DhtPeer) -> Vec<String> {
     ips.chain(relays).collect()
 }
 
-/// Seconds since a peer published itself, by both clocks.
+/// Returns the seconds since the peer published itself. Clock skew affects the result.
 fn age(peer: &DhtPeer) -> u64 {
     let published = SystemTime::from(peer.published_at);
     let age = SystemTime::now().duration_since(published);

@@ -1,7 +1,6 @@
-//! `mosaik doctor`: joins a network as a program would, and says in plain words what was tried, which step fails and
-//! what to do about it.
+//! `mosaik doctor`: joins a network and reports which discovery step fails and how to fix it.
 //!
-//! [`Facts`] are collected from a running node; all that is said follows from them alone.
+//! The diagnosis is a pure function of [`Facts`], which are collected from a running node.
 
 use {
     super::{
@@ -32,16 +31,15 @@ commands it reaches as far as programs do unless --preset says otherwise.
 
 Exit code 0 means that others were reached: any, or all that --peer names.";
 
-/// What to do about a peer that is nowhere.
+/// Advice for a peer whose address is unknown.
 const LOCATE: &str = "If it runs, name its address as well: --peer ID@HOST:PORT";
-/// Between two looks at what has come.
-const LOOK: Duration = Duration::from_millis(50);
-/// After somebody was reached, others may follow; and a refusal may be taken back.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Extra wait once the result seems final: more peers may appear, or a refusal may be reversed.
 const GRACE: Duration = Duration::from_millis(500);
-/// How long the relays may take to answer after others were reached.
-const RELAY: Duration = Duration::from_secs(5);
-/// Items that are shown in one line.
-const SHOWN: usize = 8;
+/// How long after the start to wait for a relay, even if peers have already been reached.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Lists of addresses, networks and peers are truncated to this length.
+const MAX_LISTED: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
@@ -55,7 +53,7 @@ pub(crate) struct DoctorArgs {
     pub(crate) json: bool,
 }
 
-/// Tries, and says what came of it.
+/// Joins the network and prints the diagnosis.
 pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     let preset = args.network.preset_of_programs()?;
     let builder = args.network.builder(Vec::new()).await?;
@@ -74,14 +72,14 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
         diagnosis.write(&mut out)?;
     }
     out.flush()?;
-    if diagnosis.is_well {
+    if diagnosis.is_healthy {
         Ok(())
     } else {
         Err(Failure::new(diagnosis.conclusion))
     }
 }
 
-/// All that the diagnosis follows from.
+/// The observations on which the diagnosis is based.
 #[derive(Clone, Debug)]
 struct Facts {
     name: String,
@@ -90,7 +88,7 @@ struct Facts {
     own: EndpointAddr,
     /// Peers that have been reached.
     reached: BTreeSet<PeerId>,
-    /// Those that the user wants to reach.
+    /// Peers named with `--peer`.
     wanted: Vec<PeerId>,
     attempts: Vec<Attempt>,
     dht: DhtStatus,
@@ -132,7 +130,7 @@ async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts 
     let mut since = None;
     let mut located = BTreeSet::new();
     while started.elapsed() < args.wait {
-        // Where a peer is that was named by its id alone, others may know.
+        // For a peer given by id only, try the address that other nodes have reported.
         for peer in args
             .network
             .peers
@@ -148,20 +146,20 @@ async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts 
                 && located.insert(peer.id)
             {
                 network.discovery().dial(address.clone()).await;
-                // What comes of it is among the attempts.
+                // The outcome is recorded in `Discovery::attempts`.
                 tokio::spawn(network.discovery().sync_with(address));
             }
         }
         let facts = collect(BTreeMap::new());
         let is_relay_due = !facts.relays.is_empty()
             && facts.own.relay_urls().next().is_none()
-            && started.elapsed() < RELAY;
+            && started.elapsed() < RELAY_TIMEOUT;
         if is_relay_due || !facts.is_certain() {
             since = None;
         } else if since.get_or_insert_with(Instant::now).elapsed() > GRACE {
             break;
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     let here = tokio::task::spawn_blocking(Discovery::networks_on_this_machine).await;
     let mut here = here.unwrap_or_default();
@@ -173,11 +171,11 @@ async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts 
 }
 
 impl Facts {
-    fn is_well(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         !self.reached.is_empty() && self.wanted.iter().all(|peer| self.reached.contains(peer))
     }
 
-    /// Whether more time would change nothing: others are reached, or all that are wanted have answered.
+    /// Returns whether the result is final: a success, or an answer from every wanted peer.
     fn is_certain(&self) -> bool {
         let refuses = |peer: &PeerId| {
             let mut attempts = self.attempts.iter();
@@ -186,7 +184,7 @@ impl Facts {
             obstacle.is_some_and(|why| !matches!(why, Obstacle::Unreachable(_)))
         };
         let mut wanted = self.wanted.iter();
-        self.is_well()
+        self.is_healthy()
             || !self.wanted.is_empty()
                 && wanted.all(|peer| self.reached.contains(peer) || refuses(peer))
     }
@@ -200,8 +198,8 @@ impl Facts {
         matches!(self.preset, Preset::Lan | Preset::Internet)
     }
 
-    /// A network that runs on this machine, and whose name is nearly the one that was given.
-    fn nearly_the_name(&self) -> Option<String> {
+    /// Looks for a network on this machine whose name differs only in case or separators.
+    fn similar_name(&self) -> Option<String> {
         let usual = self.name.split_whitespace().collect::<Vec<_>>().join(" ");
         let mut letters = usual.chars();
         let first = letters.next().into_iter().flat_map(char::to_uppercase);
@@ -216,7 +214,7 @@ impl Facts {
             let spaces = [" ", "-", "_", ""].into_iter();
             spaces.map(|space| name.replace([' ', '-', '_'], space))
         });
-        // As editors and shells save it.
+        // Invisible characters that editors and shells tend to add.
         let around = [
             ("", " "),
             ("", "\n"),
@@ -233,14 +231,14 @@ impl Facts {
     }
 }
 
-/// How a step went.
+/// The outcome of a diagnostic step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Works,
-    /// It led to nobody, which may be as it should be.
+    /// The step found no peers, which is not necessarily a fault.
     Nothing,
     Fails,
-    /// It was not tried.
+    /// The step is disabled.
     Off,
 }
 
@@ -253,7 +251,7 @@ struct Step {
 
 #[derive(Debug)]
 struct Diagnosis {
-    is_well: bool,
+    is_healthy: bool,
     reached: Vec<String>,
     steps: Vec<Step>,
     conclusion: String,
@@ -270,7 +268,7 @@ fn diagnose(facts: &Facts) -> Diagnosis {
     ];
     steps.extend(look_at_peers(facts));
     Diagnosis {
-        is_well: facts.is_well(),
+        is_healthy: facts.is_healthy(),
         reached: facts.reached.iter().map(ToString::to_string).collect(),
         steps,
         conclusion: conclude(facts),
@@ -327,7 +325,7 @@ fn look_at_machine(facts: &Facts) -> Step {
         );
     }
     let text = "no program of this user runs in this network here";
-    if let Some(other) = facts.nearly_the_name() {
+    if let Some(other) = facts.similar_name() {
         let text = format!("{text}, but one runs in {other:?}, which is another network");
         return step(name, State::Fails, text);
     }
@@ -431,7 +429,7 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
             }
             continue;
         }
-        if steps.len() == SHOWN && !is_wanted {
+        if steps.len() == MAX_LISTED && !is_wanted {
             continue;
         }
         let at: Vec<String> = attempt
@@ -439,7 +437,7 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
             .ip_addrs()
             .map(ToString::to_string)
             .collect();
-        if is_nowhere(attempt) {
+        if has_no_address(attempt) {
             let text = format!("nobody knows where {peer} is. {LOCATE}");
             steps.push(step("peer", State::Fails, text));
             continue;
@@ -454,15 +452,15 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
     steps
 }
 
-/// Whether a peer that was named by its id alone was found nowhere.
-fn is_nowhere(attempt: &Attempt) -> bool {
+/// Returns whether the peer is unreachable because no address is known for it.
+fn has_no_address(attempt: &Attempt) -> bool {
     let is_unreachable = matches!(attempt.obstacle, Some(Obstacle::Unreachable(_)));
     is_unreachable && attempt.address.is_empty()
 }
 
 fn advice(obstacle: &Obstacle) -> &'static str {
     match obstacle {
-        // It has another key than the one that its id says.
+        // The TLS handshake showed a key that does not match the expected id.
         Obstacle::Unreachable(why) if why.contains("UnknownIssuer") => {
             "Another node answers at this address: is the id right?"
         }
@@ -472,17 +470,17 @@ fn advice(obstacle: &Obstacle) -> &'static str {
         Obstacle::OtherNetwork => "Give both the same name, letter by letter",
         Obstacle::TicketRefusedHere(_) => "Get it a ticket that this network accepts",
         Obstacle::TicketRefusedThere => {
-            "It runs and answers, but lets in only who has a ticket; why it refuses one, its log says"
+            "It runs and answers, but requires a valid ticket; its log gives the reason for the refusal"
         }
         Obstacle::Clocks { .. } => "Set the clock that is wrong",
         _ => "Are both of the same version?",
     }
 }
 
-/// The one thing to know.
+/// Summarizes the diagnosis by its most important finding.
 fn conclude(facts: &Facts) -> String {
     let reached = facts.reached.len();
-    if facts.is_well() {
+    if facts.is_healthy() {
         return format!("reached: {}", counted(reached));
     }
     let missing: Vec<&PeerId> = facts
@@ -494,12 +492,12 @@ fn conclude(facts: &Facts) -> String {
         let peer = &attempt.address.id;
         !facts.reached.contains(peer) && (missing.is_empty() || missing.contains(&peer))
     });
-    if let Some(attempt) = failed.clone().find(|attempt| is_nowhere(attempt))
+    if let Some(attempt) = failed.clone().find(|attempt| has_no_address(attempt))
         && missing.contains(&&attempt.address.id)
     {
         return format!("nobody knows where {} is", attempt.address.id);
     }
-    // That somebody answered and refused says more than that others may have ended.
+    // Prefer a refusal to an unreachable peer, which may simply have exited.
     let obstacle = failed
         .clone()
         .filter_map(|attempt| Some((attempt.address.id, attempt.obstacle.as_ref()?)))
@@ -514,7 +512,7 @@ fn conclude(facts: &Facts) -> String {
         }
         return format!("{peer} was not reached: {obstacle}");
     }
-    if let Some(other) = facts.nearly_the_name() {
+    if let Some(other) = facts.similar_name() {
         return format!(
             "the names differ: a program of this machine uses {other:?}, and you have given {:?}",
             facts.name
@@ -552,10 +550,10 @@ fn counted(nodes: usize) -> String {
 }
 
 fn some_of(items: &[String]) -> String {
-    match (items.len(), items.get(..SHOWN)) {
+    match (items.len(), items.get(..MAX_LISTED)) {
         (0, _) => "-".to_owned(),
-        (all, Some(first)) if all > SHOWN => {
-            format!("{} and {} more", first.join(", "), all - SHOWN)
+        (all, Some(first)) if all > MAX_LISTED => {
+            format!("{} and {} more", first.join(", "), all - MAX_LISTED)
         }
         _ => items.join(", "),
     }
@@ -572,7 +570,7 @@ impl Diagnosis {
             };
             writeln!(out, "{sign}  {:<14} {}", step.name, step.text)?;
         }
-        if self.is_well {
+        if self.is_healthy {
             writeln!(out, "{}", self.conclusion)?;
         }
         Ok(())
@@ -589,7 +587,7 @@ impl Diagnosis {
             json!({"step": step.name, "state": state, "text": step.text})
         });
         json!({
-            "ok": self.is_well,
+            "ok": self.is_healthy,
             "conclusion": self.conclusion,
             "reached": self.reached,
             "steps": steps.collect::<Vec<_>>(),
@@ -606,7 +604,7 @@ mod tests {
         SecretKey::from_bytes(&[n; 32]).public()
     }
 
-    /// A node in a local network and with a relay, that has found nobody.
+    /// Returns the facts of a node that has a LAN address and a relay but has found no peers.
     fn facts() -> Facts {
         let own = EndpointAddr::new(peer(0)).with_ip_addr(([192, 168, 1, 7], 1).into());
         let relay = "https://relay.example.org/".parse().expect("a URL");
@@ -637,7 +635,7 @@ mod tests {
     fn concludes(facts: &Facts, parts: &[&str]) {
         let diagnosis = diagnose(facts);
         let conclusion = &diagnosis.conclusion;
-        assert!(!diagnosis.is_well);
+        assert!(!diagnosis.is_healthy);
         for part in parts {
             assert!(conclusion.contains(part), "{part}: {conclusion}");
         }
@@ -671,7 +669,7 @@ mod tests {
             (clocks, &["1970-01-01T00:00:00Z", "1970-01-01T01:00:00Z"]),
         ] {
             let mut found = facts();
-            // That others have ended matters less.
+            // An unreachable peer ranks below a refusal.
             let gone = Obstacle::Unreachable("gone".to_owned());
             found.attempts = vec![
                 failed(1, gone.clone()),
@@ -691,11 +689,11 @@ mod tests {
     fn it_is_well_when_those_who_are_wanted_are_reached() {
         let mut facts = facts();
         facts.reached.insert(peer(1));
-        assert!(diagnose(&facts).is_well);
+        assert!(diagnose(&facts).is_healthy);
         facts.wanted = vec![peer(1), peer(2)];
         concludes(&facts, &["was not found, though 1 node"]);
         facts.reached.insert(peer(2));
-        assert!(diagnose(&facts).is_well);
+        assert!(diagnose(&facts).is_healthy);
     }
 
     #[test]

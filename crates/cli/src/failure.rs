@@ -1,14 +1,14 @@
-//! How a command ends when it does not end well.
+//! The error type of all commands.
 
 use {
     super::session::complain,
     std::{fmt, io, process::ExitCode},
 };
 
-/// Why a command did not do what it was asked to do, and its exit code.
+/// An error message and an exit code.
 ///
-/// Codes: 0 done, 1 failed, 2 wrong arguments (given by the parser), 3 items were lost, 124 the
-/// time to wait has passed (as `timeout` says it), 130 interrupted before it was done.
+/// Codes: 0 done, 1 failed, 2 invalid arguments, 3 items lost, 124 timed out (as in `timeout(1)`),
+/// 130 interrupted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     message: String,
@@ -16,7 +16,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Something failed.
+    /// A general failure.
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -24,7 +24,7 @@ impl Failure {
         }
     }
 
-    /// The arguments make no sense.
+    /// The arguments are invalid.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -40,8 +40,7 @@ impl Failure {
         }
     }
 
-    /// Nobody is left to read the output, as when `head` has what it wants: a reason to end, and no
-    /// failure.
+    /// The output pipe was closed, for example by `head`. Exits silently with code 0.
     pub(crate) fn unread() -> Self {
         Self {
             message: String::new(),
@@ -49,7 +48,7 @@ impl Failure {
         }
     }
 
-    /// Others were waited for as long as the user wants.
+    /// The user's timeout expired.
     pub(crate) fn timeout(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -57,7 +56,7 @@ impl Failure {
         }
     }
 
-    /// A signal came before it was done.
+    /// A signal arrived before the command finished.
     pub(crate) fn interrupted() -> Self {
         Self {
             message: "interrupted".to_owned(),
@@ -65,7 +64,7 @@ impl Failure {
         }
     }
 
-    /// Tells the user.
+    /// Prints the message, unless the exit code is 0, and returns the code.
     pub(crate) fn report(&self) -> ExitCode {
         if self.code != 0 {
             complain(format_args!("{}", self.message));

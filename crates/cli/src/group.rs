@@ -1,4 +1,4 @@
-//! `mosaik group`: what operators do with the groups of a node.
+//! `mosaik group`: inspects, backs up and repairs the groups of a node.
 
 use {
     super::{
@@ -23,7 +23,7 @@ use {
 };
 
 /// How long `recover` waits for missing voters to count as lost. They do after 10 s by default.
-const SETTLING: Duration = Duration::from_secs(15);
+const VOTER_LOSS_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl From<Refused> for Failure {
     fn from(Refused(why): Refused) -> Self {
@@ -31,13 +31,13 @@ impl From<Refused> for Failure {
     }
 }
 
-/// Does what is asked for, unless the user does not want it any more.
+/// Runs the subcommand until it finishes or is interrupted.
 pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::Status(args) => unless_interrupted(status(&args)).await,
         GroupCommand::Recover(args) => unless_interrupted(recover(&args)).await,
         GroupCommand::RemoveMember(args) => unless_interrupted(remove_member(&args)).await,
-        // These end by themselves, to remove what they have written.
+        // These check for interruption themselves, so that they can remove partial output.
         GroupCommand::Backup(args) => or_interrupted(back_up(&args).await),
         GroupCommand::Restore(args) => or_interrupted(restore(&args).await),
     }
@@ -78,14 +78,14 @@ async fn status(args: &StatusArgs) -> Result<(), Failure> {
 async fn back_up(args: &BackupArgs) -> Result<(), Failure> {
     let writing = control::back_up(&args.directory, &args.to, || !is_interrupted());
     let copied = meanwhile(writing, "copying").await?;
-    tell_copied(&copied, "backed up", &args.to);
+    report_copied(&copied, "backed up", &args.to);
     Ok(())
 }
 
 async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let writing = control::restore(&args.from, &args.directory, || !is_interrupted());
     let copied = meanwhile(writing, "copying").await?;
-    tell_copied(&copied, "restored", &args.directory);
+    report_copied(&copied, "restored", &args.directory);
     say!(
         "start the program with this directory, and make sure that the node runs nowhere else. Its \
          members count as new ones and vote once they are up to date; if all members of a group are \
@@ -94,7 +94,7 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn tell_copied(copied: &BackUp, what: &str, to: &Path) {
+fn report_copied(copied: &BackUp, what: &str, to: &Path) {
     let BackUp { groups, bytes, .. } = *copied;
     say!(
         "{what} {groups} group{} ({}) to {}",
@@ -117,25 +117,26 @@ const fn can_lead(group: &GroupOverview) -> bool {
     group.joined && !group.is_observer && group.halted.is_none()
 }
 
-/// The member to continue from, or the one that knows best why not to.
+/// Chooses the member to recover from. A member that still has a working group is preferred,
+/// because it can explain why recovery is refused.
 async fn survivor(args: &RecoverArgs) -> Result<Member, Failure> {
     let (directory, [group]) = members::operands(&args.operands)?;
     let started = Instant::now();
     loop {
         let members = args.nodes.members(directory, &group).await?;
         let is_stalled = members.iter().any(|member| member.group.stall.is_some());
-        // The longest log matters least, because the member copies what others have beyond it.
+        // Log length matters least, because the member fetches missing entries from the others.
         let best = members
             .into_iter()
             .max_by_key(|Member { node, group, .. }| {
                 (works(group), can_lead(group), !node.in_memory, group.last)
             });
         let best = best.expect("a group is found through a member");
-        // A stall names this command a few seconds before its missing voters count as lost.
+        // Stall messages suggest `recover` a few seconds before the missing voters count as lost.
         let group = &best.group;
         let is_early =
             is_stalled && group.leader.is_none() && can_lead(group) && group.not_alone.is_some();
-        if !is_early || started.elapsed() > SETTLING {
+        if !is_early || started.elapsed() > VOTER_LOSS_TIMEOUT {
             return Ok(best);
         }
         tokio::time::sleep(Duration::from_millis(250)).await;
@@ -221,11 +222,11 @@ pub(crate) async fn confirm(what: &str) -> Result<(), Failure> {
     }
     say!("Type `yes` to {what}:");
     let (answer, read) = tokio::sync::oneshot::channel();
-    // A thread that reads cannot be interrupted, and nothing waits for it.
+    // Use a detached thread, because a blocking read cannot be cancelled.
     std::thread::spawn(move || {
         let mut line = String::new();
         let read = io::stdin().read_line(&mut line).map(|_| line);
-        // Whoever asked may have been interrupted.
+        // The receiver is gone if the command was interrupted.
         let _ = answer.send(read);
     });
     let line = read

@@ -1,6 +1,6 @@
-//! Items from a reader: the text of its lines, or frames of equal size.
+//! Splits input into items: lines, or frames of equal size.
 //!
-//! What is read is handed on at once, in batches that share one allocation.
+//! Items are forwarded as soon as they are read, in batches that share one allocation.
 
 use {
     super::text::Decoder,
@@ -9,25 +9,24 @@ use {
     tokio::sync::mpsc,
 };
 
-/// Read at a time.
+/// The size of one read.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Batches that wait for the sender.
+/// The capacity of the channel from the reading thread.
 const BATCHES: usize = 4;
-/// The longest line.
-const LINE_BYTES: usize = 16 << 20;
-/// What programs put before text to say that it is UTF-8.
-const MARK: &[u8] = "\u{feff}".as_bytes();
+const MAX_LINE_BYTES: usize = 16 << 20;
+/// The UTF-8 byte-order mark.
+const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// How the input becomes items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Framing {
     /// The text between line ends.
     Lines,
-    /// So many bytes each, the last one what is left.
+    /// Frames of this many bytes. The last one may be shorter.
     Frames(usize),
 }
 
-/// Reads on a thread of its own. The channel ends with the input, or with an error.
+/// Reads on a dedicated thread. The channel closes at the end of the input or after an error.
 pub(crate) fn read(
     reader: impl Read + Send + 'static,
     framing: Framing,
@@ -55,7 +54,6 @@ fn spawn(
                 let batch = splitter.next(&mut reader).transpose();
                 let Some(batch) = batch else { return };
                 let failed = batch.is_err();
-                // Nobody is left to read for, or nothing more can be read.
                 if batches.blocking_send(batch).is_err() || failed {
                     return;
                 }
@@ -66,15 +64,15 @@ fn spawn(
 
 struct Splitter {
     framing: Framing,
-    /// Read, but not yet a whole item.
+    /// Bytes that do not form a complete item yet.
     pending: BytesMut,
-    /// Whether no zero byte came so far. Once one has come, what looks like the marks that programs
-    /// put around lines of text is content.
+    /// True until a zero byte is read. After that the input counts as binary, and carriage returns
+    /// and byte-order marks are preserved.
     is_text: bool,
 }
 
 impl Splitter {
-    /// The next whole items; `None` at the end of the input.
+    /// Returns the next batch of complete items, or `None` at the end of the input.
     fn next(&mut self, reader: &mut impl Read) -> io::Result<Option<Vec<Bytes>>> {
         loop {
             let old = self.pending.len();
@@ -97,9 +95,9 @@ impl Splitter {
                         let whole = self.pending.split_to(whole).freeze();
                         return Ok(Some(self.items(&whole)));
                     }
-                    if self.framing == Framing::Lines && self.pending.len() > LINE_BYTES {
+                    if self.framing == Framing::Lines && self.pending.len() > MAX_LINE_BYTES {
                         return Err(io::Error::other(format!(
-                            "a line is longer than {LINE_BYTES} bytes; --frames sends any bytes"
+                            "a line is longer than {MAX_LINE_BYTES} bytes; --frames sends any bytes"
                         )));
                     }
                 }
@@ -107,7 +105,7 @@ impl Splitter {
         }
     }
 
-    /// Length of what is whole items; the first `old` bytes have no line end.
+    /// Returns how many pending bytes form complete items. The first `old` contain no newline.
     fn whole(&self, old: usize) -> usize {
         match self.framing {
             Framing::Frames(size) => self.pending.len() / size * size,
@@ -126,22 +124,22 @@ impl Splitter {
                 .collect(),
             Framing::Lines => whole
                 .split_inclusive(|byte| *byte == b'\n')
-                // An empty file may have a mark, too.
-                .filter(|line| *line != MARK)
+                // A file that contains only a byte-order mark has no lines.
+                .filter(|line| *line != BOM)
                 .map(|line| whole.slice_ref(self.content(line)))
                 .collect(),
         }
     }
 
-    /// A line without what stands around its text: the line end, and a byte-order mark, which is
-    /// found within the input too where files were joined.
+    /// Strips the line ending and a byte-order mark. Concatenated files can have a mark on any
+    /// line.
     fn content<'l>(&self, line: &'l [u8]) -> &'l [u8] {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         if !self.is_text {
             return line;
         }
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        line.strip_prefix(MARK).unwrap_or(line)
+        line.strip_prefix(BOM).unwrap_or(line)
     }
 }
 
@@ -187,7 +185,7 @@ pub(super) mod tests {
                 assert_eq!(lines(input.as_bytes(), step), expected, "steps of {step}");
             }
         }
-        assert!(lines(b"", 1).is_empty() && lines(MARK, 1).is_empty());
+        assert!(lines(b"", 1).is_empty() && lines(BOM, 1).is_empty());
     }
 
     #[test]

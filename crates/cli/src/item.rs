@@ -1,8 +1,8 @@
 //! What `pub` sends: [`Line`]s, which programs read as `String`, or [`Frame`]s, which they read as
 //! `Bytes`.
 //!
-//! To a selection a line or frame that is JSON shows its fields, any other text is a text, and the
-//! rest is bytes. Nothing of it is copied or parsed that the selection does not ask for.
+//! A selection (`--where`) sees a JSON item as a structured value, other UTF-8 as a string, and
+//! anything else as bytes. Only the fields that the selection accesses are decoded.
 
 use {
     bytes::Bytes,
@@ -20,25 +20,24 @@ use {
     std::borrow::Cow,
 };
 
-/// A line.
+/// A line of input.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
-    /// Its text without its end. What is no UTF-8 is sent as bytes, which carry their end with them.
+    /// The text without its line ending. Invalid UTF-8 is sent as bytes and keeps a newline.
     content: Bytes,
-    /// Whether a selection has found that it is no JSON.
+    /// Whether this line has already been counted in [`OPAQUE`].
     opaque: Cell<bool>,
 }
 
-/// Lines in which selections found no fields, because they are no JSON.
 static OPAQUE: AtomicU64 = AtomicU64::new(0);
 
-/// How many lines were no JSON, of those that selections looked at.
+/// Returns how many of the lines that selections examined were not JSON.
 pub(crate) fn opaque_lines() -> u64 {
     OPAQUE.load(Ordering::Relaxed)
 }
 
 impl Line {
-    /// A line that was read, without its end.
+    /// Creates a line from `content`, which excludes the line ending.
     pub(crate) fn new(content: Bytes) -> Self {
         let is_text = core::str::from_utf8(&content).is_ok();
         Self {
@@ -74,13 +73,13 @@ impl<'de> Deserialize<'de> for Line {
         let content = deserializer.deserialize_string(Content)?;
         Ok(Self {
             content,
-            // It was counted when it was sent.
+            // Do not count the line again: it was counted when it was first sent.
             opaque: Cell::new(true),
         })
     }
 }
 
-/// The bytes of a text, or of what should have been one.
+/// A visitor that accepts a line as either a string or bytes.
 struct Content;
 
 impl Visitor<'_> for Content {
@@ -99,7 +98,7 @@ impl Visitor<'_> for Content {
     }
 }
 
-/// Bytes as they are.
+/// A chunk of input that is sent unchanged.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Frame(pub(crate) Bytes);
@@ -114,7 +113,7 @@ impl Serialize for Frame {
     }
 }
 
-/// Shows a selection what it can see of an item; calls `opaque` where that is no JSON.
+/// Serializes an item for a selection to evaluate. Calls `opaque` if the item is not JSON.
 fn inspect<S: Serializer>(
     bytes: &[u8],
     serializer: S,
@@ -289,7 +288,7 @@ mod tests {
         for line in lines.iter().chain(&lines) {
             criteria.matches(line);
         }
-        // Other tests count as well.
+        // The counter is global, so concurrent tests may increase it too.
         assert!(opaque_lines() >= before + 2 && lines[0].opaque.get() && !lines[1].opaque.get());
     }
 

@@ -1,9 +1,8 @@
 //! The command-line tool; see `mosaik --help`.
 //!
-//! A program on top of the library like any other: it uses nothing but the public API, except for
-//! `mosaik group` and the data directories of `mosaik map`, for which it
-//! uses the library's own way into running nodes. Results go to standard
-//! output, everything else to standard error.
+//! The tool uses only the library's public API, except that `mosaik group` and `mosaik map` use its
+//! control interface to reach running nodes and data directories. Results go to standard output,
+//! everything else to standard error.
 
 mod args;
 #[cfg(feature = "attest")]
@@ -44,16 +43,15 @@ use {
     },
 };
 
-/// Parses the arguments, does what they say, and answers how it went.
 fn main() -> ExitCode {
     let cli = Cli::parse();
     session::start_logging(cli.command.draws(), cli.quiet);
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
-        Err(error) => return Failure::new(format!("no runtime: {error}")).report(),
+        Err(error) => return Failure::new(format!("failed to start the runtime: {error}")).report(),
     };
     let outcome = runtime.block_on(async {
-        session::watch_signals(demo::give_terminal_back);
+        session::watch_signals(demo::restore_terminal);
         match cli.command {
             Command::Demo(args) => Box::pin(demo::run(args)).await,
             Command::Pub(args) => Box::pin(publish::run(args)).await,
@@ -74,7 +72,7 @@ fn main() -> ExitCode {
             Command::Completions(args) => complete(&args),
         }
     });
-    // Threads that read standard input cannot be interrupted; nothing waits for them.
+    // Do not wait for threads that are blocked on standard input: they cannot be interrupted.
     runtime.shutdown_background();
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -82,7 +80,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Writes the script with which a shell completes arguments.
+/// Writes the completion script to standard output.
 fn complete(args: &CompletionsArgs) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "mosaik", &mut script);

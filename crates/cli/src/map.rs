@@ -2,7 +2,7 @@
 
 use {
     super::{
-        args::{MapArgs, MapCommand, NetworkArgs, PatienceArgs},
+        args::{MapArgs, MapCommand, NetworkArgs, TimeoutArgs},
         failure::Failure,
         group::{confirm, unless_interrupted},
         output,
@@ -27,7 +27,7 @@ use {
 
 type JsonMap = Map<String, Value>;
 
-/// Runs one of the commands in a network of its own.
+/// Starts a node, opens the map and runs the subcommand.
 pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     let (map, directory) = match &command {
         MapCommand::Keep { map, data_dir } | MapCommand::Delete { map, data_dir, .. } => {
@@ -42,7 +42,7 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     };
     let MapArgs {
         network,
-        patience,
+        timeout,
         store,
         min_keepers,
     } = map;
@@ -65,7 +65,7 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
         ..ConsensusConfig::default()
     };
     let config = CollectionConfig::default().with_consensus(consensus);
-    // Whoever is gone in a moment is nobody to count on.
+    // Only keepers vote: a majority must not depend on short-lived processes.
     let config = if is_kept || retired.is_some() {
         config
     } else {
@@ -74,20 +74,20 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     let map = JsonMap::writer_with_config(&network, store.as_str(), config);
     let work = async {
         if let Some(directory) = directory {
-            tell_other_settings(directory, store, *min_keepers).await;
+            warn_other_settings(directory, store, *min_keepers).await;
         }
         if retired.is_some_and(|node| node.groups.iter().all(|group| group.id != *map.group_id())) {
-            // Opening it has added it to the directory.
+            // Opening the map added it to the directory, so remove it again.
             map.leave().await?;
             return Err(Failure::new(format!(
                 "the directory holds no map {store:?} with --min-keepers {min_keepers}"
             )));
         }
-        obey(&command, &map, patience).await
+        execute(&command, &map, timeout).await
     };
     let outcome = tokio::select! {
         outcome = work => outcome,
-        never = tell_events(&map, runs_on) => match never {},
+        never = report_events(&map, runs_on) => match never {},
         () = output::reader_left() => Ok(()),
         () = interrupted() => if runs_on { Ok(()) } else { Err(Failure::interrupted()) },
     };
@@ -100,7 +100,7 @@ async fn close(network: Network, map: JsonMap) {
     network.close().await;
 }
 
-/// What a keeper has stored. Starting a node instead would create a mistyped directory.
+/// Reads a stopped keeper's data without starting a node, which would create a mistyped directory.
 async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
     let node = control::status(directory).await?;
     if node.running {
@@ -112,9 +112,10 @@ async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
     Ok(node)
 }
 
-/// Adds the map's name and the flag to the library's warning, which knows neither.
-async fn tell_other_settings(directory: &Path, name: &str, min_keepers: u32) {
-    // Without a control socket, which is logged, the library's warning has to do.
+/// Warns if the directory holds this map with a different `--min-keepers`. The library warns too,
+/// but knows neither the map's name nor the flag.
+async fn warn_other_settings(directory: &Path, name: &str, min_keepers: u32) {
+    // This fails without a control socket. The library logs that, and its own warning remains.
     let node = control::status(directory).await.unwrap_or_default();
     let others = node.groups.iter().flat_map(|group| &group.other_settings);
     for stored in others
@@ -132,16 +133,16 @@ async fn tell_other_settings(directory: &Path, name: &str, min_keepers: u32) {
 
 /// Reports on standard error what happens to the map as a whole. Conflicts are optional, because
 /// every process that joins learns of all earlier ones.
-async fn tell_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
+async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
     let mut events = map.events();
     let current = || map.status().stall.map(Event::Stalled);
     let mut event = current();
-    let mut told = 0;
+    let mut reported = 0;
     let mut apart_from = None;
     loop {
         event.take_if(|event| match event {
             Event::Displaced { .. } => !with_conflicts,
-            // A stall has the better advice.
+            // Skip repeats, and prefer the stall message, which gives better advice.
             Event::Apart(other) => {
                 current().is_some() || apart_from.replace(*other) == Some(*other)
             }
@@ -151,8 +152,8 @@ async fn tell_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
             say!("{text}");
         }
         match event {
-            Some(Event::Displaced { .. }) => tell_displaced(map, &mut told),
-            Some(Event::Merged { .. }) => told = 0,
+            Some(Event::Displaced { .. }) => report_displaced(map, &mut reported),
+            Some(Event::Merged { .. }) => reported = 0,
             _ => {}
         }
         event = match events.recv().await {
@@ -163,13 +164,13 @@ async fn tell_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
     }
 }
 
-/// Lists the displaced writes after version `told`, so that they can be repeated.
-fn tell_displaced(map: &JsonMap, told: &mut u64) {
+/// Lists the displaced writes after version `reported`, so that they can be repeated.
+fn report_displaced(map: &JsonMap, reported: &mut u64) {
     for write in map.displaced() {
-        if write.version.as_u64() <= *told {
+        if write.version.as_u64() <= *reported {
             continue;
         }
-        *told = write.version.as_u64();
+        *reported = write.version.as_u64();
         for (key, value) in &write.written {
             say!("not applied: set {key:?} {value}");
         }
@@ -208,11 +209,11 @@ fn describe(event: &Event) -> Option<String> {
 }
 
 /// Waits until the map can be used, for at most `--timeout`.
-async fn online(map: &JsonMap, patience: &PatienceArgs) -> Result<(), Failure> {
+async fn online(map: &JsonMap, timeout: &TimeoutArgs) -> Result<(), Failure> {
     let what = "waiting for somebody who keeps the map (mosaik map keep)";
     let online = meanwhile(map.when().online(), what);
     let nobody = || "nobody keeps the map, or no majority of its keepers was there".to_owned();
-    let found = patience.bound(online, || 0, nobody).await;
+    let found = timeout.bound(online, || 0, nobody).await;
     found.map_err(|failure| match map.status().stall {
         Some(stall) => Failure::timeout(format!("{failure}; {stall}")),
         None => failure,
@@ -220,19 +221,19 @@ async fn online(map: &JsonMap, patience: &PatienceArgs) -> Result<(), Failure> {
 }
 
 /// Resolves when the map has been unavailable for `--timeout`.
-async fn unavailable(map: &JsonMap, patience: &PatienceArgs) -> Failure {
+async fn unavailable(map: &JsonMap, timeout: &TimeoutArgs) -> Failure {
     loop {
         map.when().offline().await;
-        if let Err(failure) = online(map, patience).await {
+        if let Err(failure) = online(map, timeout).await {
             return failure;
         }
     }
 }
 
-async fn obey(command: &MapCommand, map: &JsonMap, patience: &PatienceArgs) -> Result<(), Failure> {
+async fn execute(command: &MapCommand, map: &JsonMap, timeout: &TimeoutArgs) -> Result<(), Failure> {
     // `leave` waits too, so that it erases a copy only while a working map has the content.
     if !matches!(command, MapCommand::Keep { .. }) {
-        online(map, patience).await?;
+        online(map, timeout).await?;
     }
     match command {
         MapCommand::Keep { .. } => keep(map).await,
@@ -270,22 +271,22 @@ async fn obey(command: &MapCommand, map: &JsonMap, patience: &PatienceArgs) -> R
         }
         MapCommand::Watch { .. } => tokio::select! {
             outcome = watch(map) => outcome,
-            failure = unavailable(map, patience) => Err(failure),
+            failure = unavailable(map, timeout) => Err(failure),
         },
     }
 }
 
-/// Tells whether the map can be used, for whoever wants to know when the next keeper can be replaced.
+/// Reports changes in availability, so that an operator knows when to replace the next keeper.
 async fn keep(map: &JsonMap) -> Result<(), Failure> {
     loop {
         map.when().online().await;
         say!("the map can be used");
         map.when().offline().await;
-        say!("the map cannot be used: there is no majority of those who keep it");
+        say!("the map cannot be used: no majority of its keepers is reachable");
     }
 }
 
-/// A value in JSON, or any other text, which needs no quotes.
+/// Parses `text` as JSON, falling back to a plain string.
 fn parse(text: &str) -> Result<Value, Failure> {
     let value: Value = serde_json::from_str(text).unwrap_or_else(|_| text.into());
     let is_whole = text
@@ -313,7 +314,7 @@ impl<T> From<Error<T>> for Failure {
     }
 }
 
-/// A key as it is, unless that would take up more than its place in a line.
+/// Formats a key, quoting it if it would be ambiguous in tab-separated output.
 fn shown(key: &str) -> String {
     if key.is_empty() || key.starts_with('"') || key.chars().any(char::is_control) {
         Value::from(key).to_string()
@@ -322,7 +323,7 @@ fn shown(key: &str) -> String {
     }
 }
 
-/// Writes what one has to do to another map to make it the same.
+/// Prints the content and then every change, as operations that would reproduce the map.
 async fn watch(map: &JsonMap) -> Result<(), Failure> {
     let mut changes = map.changes();
     while let Some(update) = changes.next().await {

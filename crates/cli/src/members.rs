@@ -39,7 +39,7 @@ pub(crate) fn operands<const N: usize>(
     Ok((directory.first().map(PathBuf::as_path), ids))
 }
 
-/// The one id that begins with `prefix`. `what` it is the id of is for the error.
+/// Returns the id that starts with `prefix`. Fails if several do, calling them `what`.
 pub(crate) fn complete(
     ids: impl Iterator<Item = Digest>,
     prefix: &str,
@@ -57,7 +57,8 @@ pub(crate) fn complete(
 }
 
 impl NodeArgs {
-    /// What a stopped node does not know about itself is not compared.
+    /// Returns whether `node` matches the filters. An id that is unknown, as it can be for a
+    /// stopped node, matches any filter.
     fn selects(&self, node: &NodeOverview) -> bool {
         let begins = |id: Digest, text: &str| {
             parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix))

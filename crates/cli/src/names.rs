@@ -1,9 +1,8 @@
-//! Names of networks, streams and tags: those that users type, and those that peers are known by.
+//! Validates and displays the names of networks, streams and tags.
 //!
-//! On the wire a name is its hash. The library lets nodes say what their streams are called; a beacon
-//! says its tags' names as well, in a [`Ticket`] of its entry that nobody but `mosaik peers` reads.
-//! What a node says is believed as far as it proves itself: a name is shown for the id that it hashes
-//! to, and for no other.
+//! On the wire, a name is replaced by its hash. The library lets nodes announce their stream names.
+//! A beacon also announces its tag names, in a [`Ticket`] that only this tool reads. An announced
+//! name needs no trust, because it is shown only for the id that it hashes to.
 
 use {
     bytes::Bytes,
@@ -11,24 +10,24 @@ use {
     std::{borrow::Cow, collections::HashMap, fmt},
 };
 
-/// The class of the tickets in which nodes say names.
+/// The ticket class for announced names.
 const CLASS: &str = "mosaik.cli.names";
-/// Names of one ticket that are looked at.
-const MOST: usize = 1_024;
-/// Characters of a name that are shown.
-const SHOWN: usize = 80;
+/// The maximum number of names read from one ticket.
+const MAX_NAMES: usize = 1_024;
+/// Longer names are truncated for display.
+const MAX_SHOWN_CHARS: usize = 80;
 
-/// Says the names behind this node's ids.
+/// Publishes `names` in this node's peer entry.
 pub(crate) fn announce<'n>(network: &Network, names: impl IntoIterator<Item = &'n str>) {
     let names: Vec<&str> = names.into_iter().filter(|name| !is_id(name)).collect();
-    // A list of texts is JSON whatever they hold.
+    // Serializing a list of strings cannot fail.
     if let (false, Ok(data)) = (names.is_empty(), serde_json::to_vec(&names)) {
         let ticket = Ticket::new(UniqueId::from(CLASS), Bytes::from(data));
         network.discovery().replace_ticket(ticket);
     }
 }
 
-/// Whether a text is taken as an id, not as a name.
+/// Returns whether `text` is a hex id rather than a name.
 fn is_id(text: &str) -> bool {
     UniqueId::from_hex(text).is_some()
 }
@@ -38,22 +37,22 @@ fn is_id(text: &str) -> bool {
 pub(crate) struct Names(HashMap<UniqueId, String>);
 
 impl Names {
-    /// Adds names that the user knows.
+    /// Adds `names`, skipping hex ids.
     pub(crate) fn learn(&mut self, names: impl IntoIterator<Item = String>) {
         let names = names.into_iter().filter(|name| !is_id(name));
         let named = names.map(|name| (UniqueId::from(name.as_str()), name));
         self.0.extend(named);
     }
 
-    /// Adds the names that a peer says.
+    /// Adds the names that `peer` announces.
     pub(crate) fn learn_from(&mut self, peer: &PeerEntry) {
         let streams = peer.streams().iter();
         let named = streams.filter_map(|id| Some((*id, peer.stream_name(id)?.to_owned())));
         self.0.extend(named);
         for ticket in peer.tickets_of(UniqueId::from(CLASS)) {
-            // Of something else there is nothing to learn.
+            // Ignore malformed tickets.
             if let Ok(names) = serde_json::from_slice::<Vec<String>>(ticket.data()) {
-                self.learn(names.into_iter().take(MOST));
+                self.learn(names.into_iter().take(MAX_NAMES));
             }
         }
     }
@@ -72,13 +71,13 @@ impl Names {
     }
 }
 
-/// A name as text in a line: as it is where that can be mistaken for nothing else, quoted and
-/// escaped otherwise, and never too long. No character of it reaches a terminal as a command.
+/// Formats a name for display. Quotes ambiguous names, truncates long ones, and escapes control
+/// characters so that a peer cannot inject terminal commands.
 pub(crate) fn shown(name: &str) -> Cow<'_, str> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "._-/:@+#".contains(letter);
     let is_digits = name.chars().all(|letter| letter.is_ascii_hexdigit());
-    if name.chars().count() > SHOWN {
-        let start: String = name.chars().take(SHOWN).collect();
+    if name.chars().count() > MAX_SHOWN_CHARS {
+        let start: String = name.chars().take(MAX_SHOWN_CHARS).collect();
         Cow::Owned(format!("{start:?}..."))
     } else if name.chars().all(is_plain) && !(is_digits && name.len() >= 10) {
         Cow::Borrowed(name)
@@ -87,18 +86,17 @@ pub(crate) fn shown(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// A name that a user typed, if it can be one.
+/// Parses a name argument, rejecting blank ones.
 pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     if text.trim_matches(is_space).is_empty() {
-        // `--network "$NAME"` with nothing in it would be a network of its own.
+        // Otherwise `--network "$NAME"` with an unset variable would silently join another network.
         Err("a name cannot be empty; is a variable unset?")
     } else {
         Ok(text.to_owned())
     }
 }
 
-/// What is odd about a name, where something is: it is a name like any other, but one that others
-/// will hardly type.
+/// Detects stray or invisible whitespace in a name. Such a name is valid, but probably a mistake.
 pub(crate) fn oddity(name: &str) -> Option<Oddity<'_>> {
     let odd = |letter: char| is_space(letter) && letter != ' ';
     let what = if name.starts_with(is_space) {
@@ -115,12 +113,12 @@ pub(crate) fn oddity(name: &str) -> Option<Oddity<'_>> {
     Some(Oddity { name, what })
 }
 
-/// White space, and what looks like it or like nothing.
+/// Matches whitespace, control characters and zero-width characters.
 fn is_space(letter: char) -> bool {
     letter.is_whitespace() || letter.is_control() || has_no_width(letter)
 }
 
-/// Not the joiners: scripts and emoji need them.
+/// Matches zero-width characters except joiners, which some writing systems and emoji need.
 fn has_no_width(letter: char) -> bool {
     matches!(
         letter,
@@ -128,7 +126,7 @@ fn has_no_width(letter: char) -> bool {
     )
 }
 
-/// A name with a space where few expect one.
+/// A warning about unexpected whitespace in a name.
 #[derive(Debug)]
 pub(crate) struct Oddity<'n> {
     name: &'n str,
@@ -142,7 +140,7 @@ impl fmt::Display for Oddity<'_> {
         let usual = words.collect::<Vec<_>>().join(" ");
         write!(
             f,
-            "the name {:?} {}; it is another one than {usual:?}",
+            "the name {:?} {}; it differs from {usual:?}",
             self.name, self.what
         )
     }

@@ -1,6 +1,7 @@
-//! Lines in which selections find no fields, because they are no JSON. Selections are evaluated where
-//! lines are published, but it is the subscriber who wonders why nothing comes: the publisher says in
-//! a [`Ticket`] of its entry how many there were, and the subscriber tells its user.
+//! Warns subscribers about "opaque" lines, which are not JSON and so have no fields for `--where`.
+//!
+//! Only the publisher evaluates selections, so it announces the number of such lines in a
+//! [`Ticket`] in its peer entry. The subscriber reads the ticket and prints the warning.
 
 use {
     super::session::say,
@@ -20,38 +21,38 @@ use {
     },
 };
 
-/// The class of the tickets in which publishers say it.
+/// The class of the ticket that carries the count.
 const CLASS: &str = "mosaik.cli.opaque";
-/// For subscribers to take note, at the end of the stream.
-const MOMENT: Duration = Duration::from_secs(1);
-/// By so much the number grows until it is said again: it costs the whole network a message.
+/// How long the publisher tries to deliver the final count.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
+/// The count is announced again only after growing by this factor, because each announcement is
+/// broadcast to the whole network.
 const GROWTH: u64 = 10;
 
-/// The publisher's side.
-pub(crate) struct Teller<'n> {
+/// Announces the count on the publisher's side.
+pub(crate) struct Announcer<'n> {
     network: &'n Network,
     stream: StreamId,
-    told: u64,
+    announced: u64,
 }
 
-impl<'n> Teller<'n> {
+impl<'n> Announcer<'n> {
     pub(crate) const fn new(network: &'n Network, stream: StreamId) -> Self {
         Self {
             network,
             stream,
-            told: 0,
+            announced: 0,
         }
     }
 
-    /// Says how many lines there were, if that has changed much.
+    /// Announces the count if it has grown enough.
     pub(crate) fn update(&mut self, lines: u64) {
-        if lines > 0 && lines >= self.told.saturating_mul(GROWTH) {
+        if lines > 0 && lines >= self.announced.saturating_mul(GROWTH) {
             self.say(lines);
         }
     }
 
-    /// Says how many lines there were in all, and sees to it that subscribers know before the stream
-    /// ends.
+    /// Announces the final count and tries to deliver it to subscribers before the stream ends.
     pub(crate) async fn finish(
         &mut self,
         lines: u64,
@@ -64,28 +65,28 @@ impl<'n> Teller<'n> {
         let selecting = subscribers.filter(|one| *one.criteria() != Criteria::default());
         let selecting: Vec<ChannelInfo> = selecting.collect();
         let discovery = self.network.discovery();
-        let telling = async {
-            // An entry is published a moment after it was changed.
+        let delivery = async {
+            // The local entry is updated asynchronously, so wait until it contains the ticket.
             let mut catalog = discovery.catalog_watch();
-            let is_told =
+            let published =
                 catalog.wait_for(|catalog| catalog.local().tickets().contains_key(&ticket));
-            if is_told.await.is_err() {
+            if published.await.is_err() {
                 return;
             }
-            // Once it is compared with theirs, they ask for it; the second time they have it.
+            // The first sync makes a subscriber request the new entry. After the second, it has it.
             for _ in 0..2 {
                 let addresses = selecting.iter().map(|one| one.peer().address().clone());
-                let meetings = addresses.map(|address| discovery.sync_with(address));
-                futures::future::join_all(meetings).await;
+                let syncs = addresses.map(|address| discovery.sync_with(address));
+                futures::future::join_all(syncs).await;
             }
         };
-        // Who cannot be reached in a moment lacks a hint, and no item.
-        let _ = timeout(MOMENT, telling).await;
+        // Best effort: an unreachable subscriber misses only the warning.
+        let _ = timeout(SYNC_TIMEOUT, delivery).await;
     }
 
-    /// Answers the ticket's id.
+    /// Publishes the count and returns the ticket's id.
     fn say(&mut self, lines: u64) -> UniqueId {
-        self.told = lines;
+        self.announced = lines;
         let data = [self.stream.as_bytes(), &lines.to_le_bytes()[..]].concat();
         let ticket = Ticket::new(UniqueId::from(CLASS), Bytes::from(data));
         let id = ticket.id();
@@ -94,8 +95,8 @@ impl<'n> Teller<'n> {
     }
 }
 
-/// How many lines a peer says there were on its part of a stream.
-fn told_by(peer: &PeerEntry, stream: &StreamId) -> Option<u64> {
+/// Returns the count that `peer` has announced for `stream`.
+fn announced_by(peer: &PeerEntry, stream: &StreamId) -> Option<u64> {
     let of_stream = |ticket: &Ticket| {
         let lines = ticket.data().strip_prefix(&stream.as_bytes()[..])?;
         Some(u64::from_le_bytes(lines.try_into().ok()?))
@@ -103,7 +104,7 @@ fn told_by(peer: &PeerEntry, stream: &StreamId) -> Option<u64> {
     peer.tickets_of(UniqueId::from(CLASS)).find_map(of_stream)
 }
 
-/// The subscriber's side.
+/// Collects the publishers' counts on the subscriber's side.
 pub(crate) struct Listener {
     events: Receiver<Event>,
     stream: StreamId,
@@ -122,19 +123,19 @@ impl Listener {
         listener
     }
 
-    /// Listens, for as long as it is polled, and tells the user of the first such lines.
+    /// Records counts and prints a warning at the first one. Never resolves.
     pub(crate) async fn listen(&mut self) {
         loop {
             match self.events.recv().await {
                 Ok(Event::PeerDiscovered(peer) | Event::PeerUpdated(peer)) => self.note(&peer),
-                // What was missed is said again with the next change, or at the end.
+                // A missed count is superseded by the next announcement or the final one.
                 Ok(Event::PeerDeparted(_)) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return std::future::pending().await,
             }
         }
     }
 
-    /// Tells the user how many lines there were in all.
+    /// Prints the total number of opaque lines.
     pub(crate) fn conclude(mut self) {
         while let Ok(event) = self.events.try_recv() {
             if let Event::PeerDiscovered(peer) | Event::PeerUpdated(peer) = event {
@@ -147,17 +148,17 @@ impl Listener {
             .fold(0, |sum: u64, lines| sum.saturating_add(*lines))
         {
             0 => {}
-            1 => say!("1 line was no JSON; --where finds no fields in it"),
-            lines => say!("{lines} lines were no JSON; --where finds no fields in them"),
+            1 => say!("1 line was not JSON; --where finds no fields in it"),
+            lines => say!("{lines} lines were not JSON; --where finds no fields in them"),
         }
     }
 
     fn note(&mut self, peer: &PeerEntry) {
-        let Some(lines) = told_by(peer, &self.stream) else {
+        let Some(lines) = announced_by(peer, &self.stream) else {
             return;
         };
         if self.lines.is_empty() {
-            say!("there are lines that are no JSON; --where finds no fields in them");
+            say!("there are lines that are not JSON; --where finds no fields in them");
         }
         self.lines.insert(*peer.id(), lines);
     }

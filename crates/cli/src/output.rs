@@ -1,5 +1,4 @@
-//! Bytes to standard output, on a thread of its own, so that a slow reader of it stalls nothing
-//! but the stream it reads.
+//! Writes to standard output on a dedicated thread, so that a slow pipe does not block the runtime.
 
 use {
     bytes::Bytes,
@@ -14,17 +13,17 @@ use {
     tokio::sync::{mpsc, oneshot},
 };
 
-/// Resolves when the reader of standard output has left, as `head` does once it has what it wants,
-/// though there is nothing to write. Never where standard output has no reader, as a file.
+/// Resolves when the reading end of standard output is closed, even if nothing is being written.
+/// Never resolves if standard output is a file.
 pub(crate) async fn reader_left() {
     let (left, noticed) = oneshot::channel();
     let watch = move || {
         let stdout = io::stdout();
-        // What is asked for is nothing, so all there can be is that nobody reads any more.
+        // With no events requested, `poll` reports only errors and hang-ups.
         let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
         while poll(&mut watched, None) == Err(Errno::INTR) {}
         if !watched[0].revents().is_empty() {
-            // Nobody may wait for it any more.
+            // The future may have been dropped.
             let _ = left.send(());
         }
     };
@@ -34,7 +33,7 @@ pub(crate) async fn reader_left() {
     }
 }
 
-/// Batches that wait for the writer.
+/// The capacity of the channel to the writing thread.
 const BATCHES: usize = 2;
 
 /// A writer that takes batches of items.
@@ -53,18 +52,17 @@ impl Output {
         Ok(Self { batches, thread })
     }
 
-    /// Hands a batch on when there is room; `false` when nothing can be written any more.
+    /// Queues a batch, waiting for capacity. Returns `false` if the writer has failed.
     pub(crate) async fn put(&self, batch: Vec<Bytes>) -> bool {
         self.batches.send(batch).await.is_ok()
     }
 
-    /// Resolves when nothing can be written any more.
+    /// Resolves when the writer has failed.
     pub(crate) async fn failed(&self) {
         self.batches.closed().await;
     }
 
-    /// Resolves when all is written. `false` when the reader of the output has gone, which is no
-    /// failure.
+    /// Waits until all batches are written. Returns `Ok(false)` if the pipe was closed first.
     pub(crate) async fn finish(self) -> io::Result<bool> {
         drop(self.batches);
         let thread = self.thread;
@@ -86,7 +84,7 @@ fn write(writer: impl Write, mut batches: mpsc::Receiver<Vec<Bytes>>) -> io::Res
         for item in batch {
             writer.write_all(&item)?;
         }
-        // What has arrived is shown before the next wait.
+        // Flush before blocking, so that items appear promptly.
         if batches.is_empty() {
             writer.flush()?;
         }

@@ -1,4 +1,4 @@
-//! `mosaik peers`: who is in a network and what they offer.
+//! `mosaik peers`: lists the nodes in a network and what they offer.
 
 use {
     super::{
@@ -20,7 +20,7 @@ use {
     tokio::sync::broadcast::{Receiver, error::RecvError},
 };
 
-/// Listens for a while, lists, and goes on if it is told to.
+/// Lists the peers found within `--wait`. With `--watch`, then reports changes.
 pub(crate) async fn run(args: PeersArgs) -> Result<(), Failure> {
     let network = args.network.join().await?;
     let outcome = tokio::select! {
@@ -34,12 +34,12 @@ pub(crate) async fn run(args: PeersArgs) -> Result<(), Failure> {
 
 async fn list(network: &Network, args: &PeersArgs) -> io::Result<()> {
     tokio::time::sleep(args.wait).await;
-    // Before the catalog is read, so that no change falls between.
+    // Subscribe before reading the catalog, so that no change is missed.
     let events = network.discovery().events();
     let catalog = network.discovery().catalog();
     let mut names = Names::default();
     names.learn(args.known.iter().cloned());
-    // What one peer says is the name of another's stream as well.
+    // Collect all names first: one peer may announce the name of a stream that others produce too.
     catalog.peers().for_each(|peer| names.learn_from(peer));
     let mut out = io::stdout().lock();
     for peer in catalog.peers() {
@@ -78,7 +78,7 @@ async fn watch(mut events: Receiver<Event>, json: bool, mut names: Names) -> io:
             Ok(Event::PeerUpdated(peer)) => as_text("changed  ", &peer, &names),
             Ok(Event::PeerDeparted(id)) => format!("left  {id}"),
             Err(RecvError::Lagged(missed)) => {
-                say!("{missed} changes of peers went by unseen");
+                say!("missed {missed} peer events");
                 continue;
             }
             Err(RecvError::Closed) => return Ok(()),

@@ -6,8 +6,8 @@ use {
         failure::Failure,
         input::{self, Framing},
         item::{self, Frame, Line},
-        opaque::Teller,
-        session::{self, interrupted, say, tell_peers},
+        opaque::Announcer,
+        session::{self, interrupted, say, report_peers},
         units,
     },
     bytes::Bytes,
@@ -24,13 +24,13 @@ use {
     tokio::sync::mpsc,
 };
 
-/// Items held for subscribers that have not confirmed them, within the library's limit of bytes. While
-/// a subscriber whose connection broke is waited for, the others go on for so long.
+/// The maximum number of unacknowledged items, subject to the library's byte limit. Other
+/// subscribers can get this far ahead of one that is reconnecting.
 const BUFFER: usize = 100_000;
 
-/// Sends until the input ends or a signal comes, then waits until subscribers have it all.
+/// Publishes standard input, then waits until all subscribers have received it.
 pub(crate) async fn run(args: PubArgs) -> Result<(), Failure> {
-    session::tell_odd([args.stream.as_str()]);
+    session::warn_odd_names([args.stream.as_str()]);
     let network = args.network.join().await?;
     let publishing = async {
         match args.frames {
@@ -40,7 +40,7 @@ pub(crate) async fn run(args: PubArgs) -> Result<(), Failure> {
     };
     let outcome = tokio::select! {
         outcome = publishing => outcome,
-        () = tell_peers(&network) => Ok(()),
+        () = report_peers(&network) => Ok(()),
     };
     network.close().await;
     outcome
@@ -67,7 +67,7 @@ async fn publish<I: Datum>(
     network.discovery().name_stream(&args.stream);
     say!("publishing as {}", network.local().id());
     let sent = Sent::default();
-    let mut teller = Teller::new(network, *producer.stream_id());
+    let mut announcer = Announcer::new(network, *producer.stream_id());
     let work = async {
         if args.wait > 0 {
             match args.wait {
@@ -79,21 +79,21 @@ async fn publish<I: Datum>(
                 1 => "no subscriber came".to_owned(),
                 wait => format!("fewer than {wait} subscribers came"),
             };
-            args.patience.bound(subscribed, || 0, standstill).await?;
+            args.timeout.bound(subscribed, || 0, standstill).await?;
         }
         let batches = input::read(std::io::stdin(), framing)?;
-        send(&mut producer, args, batches, item, &sent, &mut teller).await
+        send(&mut producer, args, batches, item, &sent, &mut announcer).await
     };
     let outcome = tokio::select! {
         outcome = work => outcome,
         () = interrupted() => Err(Failure::interrupted()),
     };
     if let Err(failure) = outcome {
-        // Nobody takes a part of the input for all of it.
+        // Mark the stream as incomplete, so that subscribers do not mistake it for the whole input.
         producer.end_early();
         return Err(failure);
     }
-    teller
+    announcer
         .finish(item::opaque_lines(), producer.consumers())
         .await;
     let subscribers: Vec<ChannelInfo> = producer.consumers().collect();
@@ -103,8 +103,8 @@ async fn publish<I: Datum>(
             .map(|one| one.stats().datums() as u64)
             .sum()
     };
-    let standstill = || "not every subscriber took what was left".to_owned();
-    let finishing = args.patience.bound(producer.finish(), taken, standstill);
+    let standstill = || "not every subscriber received the remaining items".to_owned();
+    let finishing = args.timeout.bound(producer.finish(), taken, standstill);
     let slow = "the input has ended; waiting for a subscriber that has not taken everything";
     let delivered = tokio::select! {
         delivered = session::meanwhile(finishing, slow) => delivered?,
@@ -139,7 +139,7 @@ async fn send<I: Datum>(
     mut batches: mpsc::Receiver<io::Result<Vec<Bytes>>>,
     item: fn(Bytes) -> I,
     sent: &Sent,
-    teller: &mut Teller<'_>,
+    announcer: &mut Announcer<'_>,
 ) -> Result<(), Failure> {
     while let Some(batch) = batches.recv().await {
         let batch = batch?;
@@ -152,11 +152,11 @@ async fn send<I: Datum>(
             }
             Ok::<(), Error<I>>(())
         };
-        let standstill = || "no subscriber was there that took anything".to_owned();
+        let standstill = || "no subscriber accepted an item".to_owned();
         let progress = || sent.items.get();
-        let sending = args.patience.bound(sending, progress, standstill).await?;
+        let sending = args.timeout.bound(sending, progress, standstill).await?;
         sending.map_err(|error| Failure::new(error.to_string()))?;
-        teller.update(item::opaque_lines());
+        announcer.update(item::opaque_lines());
     }
     Ok(())
 }

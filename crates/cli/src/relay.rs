@@ -1,4 +1,4 @@
-//! `mosaik relay`: carries what nodes say to each other that cannot reach each other directly.
+//! `mosaik relay`: forwards traffic between nodes that cannot connect directly.
 
 use {
     super::{
@@ -23,19 +23,19 @@ use {
     },
 };
 
-/// Where it listens without a certificate.
+/// The default port without TLS.
 const PLAIN_PORT: u16 = 3340;
-/// Where nodes ask for their addresses, unless they are told otherwise.
+/// The default UDP port on which nodes discover their public address.
 const ADDRESS_PORT: u16 = 7842;
-/// How often the files with keys and revocations are looked at.
-const LOOK: Duration = Duration::from_secs(10);
+/// How often the key and revocation files are checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) const HELP: &str = "\
 On this machine, to try it:
   mosaik relay
 On a server, for the members of two networks:
   mosaik relay --cert chain.pem --key key.pem --url https://relay.example.com -n weather -n shop
-Only for those who have a ticket (`mosaik ticket`), for as long as it is good:
+Only for those who have a ticket (`mosaik ticket`), until it expires:
   mosaik relay --cert chain.pem --key key.pem --tickets office.jwks -n weather
   mosaik ticket issue --key office.key --peer ID --audience weather
 
@@ -47,14 +47,14 @@ pub(crate) struct RelayArgs {
     /// Where to listen [default: 127.0.0.1:3340, or port 443 of all addresses with a certificate]
     #[arg(short, long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// A file with the certificate and those that vouch for it, in PEM. It is read again when it changes.
+    /// A PEM file with the certificate chain. It is reloaded when it changes.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "key")]
     cert: Option<PathBuf>,
     /// A file with the certificate's private key, in PEM.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "cert")]
     key: Option<PathBuf>,
-    /// A URL that nodes know this relay by. Then nobody can replay here what a node has signed for another
-    /// relay. Repeatable.
+    /// A public URL of this relay. Prevents replay of handshakes signed for another relay.
+    /// Repeatable.
     #[arg(long = "url", value_name = "URL")]
     urls: Vec<String>,
     /// A network to serve: its name, or its id as 64 hex digits. Repeatable [default: all]
@@ -64,19 +64,19 @@ pub(crate) struct RelayArgs {
     /// --network, tickets need the network as their audience.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     tickets: Option<PathBuf>,
-    /// A file with tickets that are good no more, as for `mosaik ticket verify`.
+    /// A file that lists revoked tickets, as for `mosaik ticket verify`.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tickets")]
     revocations: Option<PathBuf>,
-    /// Connections at one time.
+    /// Maximum number of concurrent connections.
     #[arg(long, value_name = "N", default_value_t = Limits::default().connections, value_parser = at_least_one)]
     connections: usize,
-    /// Connections at one time from one IP address.
+    /// Maximum number of concurrent connections from one IP address.
     #[arg(long, value_name = "N", default_value_t = Limits::default().connections_per_address, value_parser = at_least_one)]
     connections_per_address: usize,
     /// Bytes per second that one client may send [default: unlimited]
     #[arg(long, value_name = "BYTES")]
     rate: Option<NonZeroU32>,
-    /// Clients of one network at one time [default: as many as there may be]
+    /// Maximum number of concurrent clients of one network [default: no separate limit]
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     connections_per_network: Option<usize>,
     /// Bytes per second that the clients of one network may send together [default: unlimited]
@@ -96,7 +96,7 @@ fn at_least_one(text: &str) -> Result<usize, String> {
     Ok(number.get())
 }
 
-/// Runs until a signal comes.
+/// Runs the relay until interrupted.
 pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
     let tickets = Tickets::read(&args)?;
     let mut config = Config::default();
@@ -110,7 +110,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
     if config.tls.is_some() {
         config.address_discovery = Some((config.address.ip(), args.address_port).into());
     } else if !config.address.ip().is_loopback() {
-        say!("without --cert, everybody on the way can read what nodes show to this relay");
+        say!("without --cert, nodes send their access tokens to this relay unencrypted");
     }
     config.metrics = args.metrics;
     config.urls.clone_from(&args.urls);
@@ -141,7 +141,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
     let relay = relay.map_err(|error| Failure::new(error.to_string()))?;
     let address = relay.address();
     let listens = writeln!(io::stdout(), "listening at {scheme}://{address}");
-    // Who reads only the beginning wants a relay all the same.
+    // Keep running if the output pipe has been closed.
     if let Err(error) = listens
         && error.kind() != io::ErrorKind::BrokenPipe
     {
@@ -161,18 +161,18 @@ async fn renew(tickets: Option<Tickets>) {
         return std::future::pending().await;
     };
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(RELOAD_INTERVAL).await;
         if let Err(why) = tickets.read_again() {
-            say!("{why}; what was read before goes on being used");
+            say!("{why}; keeping the previous version");
         }
     }
 }
 
-/// Which tickets are good.
+/// The keys and revocations against which tickets are validated.
 struct Tickets {
     keys: KeySet,
     revocations: Revocations,
-    /// The files, and what was read last.
+    /// The key file's path and its last known content.
     files: (PathBuf, String),
     revoked: Option<(PathBuf, String)>,
 }

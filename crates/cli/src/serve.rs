@@ -1,4 +1,4 @@
-//! `mosaik serve`: a command that answers the calls of a function.
+//! `mosaik serve`: serves a function by running a command for each call.
 
 use {
     super::{
@@ -18,8 +18,8 @@ use {
     tokio::{io::AsyncWriteExt, process::Command},
 };
 
-/// How long calls may take that are being answered when the process is asked to end.
-const LAST_CALLS: Duration = Duration::from_secs(10);
+/// How long calls in progress may take to finish at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const HELP: &str = "\
 The command gets the request on its standard input, and the caller's id as MOSAIK_CALLER. What it
@@ -29,12 +29,11 @@ standard error.
   mosaik call -n office upper 'hello'
 The command is started as it is, without a shell. Everybody who knows the network's name can call it.";
 
-/// A function, and the command that answers it.
 #[derive(Debug, Args)]
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     network: NetworkArgs,
-    /// Number of calls that are answered at the same time.
+    /// Maximum number of concurrent calls.
     #[arg(long, value_name = "CALLS", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..))]
     at_once: u16,
     /// The function's name, or its id as 64 hex digits.
@@ -45,14 +44,14 @@ pub(crate) struct ServeArgs {
     command: Vec<OsString>,
 }
 
-/// Texts, as they are called from a shell. Programs use the same types.
+/// Defines the function for `call` and `serve`. Requests, responses and errors are strings.
 pub(crate) fn definition(function: &str) -> FunctionDef<String, String, String> {
     FunctionDef::with_function_id(FunctionId::from(function))
 }
 
-/// Answers until a signal comes.
+/// Serves calls until interrupted.
 pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
-    session::tell_odd([args.function.as_str()]);
+    session::warn_odd_names([args.function.as_str()]);
     let network = args.network.join().await?;
     let command = Arc::new(args.command);
     let handler = network
@@ -67,9 +66,9 @@ pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     say!("answering {} as {}", args.function, network.local().id());
     tokio::select! {
         () = interrupted() => {}
-        () = session::tell_peers(&network) => {}
+        () = session::report_peers(&network) => {}
     }
-    let cut = handler.drain(LAST_CALLS).await;
+    let cut = handler.drain(DRAIN_TIMEOUT).await;
     network.close().await;
     match cut {
         0 => Ok(()),
@@ -79,7 +78,7 @@ pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     }
 }
 
-/// Runs the command once. It is killed when nobody waits for the answer any more.
+/// Runs the command for one call. Dropping the future kills the child process.
 async fn answer(
     command: &[OsString],
     request: String,
@@ -101,7 +100,7 @@ async fn answer(
     let input = child.stdin.take();
     let write = async {
         if let Some(mut input) = input {
-            // A command need not read all of it, or anything.
+            // The command may exit without reading its input.
             let _ = input.write_all(request.as_bytes()).await;
         }
     };

@@ -1,8 +1,8 @@
-//! What the commands share: logs, joining a network, signals, and telling who comes and goes.
+//! Code shared by the commands: logging, joining a network, signals and progress messages.
 
 use {
     super::{
-        args::{NetworkArgs, PatienceArgs, Peer},
+        args::{NetworkArgs, TimeoutArgs, Peer},
         failure::Failure,
         names, ticket,
     },
@@ -30,14 +30,14 @@ use {
     tracing_subscriber::EnvFilter,
 };
 
-/// Whether the user wants to hear of failures alone.
+/// Whether `--quiet` was given.
 static QUIET: AtomicBool = AtomicBool::new(false);
-/// Whether the process was asked to end.
-static ASKED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
-/// Whoever waits longer wonders why.
-const LONG: Duration = Duration::from_secs(2);
-/// Within this time, further signals are the same request: `timeout`, for one, sends two.
-const SAME_REQUEST: Duration = Duration::from_secs(1);
+/// Whether a shutdown signal has arrived.
+static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
+/// How long an operation may take before a progress message is printed.
+const PROGRESS_DELAY: Duration = Duration::from_secs(2);
+/// Signals within this time count as one, because programs such as `timeout` send two.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Starts logging to standard error. While a command draws on the terminal, logs that would end
 /// up on it are left out.
@@ -60,7 +60,7 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
         .init();
 }
 
-/// Standard error whose reader may leave: nobody is left to be told of that.
+/// Standard error that ignores write errors, since there is nowhere left to report them.
 struct Unfailing(std::io::Stderr);
 
 impl Write for Unfailing {
@@ -73,7 +73,7 @@ impl Write for Unfailing {
     }
 }
 
-/// Something the user of a command wants to know while it runs.
+/// Prints a status message to standard error, unless `--quiet` was given.
 macro_rules! say {
     ($($format:tt)*) => {
         $crate::session::note(format_args!($($format)*))
@@ -81,38 +81,38 @@ macro_rules! say {
 }
 pub(crate) use say;
 
-/// Says something on standard error, unless the user wants to hear of failures alone.
+/// Implements `say!`.
 pub(crate) fn note(text: fmt::Arguments<'_>) {
     if !QUIET.load(Ordering::Relaxed) {
         complain(text);
     }
 }
 
-/// Says on standard error what went wrong.
+/// Prints a message to standard error, even with `--quiet`.
 pub(crate) fn complain(text: fmt::Arguments<'_>) {
-    // In one piece, or logs of other threads come in between. Never fails.
+    // A single write keeps other threads' logs from interleaving. `Unfailing` returns no errors.
     let _ = Unfailing(io::stderr()).write_all(format!("mosaik: {text}\n").as_bytes());
 }
 
-/// What comes of `work`; tells the user what it is if it takes long.
+/// Awaits `work`, and prints `what` if that takes long.
 pub(crate) async fn meanwhile<T>(work: impl Future<Output = T>, what: &str) -> T {
     let mut work = pin!(work);
-    if let Ok(done) = timeout(LONG, &mut work).await {
+    if let Ok(done) = timeout(PROGRESS_DELAY, &mut work).await {
         return done;
     }
     say!("{what}");
     work.await
 }
 
-/// Says where a name has a space that others will hardly type.
-pub(crate) fn tell_odd<'n>(names: impl IntoIterator<Item = &'n str>) {
+/// Warns about names with stray or invisible whitespace.
+pub(crate) fn warn_odd_names<'n>(names: impl IntoIterator<Item = &'n str>) {
     for oddity in names.into_iter().filter_map(names::oddity) {
         say!("{oddity}");
     }
 }
 
 impl NetworkArgs {
-    /// How far the network reaches. The tool stays on this machine unless it is told otherwise.
+    /// Returns the preset from `--preset` or the environment. Defaults to `local`.
     pub(crate) fn preset(&self) -> Result<Preset, Failure> {
         match self.preset {
             Some(preset) => Ok(preset),
@@ -124,8 +124,8 @@ impl NetworkArgs {
         }
     }
 
-    /// How far the network reaches, for commands that are about finding each other: as far as for programs,
-    /// unless they are told otherwise.
+    /// Like [`Self::preset`], but with the library's default, so that diagnostic commands see the
+    /// network as an application would.
     pub(crate) fn preset_of_programs(&self) -> Result<Preset, Failure> {
         if self.preset.is_none() && std::env::var_os(Preset::ENV).is_none_or(|name| name.is_empty())
         {
@@ -134,16 +134,16 @@ impl NetworkArgs {
         self.preset()
     }
 
-    /// Discovery's settings that these arguments ask for, without peers and tags.
+    /// Returns the discovery settings, without bootstrap peers and tags.
     pub(crate) fn discovery(&self) -> discovery::ConfigBuilder {
         discovery::Config::builder()
             .with_no_dht_bootstrap(self.no_dht)
             .with_private_dht(self.private_dht.iter().cloned())
     }
 
-    /// The settings of a network that these arguments ask for.
+    /// Returns a network builder configured from these arguments.
     pub(crate) async fn builder(&self, tags: Vec<Tag>) -> Result<NetworkBuilder, Failure> {
-        tell_odd([self.network.as_str()]);
+        warn_odd_names([self.network.as_str()]);
         let mut peers = Vec::new();
         for peer in &self.peers {
             peers.push(peer.resolve().await?);
@@ -172,7 +172,7 @@ impl NetworkArgs {
     }
 }
 
-/// Starts a network, unless the user does not want it any more.
+/// Starts a network, unless a signal arrives first.
 pub(crate) async fn start(builder: NetworkBuilder) -> Result<Network, Failure> {
     tokio::select! {
         network = Box::pin(builder.build()) => Ok(network?),
@@ -180,25 +180,26 @@ pub(crate) async fn start(builder: NetworkBuilder) -> Result<Network, Failure> {
     }
 }
 
-impl PatienceArgs {
-    /// What comes of `work`, unless `progress` stands still for longer than the user waits.
+impl TimeoutArgs {
+    /// Awaits `work`. Fails with the message from `standstill` if the `progress` counter does not
+    /// change for a whole `--timeout`.
     pub(crate) async fn bound<T>(
         &self,
         work: impl Future<Output = T>,
         progress: impl Fn() -> u64,
         standstill: impl Fn() -> String,
     ) -> Result<T, Failure> {
-        let Some(patience) = self.timeout else {
+        let Some(limit) = self.timeout else {
             return Ok(work.await);
         };
         let mut work = pin!(work);
         loop {
             let before = progress();
-            if let Ok(outcome) = timeout(patience, &mut work).await {
+            if let Ok(outcome) = timeout(limit, &mut work).await {
                 return Ok(outcome);
             }
             if progress() == before {
-                let text = format!("{} within {patience:?}", standstill());
+                let text = format!("{} within {limit:?}", standstill());
                 return Err(Failure::timeout(text));
             }
         }
@@ -206,7 +207,7 @@ impl PatienceArgs {
 }
 
 impl Peer {
-    /// Where the peer is.
+    /// Resolves the peer's host name, if one was given.
     async fn resolve(&self) -> Result<EndpointAddr, Failure> {
         let mut addr = EndpointAddr::new(self.id);
         if let Some(address) = &self.address {
@@ -220,14 +221,14 @@ impl Peer {
     }
 }
 
-/// Listens to whoever asks the process to end: what runs then ends in good order, and at once when
-/// it is asked again. `before_exit` runs before it ends at once.
+/// Installs the signal handler. The first signal requests a graceful shutdown. A second one runs
+/// `before_exit` and exits immediately.
 pub(crate) fn watch_signals(before_exit: fn()) {
     let first = mosaik::shutdown_signal();
     tokio::spawn(async move {
         first.await;
-        ASKED.send_replace(true);
-        tokio::time::sleep(SAME_REQUEST).await;
+        INTERRUPTED.send_replace(true);
+        tokio::time::sleep(SIGNAL_DEBOUNCE).await;
         mosaik::shutdown_signal().await;
         before_exit();
         std::process::exit(130);
@@ -237,16 +238,16 @@ pub(crate) fn watch_signals(before_exit: fn()) {
 /// Resolves when the user or the system asks the process to end.
 pub(crate) async fn interrupted() {
     // The sender is never dropped.
-    let _ = ASKED.subscribe().wait_for(|asked| *asked).await;
+    let _ = INTERRUPTED.subscribe().wait_for(|asked| *asked).await;
 }
 
 /// Whether the user or the system has asked the process to end.
 pub(crate) fn is_interrupted() -> bool {
-    *ASKED.borrow()
+    *INTERRUPTED.borrow()
 }
 
-/// Says on standard error who comes and goes, for as long as it is polled.
-pub(crate) async fn tell_peers(network: &Network) {
+/// Reports peers that join or leave on standard error. Never resolves.
+pub(crate) async fn report_peers(network: &Network) {
     let mut events = network.discovery().events();
     let known = network.discovery().catalog();
     for peer in known.peers() {
@@ -257,7 +258,7 @@ pub(crate) async fn tell_peers(network: &Network) {
             Ok(Event::PeerDiscovered(peer)) => say!("peer {} is there", peer.id()),
             Ok(Event::PeerDeparted(peer)) => say!("peer {peer} is gone"),
             Ok(Event::PeerUpdated(_)) => {}
-            Err(RecvError::Lagged(missed)) => say!("{missed} changes of peers went by unseen"),
+            Err(RecvError::Lagged(missed)) => say!("missed {missed} peer events"),
             Err(RecvError::Closed) => return std::future::pending().await,
         }
     }

@@ -1,7 +1,7 @@
 //! [`Shown`]: an item of any stream, as `sub` writes it out.
 //!
-//! Texts are lines and bytes are bytes, as `pub` sends them; of everything else the output is a line
-//! of JSON. What is read is of whatever type its producer says, so nothing here knows one.
+//! Strings become lines, bytes are written unchanged, and any other value becomes a line of JSON.
+//! The producer describes the item type, so it need not be known at compile time.
 
 use {
     bytes::Bytes,
@@ -13,10 +13,10 @@ use {
     std::io::Write,
 };
 
-/// Values that are nested deeper are refused: a stack is not without end.
+/// The nesting limit, which prevents a stack overflow.
 const MAX_DEPTH: u16 = 256;
 
-/// What there is to write of one item.
+/// An item rendered for output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     kind: Kind,
@@ -25,7 +25,7 @@ pub(crate) struct Shown {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// A line without its end.
+    /// A string, without a line ending.
     Text,
     /// Bytes that are written as they are.
     Bytes,
@@ -34,7 +34,7 @@ enum Kind {
 }
 
 impl Shown {
-    /// What is written: a line, or bytes as they are; always a line of JSON where that is asked for.
+    /// Returns the bytes to write. With `as_json`, strings and bytes become JSON lines too.
     pub(crate) fn written(self, as_json: bool) -> Bytes {
         let mut text = match self.kind {
             Kind::Bytes if !as_json => return self.text.into(),
@@ -66,21 +66,21 @@ impl<'de> Deserialize<'de> for Shown {
     }
 }
 
-/// A datum is both read and written, though this one is only read.
+/// Required by `Datum`, although `sub` only deserializes.
 impl Serialize for Shown {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.text)
     }
 }
 
-/// Writes a value: a text or bytes as they are at the top, as JSON below.
+/// A visitor that renders JSON, except that a top-level string or byte array is copied unchanged.
 struct Writer<'o> {
     out: &'o mut Vec<u8>,
     depth: u16,
 }
 
 impl Writer<'_> {
-    /// For a value within this one.
+    /// Returns the writer for a nested value.
     fn inner<E: Error>(&mut self) -> Result<Writer<'_>, E> {
         if self.depth == MAX_DEPTH {
             return Err(E::custom(format_args!("nested more than {MAX_DEPTH} deep")));
@@ -150,7 +150,7 @@ impl<'de> Visitor<'de> for Writer<'_> {
             write_text(self.out, text);
             return Ok(Kind::Json);
         }
-        // With room for the line end.
+        // Reserve one more byte for the newline.
         self.out.reserve_exact(text.len() + 1);
         self.out.extend_from_slice(text.as_bytes());
         Ok(Kind::Text)
@@ -211,7 +211,7 @@ impl<'de> Visitor<'de> for Writer<'_> {
                 self.out.push(b'}');
                 return Ok(Kind::Json);
             }
-            // A key is a text in JSON, whatever it is in the program.
+            // JSON keys must be strings, so quote keys of other types.
             if self.out[key] != b'"' {
                 let other = self.out.split_off(key);
                 write_text(self.out, &String::from_utf8_lossy(&other));
@@ -226,11 +226,11 @@ fn write_octets(out: &mut Vec<u8>, bytes: &[u8]) {
     write_json(out, bytes);
 }
 
-/// Writes a text as JSON, in which no character is left that a terminal takes as a command.
+/// Writes a JSON string with all control characters escaped, so that it is safe for a terminal.
 fn write_text(out: &mut Vec<u8>, text: &str) {
     let start = out.len();
     write_json(out, text);
-    // JSON escapes the control characters of ASCII, but for the last one.
+    // `serde_json` does not escape DEL or the C1 control characters.
     if text.contains(|letter: char| letter.is_control() && letter >= '\u{7f}') {
         let written = out.split_off(start);
         for letter in String::from_utf8_lossy(&written).chars() {
@@ -244,9 +244,9 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-/// Writes what cannot fail: numbers, texts, and lists of them.
+/// Writes a number, string or list of those, for which serialization cannot fail.
 fn write_json<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
-    serde_json::to_writer(out, value).expect("memory takes any number or text");
+    serde_json::to_writer(out, value).expect("numbers and strings always serialize");
 }
 
 #[cfg(test)]
@@ -301,7 +301,7 @@ mod tests {
         );
     }
 
-    /// A sequence in a sequence, so many times.
+    /// Sequences nested to the given depth.
     struct Deep(u16);
 
     impl IntoDeserializer<'_, value::Error> for Deep {

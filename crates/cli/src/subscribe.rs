@@ -6,7 +6,7 @@ use {
         failure::Failure,
         opaque::Listener,
         output::{self, Output},
-        session::{self, interrupted, say, tell_peers},
+        session::{self, interrupted, say, report_peers},
         shown::Shown,
         units,
     },
@@ -22,19 +22,18 @@ use {
     tokio::time::sleep,
 };
 
-/// Items that arrived together are written together, up to about so many bytes.
+/// The approximate size limit of one output batch.
 const BATCH_BYTES: usize = 256 << 10;
-/// For the reader of the output to take what has arrived, once the user wants no more.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+/// How long to keep flushing the output after a signal.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Writes until the wanted number of items, the end of all publishers, a signal, or the end of the
-/// output's reader.
+/// Prints items until `--count` or `--until-end` is met, a signal arrives or the output is closed.
 pub(crate) async fn run(args: SubArgs) -> Result<(), Failure> {
-    session::tell_odd([args.stream.as_str()]);
+    session::warn_odd_names([args.stream.as_str()]);
     let network = args.network.join().await?;
     let outcome = tokio::select! {
         outcome = subscribe(&network, &args) => outcome,
-        () = tell_peers(&network) => Ok(()),
+        () = report_peers(&network) => Ok(()),
     };
     network.close().await;
     outcome
@@ -55,7 +54,7 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
         outcome = copy(&mut consumer, &output, args) => outcome,
         () = opaque.listen() => Ok(()),
         () = output::reader_left() => return Ok(()),
-        // `finish` says why.
+        // `output.finish()` below returns the error.
         () = output.failed() => Ok(()),
         () = interrupted() => {
             let is_done = args.count.is_none() && !args.until_end;
@@ -67,19 +66,19 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
     }
     let read_to_the_end = tokio::select! {
         written = output.finish() => written?,
-        () = async { interrupted().await; sleep(LAST_WORDS).await } => {
+        () = async { interrupted().await; sleep(FLUSH_TIMEOUT).await } => {
             return Err(Failure::interrupted());
         }
     };
     match outcome {
-        // Who stops reading, as `head` does, has what it wants.
+        // A closed pipe, as with `head`, is not an error.
         _ if !read_to_the_end => Ok(()),
         Ok(()) => verdict(&consumer.sources(), args.until_end),
         outcome => outcome,
     }
 }
 
-/// Copies what was asked for.
+/// Copies items from the stream to the output.
 async fn copy(
     consumer: &mut Consumer<Shown>,
     output: &Output,
@@ -95,7 +94,7 @@ async fn copy(
             }
         };
         let standstill = || "nothing came".to_owned();
-        let first = match args.patience.bound(next, || 0, standstill).await? {
+        let first = match args.timeout.bound(next, || 0, standstill).await? {
             Some(first) => first.written(args.json),
             None if args.until_end => return Ok(()),
             None => return Err(Failure::new("the subscription ended")),
@@ -109,7 +108,7 @@ async fn copy(
     Ok(())
 }
 
-/// The first item with what else has arrived, `most` items at the most.
+/// Batches `first` with the items that have already arrived, up to `most` in total.
 fn gather(consumer: &mut Consumer<Shown>, first: Bytes, most: u64, as_json: bool) -> Vec<Bytes> {
     let mut size = first.len();
     let mut batch = vec![first];
@@ -124,7 +123,7 @@ fn gather(consumer: &mut Consumer<Shown>, first: Bytes, most: u64, as_json: bool
     batch
 }
 
-/// Whether everything has arrived that should have.
+/// Fails if items were lost or, with `until_end`, if a publisher's stream is incomplete.
 fn verdict(sources: &[Source], until_end: bool) -> Result<(), Failure> {
     let fault = |source: &Source| {
         let publisher = source.producer;
@@ -136,7 +135,7 @@ fn verdict(sources: &[Source], until_end: bool) -> Result<(), Failure> {
             _ if !until_end || source.is_whole() => None,
             SourceState::Refused => Some(format!("{publisher} does not serve this node")),
             SourceState::Lost => Some(format!(
-                "{publisher} was gone before it had ended: items may be missing"
+                "{publisher} disconnected before the end of its stream: items may be missing"
             )),
             _ => Some(format!("items of {publisher} may be missing")),
         }

@@ -1,22 +1,22 @@
-//! [`Decoder`]: text as programs save it, read as UTF-8.
+//! Transcodes UTF-16 input to UTF-8.
 //!
-//! What says that it is UTF-16, by the byte-order mark that Windows and spreadsheets put before it,
-//! is read as that. Everything else passes unchanged: no encoding is guessed.
+//! UTF-16 is recognized only by its byte-order mark, which Windows programs and spreadsheets write.
+//! All other input passes through unchanged.
 
 use std::io::{self, Read};
 
-/// Read at a time.
+/// The size of one read.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The order of the two bytes of a UTF-16 unit.
 type Order = fn([u8; 2]) -> u16;
 
-/// What the first two bytes say of an input.
+/// The encoding, as detected from the first two bytes.
 #[derive(Clone, Copy)]
 enum Encoding {
-    /// They have not come.
+    /// The first bytes have not been read yet.
     Unknown,
-    /// Nothing, so nothing is decoded.
+    /// There is no UTF-16 byte-order mark, so the input passes through.
     Unmarked,
     Utf16(Order),
 }
@@ -25,9 +25,9 @@ enum Encoding {
 pub(crate) struct Decoder<R> {
     reader: R,
     encoding: Encoding,
-    /// Read, and not yet decoded.
+    /// Input that has not been decoded yet.
     raw: Vec<u8>,
-    /// Decoded, and not yet taken.
+    /// Decoded output, of which the caller has consumed `taken` bytes.
     text: Vec<u8>,
     taken: usize,
     /// Where `raw` begins in the input, for messages.
@@ -46,7 +46,7 @@ impl<R: Read> Decoder<R> {
         }
     }
 
-    /// Reads what there is; `false` at the end of the input.
+    /// Reads more input into `raw`. Returns `false` at the end of the input.
     fn fill(&mut self) -> io::Result<bool> {
         let old = self.raw.len();
         self.raw.resize(old + CHUNK_BYTES, 0);
@@ -56,7 +56,7 @@ impl<R: Read> Decoder<R> {
         Ok(outcome? > 0)
     }
 
-    /// Looks for a byte-order mark, which may come in two parts.
+    /// Detects the byte-order mark, which may be split across two reads.
     fn look(&mut self) -> io::Result<()> {
         while matches!(self.raw[..], [] | [0xfe | 0xff]) && self.fill()? {}
         self.encoding = match self.raw[..] {
@@ -77,7 +77,7 @@ impl<R: Read> Decoder<R> {
         self.position += bytes as u64;
     }
 
-    /// Decodes what has been read, but for a character of which a part is missing.
+    /// Decodes `raw`, leaving an incomplete final character for the next call.
     fn decode(&mut self, order: Order, at_end: bool) -> io::Result<()> {
         let mut units = self
             .raw
@@ -88,7 +88,7 @@ impl<R: Read> Decoder<R> {
             io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "the input begins as UTF-16, and is none at byte {position}; --frames sends \
+                    "the input is invalid UTF-16 at byte {position}; --frames sends \
                      any input as it is"
                 ),
             )

@@ -1,4 +1,4 @@
-//! Numbers as people read them.
+//! Human-readable formatting of numbers, sizes and durations.
 
 use core::time::Duration;
 
@@ -13,7 +13,7 @@ pub(crate) fn scaled(number: f64) -> String {
         number /= 1000.0;
         prefix = next;
     }
-    // By what will be shown: 9.996 is shown as 10.0.
+    // The thresholds allow for rounding: 9.996 is shown as 10.0.
     let decimals = match number {
         n if n.fract().abs() < f64::EPSILON && prefix.is_empty() => 0,
         n if n < 9.995 => 2,
@@ -62,7 +62,7 @@ pub(crate) fn duration(time: Duration) -> String {
     format!("{number:.decimals$} {unit}")
 }
 
-/// A time of which only the size matters: `8 s`, `3 min`, `5 h`, `2 days`.
+/// Formats a duration coarsely: `8 s`, `3 min`, `5 h`, `2 days`.
 pub(crate) fn span(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),

@@ -2,70 +2,70 @@
 
 use {super::super::units, core::time::Duration, std::collections::VecDeque};
 
-/// Rates are averages over so much of the past.
+/// The window over which rates are averaged.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Totals of the recent past, for the curve.
+/// The number of points kept for the throughput chart.
 const HISTORY: usize = 240;
 
-/// A node's part in the group.
+/// A node's role in the group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// It is no member.
+    /// Not a member.
     #[default]
     None,
     Member,
     Leader,
-    /// It was a member, and was killed.
+    /// A former member that was killed.
     Killed,
 }
 
-/// What the group's members said of it at one time.
+/// The state of the group at one instant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct GroupSample {
-    /// Readings counted, all members together.
+    /// The readings counted, summed over all members.
     pub(crate) counted: u64,
     /// The node that leads.
     pub(crate) leader: Option<usize>,
     /// The node that was killed while it led.
     pub(crate) killed: Option<usize>,
-    /// How long it took until the others counted again.
+    /// The time from killing the leader to the next commit.
     pub(crate) takeover: Option<Duration>,
 }
 
-/// What the nodes said of the map at one time.
+/// The state of the map at one instant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MapSample {
     pub(crate) writes: u64,
-    /// Nodes that read it.
+    /// The number of live readers.
     pub(crate) readers: usize,
-    /// Writes that the last of them has yet to see.
+    /// The number of writes by which the slowest reader lags.
     pub(crate) behind: u64,
 }
 
-/// What one node said of itself at one time.
+/// The state of one node at one instant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct NodeSample {
     pub(crate) part: Part,
-    /// Which of the nodes, by index, it has in its catalog.
+    /// For each node index, whether that node is in this node's catalog.
     pub(crate) knows: Vec<bool>,
     /// Items sent (by the producer) or received, since the start.
     pub(crate) items: u64,
     /// Their encoded size.
     pub(crate) bytes: u64,
-    /// Round trip to the producer; of the producer, to its slowest consumer.
+    /// The round-trip time to the producer or, for the producer, to its slowest consumer.
     pub(crate) rtt: Option<Duration>,
-    /// Whether all came in order so far.
+    /// Whether all readings so far arrived intact and in order.
     pub(crate) clean: bool,
 }
 
 /// All nodes at one time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sample {
-    /// Since the start.
+    /// The time since the demo started.
     pub(crate) at: Duration,
     /// By index; the first is the producer.
     pub(crate) nodes: Vec<NodeSample>,
-    /// Of the group, if there is one.
+    /// `None` if there are too few nodes for a group.
     pub(crate) group: Option<GroupSample>,
     pub(crate) map: MapSample,
 }
@@ -84,11 +84,11 @@ pub(crate) struct Row {
 pub(crate) struct Board {
     /// How long the demo sends.
     pub(crate) length: Duration,
-    /// Since the start.
+    /// The time since the demo started.
     pub(crate) elapsed: Duration,
     /// By index; the first is the producer.
     pub(crate) rows: Vec<Row>,
-    /// Items a second that arrived at all consumers together, the newest last.
+    /// Recent delivery rates in items per second, summed over all consumers, oldest first.
     pub(crate) curve: VecDeque<u64>,
     pub(crate) group: Option<GroupSample>,
     pub(crate) map: MapSample,
@@ -115,10 +115,10 @@ impl Board {
         }
     }
 
-    /// Takes the newest sample, of as many nodes as there are rows.
+    /// Updates the board from a sample, which must have one node per row.
     pub(crate) fn update(&mut self, sample: Sample) {
         assert_eq!(sample.nodes.len(), self.rows.len(), "one sample a node");
-        // The oldest sample that is kept is the newest one that is a window old.
+        // Keep only one sample that is at least `WINDOW` old, as the baseline for the rates.
         while self
             .past
             .get(1)
@@ -155,14 +155,14 @@ impl Board {
         }
     }
 
-    /// Items and bytes a second that arrive at all consumers together.
+    /// Returns the items and bytes delivered per second, summed over all consumers.
     pub(crate) fn arriving(&self) -> (f64, f64) {
         self.consumers().fold((0.0, 0.0), |(items, bytes), row| {
             (items + row.items_per_second, bytes + row.bytes_per_second)
         })
     }
 
-    /// How many of how many (node, other node) pairs know each other.
+    /// Returns the number of ordered node pairs that are discovered, and the total number.
     pub(crate) fn acquaintance(&self) -> (usize, usize) {
         let known = self
             .rows
@@ -177,7 +177,7 @@ impl Board {
         self.rows.iter().skip(1)
     }
 
-    /// What the group does, in a few words.
+    /// Returns a one-line summary of the group.
     pub(crate) fn group_line(&self) -> Option<String> {
         let group = self.group.as_ref()?;
         let name = |node: usize| self.rows[node].name.as_str();
@@ -197,7 +197,7 @@ impl Board {
         Some(format!("counted {counted}, {leader}{killed}"))
     }
 
-    /// What becomes of the map, in a few words.
+    /// Returns a one-line summary of the map.
     pub(crate) fn map_line(&self) -> String {
         let MapSample {
             writes,
@@ -208,7 +208,7 @@ impl Board {
         format!("{writes} writes, read on {readers} nodes, the last of them {behind} behind")
     }
 
-    /// One line for a terminal that is none.
+    /// Returns the progress line for plain output.
     pub(crate) fn line(&self) -> String {
         let (known, pairs) = self.acquaintance();
         let (items, bytes) = self.arriving();

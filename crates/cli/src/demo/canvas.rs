@@ -1,8 +1,7 @@
-//! Styled text of known width, put together to a screen.
+//! Styled lines, frames and charts for the terminal.
 //!
-//! Every character of it takes one cell of the terminal; what the demo shows has no others.
+//! Every character is assumed to be one cell wide, which holds for all text in the demo.
 
-/// How a text looks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Style {
     #[default]
@@ -18,7 +17,7 @@ pub(super) enum Style {
 }
 
 impl Style {
-    /// The parameters of the control sequence that selects it (ECMA-48, SGR).
+    /// Returns the style's SGR parameters (ECMA-48).
     const fn parameters(self) -> &'static str {
         match self {
             Self::Plain => "0",
@@ -39,13 +38,13 @@ impl Style {
 pub(super) struct Line(Vec<(Style, String)>);
 
 impl Line {
-    /// This line with a text behind it.
+    /// Appends styled text.
     pub(super) fn with(mut self, style: Style, text: impl Into<String>) -> Self {
         self.0.push((style, text.into()));
         self
     }
 
-    /// This line with another one behind it.
+    /// Appends another line's content.
     pub(super) fn then(mut self, other: Self) -> Self {
         self.0.extend(other.0);
         self
@@ -55,7 +54,7 @@ impl Line {
         self.0.iter().map(|(_, text)| text.chars().count()).sum()
     }
 
-    /// Cut or filled up to a width.
+    /// Truncates or pads the line to `width`.
     pub(super) fn fit(mut self, width: usize) -> Self {
         let mut left = width;
         for (_, text) in &mut self.0 {
@@ -66,7 +65,7 @@ impl Line {
         self.with(Style::Plain, " ".repeat(left))
     }
 
-    /// The line as a terminal takes it.
+    /// Appends the line to `out`, with escape sequences if `has_colour` is set.
     pub(super) fn render(&self, out: &mut String, has_colour: bool) {
         for (style, text) in &self.0 {
             if *style == Style::Plain || !has_colour {
@@ -86,7 +85,7 @@ impl From<(Style, String)> for Line {
     }
 }
 
-/// Lines in a frame, `width` cells wide with it.
+/// Draws a frame around `lines`. `width` includes the frame.
 pub(super) fn framed(title: &str, width: usize, lines: Vec<Line>) -> Vec<Line> {
     let inner = width.saturating_sub(2);
     let rule = "─".repeat(inner.saturating_sub(title.chars().count()));

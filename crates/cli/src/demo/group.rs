@@ -1,12 +1,12 @@
-//! The demo's group: three of its nodes count the readings they get, and the one that leads is
-//! killed on the way. What was counted must not be lost by that.
+//! The demo's group: three nodes count the readings that they receive. The leader is killed during
+//! the run, and no committed count may be lost.
 
 use {
     super::{
         super::failure::Failure,
         board::GroupSample,
-        home::Home,
-        nodes::{PATIENCE, Tally},
+        runtime::NodeRuntime,
+        nodes::{STEP_TIMEOUT, Tally},
     },
     core::time::Duration,
     mosaik::{
@@ -26,19 +26,19 @@ use {
     tokio::time::{sleep, timeout},
 };
 
-/// The nodes that are members, where there are so many: the first that receive.
+/// The node indices of the members: the first three consumers. Smaller demos have no group.
 pub(crate) const MEMBERS: Range<usize> = 1..4;
-/// Between two counts of a member.
-const COUNT: Duration = Duration::from_millis(20);
+/// How often a member submits its count.
+const COUNT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A member has received so many readings.
+/// The command that reports a member's total number of readings.
 #[derive(Clone, Serialize, Deserialize)]
 struct Received {
     member: usize,
     readings: u64,
 }
 
-/// What every member has received. Being told the same twice changes nothing.
+/// The number of readings per member. Commands are idempotent.
 #[derive(Default)]
 struct Counts(BTreeMap<usize, u64>);
 
@@ -66,59 +66,58 @@ impl StateMachine for Counts {
     }
 }
 
-/// The leader's end, and what came after it.
+/// The killed leader and the failover that followed.
 #[derive(Clone, Copy, Debug)]
 struct Killed {
     node: usize,
-    /// Who led at the next count that was committed, and how long that took.
+    /// The new leader, and the time until the next commit.
     takeover: Option<(usize, Duration)>,
 }
 
-/// One node's part in it.
 struct Member {
     node: usize,
-    home: Arc<Home>,
+    runtime: Arc<NodeRuntime>,
     group: Group<Counts>,
     tally: Arc<Tally>,
-    /// Readings that the group has said it counted for this member.
+    /// This member's latest count that the group has acknowledged.
     acknowledged: Arc<AtomicU64>,
 }
 
-/// The group as all its members' nodes see it.
+/// The handles of all group members.
 pub(crate) struct Counting {
     members: Vec<Member>,
-    /// The most that any member has seen counted, all members together.
+    /// The highest total that any member has read from the group.
     counted: Arc<AtomicU64>,
     killed: Mutex<Option<Killed>>,
 }
 
-/// What came of it.
+/// The group's final result.
 pub(crate) struct GroupReport {
-    /// Readings counted, all members together.
+    /// The readings counted, summed over all members.
     pub(crate) counted: u64,
     /// The node that was killed.
     pub(crate) killed: Option<usize>,
-    /// Who took over, and how long after.
+    /// The new leader and the failover time.
     pub(crate) takeover: Option<(usize, Duration)>,
     /// What is wrong with the counts.
     pub(crate) fault: Option<String>,
 }
 
 impl Counting {
-    /// Forms the group of those nodes that have a home of their own.
+    /// Forms a group of `nodes`, each on its own runtime.
     pub(crate) async fn start(
-        nodes: impl Iterator<Item = (usize, &Network, &Arc<Home>, &Arc<Tally>)>,
+        nodes: impl Iterator<Item = (usize, &Network, &Arc<NodeRuntime>, &Arc<Tally>)>,
     ) -> Result<Self, Failure> {
         let key = GroupKey::random();
         let nodes: Vec<_> = nodes.collect();
-        // Founded by all together: its machine cannot start over, as it would have to where members
-        // of a slow machine found apart and meet.
+        // Require all members for bootstrap. On a slow host they could otherwise form separate
+        // groups, and this state machine cannot be reset for a merge.
         let consensus = ConsensusConfig::builder()
             .with_min_voters(nodes.len().max(1) as u32)
             .build()
             .map_err(|error| Failure::new(error.to_string()))?;
         let mut members = Vec::new();
-        for (node, network, home, tally) in nodes {
+        for (node, network, runtime, tally) in nodes {
             let groups = network.groups().clone();
             let consensus = consensus.clone();
             let join = async move {
@@ -127,8 +126,8 @@ impl Counting {
             };
             members.push(Member {
                 node,
-                home: Arc::clone(home),
-                group: home.run(join).await?,
+                runtime: Arc::clone(runtime),
+                group: runtime.run(join).await?,
                 tally: Arc::clone(tally),
                 acknowledged: Arc::default(),
             });
@@ -140,7 +139,7 @@ impl Counting {
         })
     }
 
-    /// Resolves when every member can have something counted; counting begins then.
+    /// Waits until all members are online, then starts their counting tasks.
     pub(crate) async fn online(&self) {
         for member in &self.members {
             member.group.when().online().await;
@@ -153,22 +152,22 @@ impl Counting {
                 Arc::clone(&member.acknowledged),
                 Arc::clone(&self.counted),
             );
-            // Ends with its home.
-            drop(member.home.spawn(counting));
+            // The task ends when the member's runtime shuts down.
+            drop(member.runtime.spawn(counting));
         }
     }
 
-    /// Kills the leader, and waits until the others have counted again.
+    /// Kills the leader and waits until the other members commit again.
     pub(crate) async fn strike(&self) {
         let Some(first) = self.members.first() else {
             return;
         };
-        let elected = timeout(PATIENCE, first.group.when().leader_elected()).await;
+        let elected = timeout(STEP_TIMEOUT, first.group.when().leader_elected()).await;
         let leads = |member: &&Member| member.group.is_leader();
         let Some(leader) = self.members.iter().find(leads).filter(|_| elected.is_ok()) else {
             return;
         };
-        leader.home.kill();
+        leader.runtime.kill();
         let at = Instant::now();
         self.set_killed(Killed {
             node: leader.node,
@@ -177,12 +176,12 @@ impl Counting {
         let Some(member) = self.alive().next() else {
             return;
         };
-        while at.elapsed() < PATIENCE {
+        while at.elapsed() < STEP_TIMEOUT {
             let again = Received {
                 member: member.node,
                 readings: member.acknowledged.load(Ordering::Relaxed),
             };
-            // What the old leader had still answered is no takeover.
+            // The reply may be from the old leader, so also check that a survivor leads.
             if member.group.execute(again).await.is_ok()
                 && let Some(next) = self.leader()
             {
@@ -192,7 +191,7 @@ impl Counting {
                 });
                 return;
             }
-            sleep(COUNT).await;
+            sleep(COUNT_INTERVAL).await;
         }
     }
 
@@ -201,7 +200,7 @@ impl Counting {
         self.kill().map(|killed| killed.node)
     }
 
-    /// What can be shown.
+    /// Returns the current state for the board, or `None` without a group.
     pub(crate) fn sample(&self) -> Option<GroupSample> {
         self.members.first()?;
         let killed = self.kill();
@@ -224,10 +223,10 @@ impl Counting {
                     >= member.tally.items.load(Ordering::Relaxed)
             };
             while !self.alive().all(is_done) {
-                sleep(COUNT).await;
+                sleep(COUNT_INTERVAL).await;
             }
         };
-        let in_time = timeout(PATIENCE, all_counted).await.is_ok();
+        let in_time = timeout(STEP_TIMEOUT, all_counted).await.is_ok();
         let counts = member.group.query((), Strong).await;
         let fault = match &counts {
             _ if !in_time => Some("not everything was counted in time".to_owned()),
@@ -266,7 +265,7 @@ impl Counting {
         members.filter(move |member| Some(member.node) != killed)
     }
 
-    /// Who leads, as those that are alive know.
+    /// Returns the surviving member that considers itself leader.
     fn leader(&self) -> Option<usize> {
         let mut alive = self.alive();
         alive
@@ -283,7 +282,7 @@ impl Counting {
     }
 }
 
-/// Has counted what the node receives, for as long as its home stands.
+/// Periodically submits the node's count to the group.
 async fn count(
     group: Group<Counts>,
     member: usize,
@@ -292,12 +291,12 @@ async fn count(
     counted: Arc<AtomicU64>,
 ) {
     loop {
-        sleep(COUNT).await;
+        sleep(COUNT_INTERVAL).await;
         let readings = tally.items.load(Ordering::Relaxed);
         if readings == acknowledged.load(Ordering::Relaxed) {
             continue;
         }
-        // What is not known to be counted is counted again, which does no harm.
+        // Retry in the next round, which is safe because the command is idempotent.
         if group.execute(Received { member, readings }).await.is_err() {
             continue;
         }

@@ -4,8 +4,8 @@ use {
     super::{
         super::{failure::Failure, units},
         board::MapSample,
-        home::Home,
-        nodes::{PATIENCE, Tally},
+        runtime::NodeRuntime,
+        nodes::{STEP_TIMEOUT, Tally},
     },
     core::{convert::Infallible, time::Duration},
     mosaik::{
@@ -23,38 +23,37 @@ use {
     tokio::time::{sleep, timeout},
 };
 
-/// Between two writes.
-const PAUSE: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Readings sent by the end of each second.
 type Sent = BTreeMap<u64, u64>;
 
-/// The map as all nodes see it.
+/// The map handles of all nodes.
 pub(crate) struct Sharing {
     writer: MapWriter<u64, u64>,
-    /// The others' handles, with their nodes.
+    /// The readers, each with its node index.
     readers: Vec<(usize, MapReader<u64, u64>)>,
     writes: AtomicU64,
 }
 
-/// What came of it.
+/// The map's final result.
 pub(crate) struct MapReport {
     entries: usize,
     writes: u64,
     readers: usize,
-    /// What is wrong with what the others read.
+    /// A mismatch between a reader and the writer, if there is one.
     pub(crate) fault: Option<String>,
 }
 
 impl Sharing {
-    /// Opens the map on every node, where that lives; the first one is to write.
-    pub(crate) fn start(networks: &[Network], homes: &[Option<Arc<Home>>]) -> Self {
+    /// Opens the map on each node's runtime. The first node is the writer.
+    pub(crate) fn start(networks: &[Network], runtimes: &[Option<Arc<NodeRuntime>>]) -> Self {
         const ID: &str = "demo.sent";
         let writer = Map::writer(&networks[0], ID);
-        let others = networks.iter().zip(homes).enumerate().skip(1);
-        let readers = others.map(|(node, (network, home))| {
+        let others = networks.iter().zip(runtimes).enumerate().skip(1);
+        let readers = others.map(|(node, (network, runtime))| {
             let open = || Map::<u64, u64>::reader(network, ID);
-            let reader = home.as_ref().map_or_else(open, |home| home.within(open));
+            let reader = runtime.as_ref().map_or_else(open, |runtime| runtime.within(open));
             (node, reader)
         });
         Self {
@@ -69,7 +68,7 @@ impl Sharing {
         self.writer.when().online().await;
     }
 
-    /// Writes again and again how much was sent.
+    /// Periodically writes the number of readings sent.
     pub(crate) async fn write(&self, tally: &Tally) -> Result<Infallible, Failure> {
         let begun = Instant::now();
         loop {
@@ -77,7 +76,7 @@ impl Sharing {
             let written = self.writer.insert(begun.elapsed().as_secs(), sent).await;
             written.map_err(|error| Failure::new(format!("the map: {error}")))?;
             self.writes.fetch_add(1, Ordering::Relaxed);
-            sleep(PAUSE).await;
+            sleep(WRITE_INTERVAL).await;
         }
     }
 
@@ -86,7 +85,7 @@ impl Sharing {
         readers.filter_map(move |(node, reader)| (Some(*node) != killed).then_some(reader))
     }
 
-    /// What can be shown.
+    /// Returns the current state for the board.
     pub(crate) fn sample(&self, killed: Option<usize>) -> MapSample {
         let version = self.writer.version();
         let behind = |reader: &MapReader<u64, u64>| version.distance(&reader.version());
@@ -97,13 +96,13 @@ impl Sharing {
         }
     }
 
-    /// Waits until all others have read everything, and compares.
+    /// Waits until the readers have caught up and compares their content with the writer's.
     pub(crate) async fn report(&self, killed: Option<usize>) -> MapReport {
         let written: Sent = self.writer.iter().collect();
         let version: Version = self.writer.version();
         let mut fault = None;
         for reader in self.alive(killed) {
-            let is_there = timeout(PATIENCE, reader.when().reaches(version))
+            let is_there = timeout(STEP_TIMEOUT, reader.when().reaches(version))
                 .await
                 .is_ok();
             let read: Sent = reader.iter().collect();
@@ -122,7 +121,7 @@ impl Sharing {
 }
 
 impl MapReport {
-    /// What came of it, in a line.
+    /// Returns a one-line summary.
     pub(crate) fn line(&self) -> String {
         let verdict = match &self.fault {
             None => format!("the same on all {} nodes that read it", self.readers),

@@ -2,21 +2,21 @@
 //! streams readings to the others. Three of those form a group that counts the readings; its
 //! leader is killed on the way. All share a map, in which the first one writes how much it has sent.
 //!
-//! `nodes` runs them, `group` is the counting, `map` the map, `home` where nodes live that are killed, `board` is
-//! what is shown of them, `view` draws it on a `canvas`, `screen` owns the terminal, `reading` holds
-//! what arrived against what was sent.
+//! `nodes`, `group` and `map` run the workload, `runtime` makes nodes killable, and `reading`
+//! verifies delivery. `board` holds the statistics, `view` draws them with `canvas`, and `screen`
+//! controls the terminal.
 
 mod board;
 mod canvas;
 mod group;
-mod home;
+mod runtime;
 mod map;
 mod nodes;
 mod reading;
 mod screen;
 mod view;
 
-pub(crate) use screen::give_back as give_terminal_back;
+pub(crate) use screen::restore_terminal;
 
 use {
     super::{
@@ -38,23 +38,23 @@ use {
     },
 };
 
-/// Between two samples of what the nodes do, and two drawings of them.
-const FRAME: Duration = Duration::from_millis(100);
-/// For the nodes to take leave of each other.
-const FAREWELL: Duration = Duration::from_millis(500);
-/// Between two lines where nothing is drawn.
-const LINE: Duration = Duration::from_secs(1);
+/// How often the full-screen view is redrawn.
+const FRAME_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to wait for the nodes to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often plain output prints a progress line.
+const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs the demo; fails unless every item that was sent arrived at every consumer that lived, in
-/// order, no count was lost, and all have the same map.
+/// Runs the demo. Fails unless all surviving consumers received every item in order, no count was
+/// lost, and all copies of the map agree.
 pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
     let length = Duration::from_secs(u64::from(args.seconds));
     let nodes = Nodes::start(usize::from(args.nodes)).await?;
     let mut board = Board::new(length, nodes.names());
     let report = show(&nodes, &mut board, &args).await;
     let outcome = report.and_then(|report| conclude(&board, &report));
-    // It would wait for the killed one to take what it was sent.
-    let _ = timeout(FAREWELL, nodes.close()).await;
+    // A timeout is expected: closing waits for the killed node to acknowledge its items.
+    let _ = timeout(CLOSE_TIMEOUT, nodes.close()).await;
     outcome?;
     if args.draws() {
         say!("now in two terminals: mosaik sub -n try news");
@@ -63,8 +63,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Lets the nodes stream, and shows them until they are done. The terminal is given back when it
-/// returns.
+/// Runs the workload and displays its progress. Restores the terminal before returning.
 async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Report, Failure> {
     let mut screen = if args.draws() {
         Some(Screen::open()?)
@@ -75,7 +74,7 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Repor
     let mut work = std::pin::pin!(nodes.stream(board.length, args.rate, stopped));
     let mut interrupt = std::pin::pin!(interrupted());
     let mut unread = std::pin::pin!(output::reader_left());
-    let mut ticks = interval(if screen.is_some() { FRAME } else { LINE });
+    let mut ticks = interval(if screen.is_some() { FRAME_INTERVAL } else { LINE_INTERVAL });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         tokio::select! {
@@ -97,7 +96,7 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Repor
     }
 }
 
-/// Says what came of it.
+/// Prints the final report, and fails if it contains a fault.
 fn conclude(board: &Board, report: &Report) -> Result<(), Failure> {
     let sent = report.sent;
     let mut faults = 0;
@@ -142,7 +141,7 @@ fn conclude(board: &Board, report: &Report) -> Result<(), Failure> {
     }
 }
 
-/// Says what came of the group.
+/// Formats the group's line of the final report.
 fn counting(board: &Board, report: &GroupReport) -> String {
     let name = |node: usize| board.rows.get(node).map_or("?", |row| row.name.as_str());
     let counted = units::count(report.counted);

@@ -5,7 +5,7 @@ use {
         super::failure::Failure,
         board::{NodeSample, Part, Sample},
         group::{Counting, GroupReport, MEMBERS},
-        home::Home,
+        runtime::NodeRuntime,
         map::{MapReport, Sharing},
         reading::{Audit, Reading},
     },
@@ -32,28 +32,28 @@ use {
     tokio_util::sync::CancellationToken,
 };
 
-/// For the nodes to find each other, and for the consumers to get what is on its way.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// A producer that loses nothing holds what a killed consumer has not confirmed until it gives it up.
-/// It has room for so long, so that the others do not wait meanwhile, and for so many items at most.
-const HELD: u64 = 20;
-const HELD_ITEMS: u64 = 2_000_000;
-const HELD_BYTES: usize = 128 << 20;
-/// Between two bursts at a given rate.
-const BURST: Duration = Duration::from_millis(2);
+/// The timeout for each step, such as discovery, failover or delivery of the remaining items.
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The producer's buffer, in seconds of traffic, within the two limits below. It must last until
+/// the producer gives up on the killed consumer, or the other consumers would stall.
+const BUFFER_SECONDS: u64 = 20;
+const MAX_BUFFER_ITEMS: u64 = 2_000_000;
+const MAX_BUFFER_BYTES: usize = 128 << 20;
+/// The pause between bursts when the rate is limited.
+const BURST_INTERVAL: Duration = Duration::from_millis(2);
 
 /// All nodes of the demo.
 pub(crate) struct Nodes {
     networks: Vec<Network>,
-    /// Of those that live apart.
-    homes: Vec<Option<Arc<Home>>>,
+    /// The dedicated runtime of each node. Only group members have one.
+    runtimes: Vec<Option<Arc<NodeRuntime>>>,
     tallies: Vec<Arc<Tally>>,
     counting: Counting,
     sharing: Sharing,
     started: Instant,
 }
 
-/// What a node did, for the board.
+/// A node's counters, which the board samples.
 #[derive(Debug)]
 pub(crate) struct Tally {
     pub(crate) items: AtomicU64,
@@ -62,7 +62,7 @@ pub(crate) struct Tally {
     stop: CancellationToken,
 }
 
-/// What came of it.
+/// The demo's final result.
 pub(crate) struct Report {
     /// Items sent.
     pub(crate) sent: u64,
@@ -70,22 +70,22 @@ pub(crate) struct Report {
     pub(crate) took: Duration,
     /// By consumer; `None` for one that was killed.
     pub(crate) audits: Vec<Option<Audit>>,
-    /// Of the group, if there is one.
+    /// `None` if there are too few nodes for a group.
     pub(crate) group: Option<GroupReport>,
     pub(crate) map: MapReport,
-    /// How many of how many pairs knew each other when sending began.
+    /// The discovered and total numbers of node pairs when sending began.
     pub(crate) acquaintance: (usize, usize),
-    /// How long that took.
+    /// The time from the start until sending began.
     pub(crate) acquainted_after: Duration,
 }
 
 impl Nodes {
-    /// Starts the nodes; all but the first are given the first to begin with.
+    /// Starts the nodes. The first is the bootstrap peer of the others.
     pub(crate) async fn start(count: usize) -> Result<Self, Failure> {
         assert!(count >= 2, "a producer and a consumer");
         let network_id = Digest::random();
         let mut networks: Vec<Network> = Vec::with_capacity(count);
-        let mut homes = Vec::with_capacity(count);
+        let mut runtimes = Vec::with_capacity(count);
         let started = Instant::now();
         for index in 0..count {
             let mut discovery =
@@ -94,7 +94,7 @@ impl Nodes {
                 discovery = discovery.with_bootstrap(first.local().addr());
             }
             let mut limits = Limits::DEFAULT;
-            limits.producer_bytes = HELD_BYTES;
+            limits.producer_bytes = MAX_BUFFER_BYTES;
             let building = Network::builder(network_id)
                 .with_preset(Preset::Isolated)
                 .with_limits(limits)
@@ -102,12 +102,12 @@ impl Nodes {
                 .build();
             let is_member = count >= MEMBERS.end && MEMBERS.contains(&index);
             if is_member {
-                let home = Home::new()?;
-                networks.push(home.run(building).await??);
-                homes.push(Some(Arc::new(home)));
+                let runtime = NodeRuntime::new()?;
+                networks.push(runtime.run(building).await??);
+                runtimes.push(Some(Arc::new(runtime)));
             } else {
                 networks.push(building.await?);
-                homes.push(None);
+                runtimes.push(None);
             }
         }
         let tally = || {
@@ -119,15 +119,15 @@ impl Nodes {
             })
         };
         let tallies: Vec<_> = networks.iter().map(|_| tally()).collect();
-        let members = networks.iter().zip(&homes).zip(&tallies).enumerate();
-        let members = members.filter_map(|(node, ((network, home), tally))| {
-            Some((node, network, home.as_ref()?, tally))
+        let members = networks.iter().zip(&runtimes).zip(&tallies).enumerate();
+        let members = members.filter_map(|(node, ((network, runtime), tally))| {
+            Some((node, network, runtime.as_ref()?, tally))
         });
         let counting = Counting::start(members).await?;
-        let sharing = Sharing::start(&networks, &homes);
+        let sharing = Sharing::start(&networks, &runtimes);
         Ok(Self {
             networks,
-            homes,
+            runtimes,
             tallies,
             counting,
             sharing,
@@ -142,7 +142,7 @@ impl Nodes {
             .collect()
     }
 
-    /// What the nodes did so far.
+    /// Returns the current state of all nodes.
     pub(crate) fn sample(&self) -> Sample {
         let ids: Vec<PeerId> = self
             .networks
@@ -181,7 +181,7 @@ impl Nodes {
         }
     }
 
-    /// Streams for `length`, or until it is told to stop, and waits for what is on its way.
+    /// Streams for `length` or until stopped, then waits for the items in flight.
     pub(crate) async fn stream(
         &self,
         length: Duration,
@@ -191,9 +191,9 @@ impl Nodes {
         let stream_id = StreamId::from("readings");
         let consumers = self.consume(stream_id);
         let others = consumers.len();
-        let held = u64::from(rate) * HELD;
-        // At the highest rates nothing has that much room: the leader is killed when all is sent.
-        let (buffer, strike) = if (1..=HELD_ITEMS).contains(&held) {
+        let held = u64::from(rate) * BUFFER_SECONDS;
+        // At the highest rates the buffer would be too large, so kill the leader only at the end.
+        let (buffer, strike) = if (1..=MAX_BUFFER_ITEMS).contains(&held) {
             (held.max(1_024), length / 3)
         } else {
             (1_024, length)
@@ -214,8 +214,7 @@ impl Nodes {
             self.sharing.online().await;
         };
         let acquainted = tokio::select! {
-            // Short of it, the demo goes on and reports it.
-            acquainted = timeout(PATIENCE, acquainted) => acquainted,
+            acquainted = timeout(STEP_TIMEOUT, acquainted) => acquainted,
             _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
         };
         let acquaintance = self.acquaintance();
@@ -228,7 +227,7 @@ impl Nodes {
         let mut interrupted = stopped.clone();
         let striking = async {
             tokio::select! {
-                // The same for a demo that was stopped and one whose handle to stop it is gone.
+                // A dropped sender also counts as a request to stop.
                 _ = interrupted.wait_for(|stopped| *stopped) => {}
                 () = sleep(strike) => self.counting.strike().await,
             }
@@ -236,7 +235,7 @@ impl Nodes {
         let producing = produce(&mut producer, until, rate, &self.tallies[0], stopped);
         let (sent, ()) = tokio::select! {
             done = async { tokio::join!(producing, striking) } => done,
-            // It writes until the others are done.
+            // The map writer returns only on failure.
             Err(failure) = self.sharing.write(&self.tallies[0]) => return Err(failure),
         };
         let sent = sent?;
@@ -253,21 +252,21 @@ impl Nodes {
         })
     }
 
-    /// Lets all but the first node receive, each where it lives.
+    /// Spawns a consumer on the runtime of every node but the first.
     fn consume(&self, stream_id: StreamId) -> Vec<JoinHandle<Audit>> {
         self.networks[1..]
             .iter()
-            .zip(&self.homes[1..])
+            .zip(&self.runtimes[1..])
             .zip(&self.tallies[1..])
-            .map(|((network, home), tally)| {
+            .map(|((network, runtime), tally)| {
                 let streams = network.streams().clone();
                 let tally = Arc::clone(tally);
                 let consuming = async move {
                     let builder = streams.consumer::<Reading>();
                     consume(builder.with_stream_id(stream_id).build(), tally).await
                 };
-                match home {
-                    Some(home) => home.spawn(consuming),
+                match runtime {
+                    Some(runtime) => runtime.spawn(consuming),
                     None => tokio::spawn(consuming),
                 }
             })
@@ -290,14 +289,14 @@ impl Nodes {
         };
         let mut seen = received();
         let mut since = Instant::now();
-        while seen.iter().any(|items| *items < sent) && since.elapsed() < PATIENCE {
+        while seen.iter().any(|items| *items < sent) && since.elapsed() < STEP_TIMEOUT {
             sleep(Duration::from_millis(10)).await;
             let now = received();
             if now != seen {
                 (seen, since) = (now, Instant::now());
             }
         }
-        // A little longer, for what must not come: more than was sent.
+        // Wait a little longer to catch surplus items, such as duplicates.
         sleep(Duration::from_millis(100)).await;
         let mut audits = Vec::new();
         for ((consumer, tally), node) in consumers.into_iter().zip(&self.tallies[1..]).zip(1..) {
@@ -317,7 +316,7 @@ impl Nodes {
         for network in &self.networks {
             let mut catalog = network.discovery().catalog_watch();
             let others = self.networks.len() - 1;
-            // The sender lives as long as the network, so this ends only when it is met.
+            // This fails only if the network has been dropped.
             if catalog
                 .wait_for(|catalog| catalog.peers_count() >= others)
                 .await
@@ -328,7 +327,7 @@ impl Nodes {
         }
     }
 
-    /// How many of how many pairs know each other.
+    /// Returns the number of ordered node pairs that are discovered, and the total number.
     fn acquaintance(&self) -> (usize, usize) {
         let count = self.networks.len();
         let known = self
@@ -346,14 +345,14 @@ impl Nodes {
             .into_iter()
             .enumerate()
             .partition(|(node, _)| Some(*node) == killed);
-        // The killed say nothing, not even that they were not closed.
+        // Leak the killed node, because dropping it would warn that it was not closed.
         dead.into_iter().for_each(core::mem::forget);
         let closing = alive.into_iter().map(|(_, network)| network.close());
         futures::future::join_all(closing).await;
     }
 }
 
-/// Sends readings at the given rate; answers how many.
+/// Sends readings at the given rate and returns how many were sent.
 async fn produce(
     producer: &mut Producer<Reading>,
     until: Instant,
@@ -383,13 +382,13 @@ async fn produce(
             .sum();
         tally.bytes.store(bytes as u64, Ordering::Relaxed);
         if rate > 0 {
-            sleep(BURST).await;
+            sleep(BURST_INTERVAL).await;
         }
     }
     Ok(sent)
 }
 
-/// Takes readings until it is told to stop or the stream ends.
+/// Receives and checks readings until cancelled or the stream ends.
 async fn consume(mut consumer: Consumer<Reading>, tally: Arc<Tally>) -> Audit {
     let mut audit = Audit::default();
     loop {

@@ -5,8 +5,8 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// One reading of a sensor. All of it follows from the sequence number, so a consumer can tell a
-/// damaged reading from a right one.
+/// A sensor reading. All fields derive from the sequence number, so consumers can detect
+/// corruption.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Reading {
     pub(crate) sequence: u64,
@@ -32,7 +32,7 @@ impl Reading {
     }
 }
 
-/// What one consumer got, held against what was sent.
+/// Checks one consumer's readings against the expected sequence.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Audit {
     /// Readings received.
@@ -46,16 +46,16 @@ pub(crate) struct Audit {
 /// How a consumer's readings deviate from what was sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// Another reading came than the one that was due.
+    /// A reading has an unexpected sequence number.
     OutOfOrder { due: u64, came: u64 },
-    /// A reading came with other content than was sent.
+    /// A reading's content is corrupt.
     Damaged { sequence: u64 },
     /// The stream ended before the last reading.
     Incomplete { received: u64, sent: u64 },
 }
 
 impl Audit {
-    /// Takes the next reading.
+    /// Checks the next reading.
     pub(crate) fn observe(&mut self, reading: &Reading) {
         let (due, came) = (self.next, reading.sequence);
         self.received += 1;
@@ -72,7 +72,7 @@ impl Audit {
         self.fault.is_none()
     }
 
-    /// What is wrong once `sent` readings were sent and everything has arrived that will.
+    /// Returns the final result, given that `sent` readings were sent and no more will arrive.
     pub(crate) fn verdict(&self, sent: u64) -> Result<(), Fault> {
         match &self.fault {
             Some(fault) => Err(fault.clone()),

@@ -1,4 +1,4 @@
-//! The terminal while the demo draws on it: taken over, watched for keys, and given back.
+//! Sets up the terminal for the full-screen view, reads keys, and restores the terminal.
 
 use {
     super::{board::Board, view},
@@ -20,26 +20,26 @@ use {
     tokio::sync::mpsc,
 };
 
-/// Between two looks at whether the screen was closed.
+/// How often the key thread checks whether the screen was closed.
 const POLL: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 50_000_000,
 };
-/// Its other screen, empty and without a cursor (xterm's private modes 1049 and 25).
+/// Switches to the alternate screen, clears it and hides the cursor (xterm modes 1049 and 25).
 const ENTER: &str = "\x1b[?1049h\x1b[2J\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
-/// Terminals that do not say how large they are.
-const USUAL: (u16, u16) = (80, 24);
+/// The fallback for terminals that do not report their size.
+const DEFAULT_SIZE: (u16, u16) = (80, 24);
 
-/// How the terminal was before it was taken over.
-static TAKEN: Mutex<Option<Termios>> = Mutex::new(None);
+/// The terminal settings to restore.
+static SAVED_SETTINGS: Mutex<Option<Termios>> = Mutex::new(None);
 
-/// Gives the terminal back, if it was taken.
-pub(crate) fn give_back() {
-    let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
+/// Restores the terminal, if its settings were changed.
+pub(crate) fn restore_terminal() {
+    let mut taken = SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(before) = taken.take() {
         let mut out = io::stdout();
-        // A terminal that is gone needs nothing back.
+        // Errors mean that the terminal is gone, so there is nothing to restore.
         let _ = out.write_all(LEAVE.as_bytes()).and_then(|()| out.flush());
         let _ = tcsetattr(&out, OptionalActions::Flush, &before);
     }
@@ -58,20 +58,20 @@ impl Screen {
         HOOK.call_once(|| {
             let usual = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| {
-                give_back();
+                restore_terminal();
                 usual(panic);
             }));
         });
         let mut out = io::stdout();
         let before = tcgetattr(&out)?;
         let mut drawing = before.clone();
-        // Keys come at once and are not shown. Ctrl-C stays a signal; there is no stopping in the
-        // middle, which would leave the shell on this screen.
+        // Disable line buffering and echo. Ctrl-C still works, but Ctrl-Z is disabled because it
+        // would leave the shell on the alternate screen.
         drawing.local_modes -= LocalModes::ICANON | LocalModes::ECHO;
         drawing.special_codes[SpecialCodeIndex::VSUSP] = 0;
         drawing.special_codes[SpecialCodeIndex::VMIN] = 1;
         drawing.special_codes[SpecialCodeIndex::VTIME] = 0;
-        *TAKEN.lock().unwrap_or_else(PoisonError::into_inner) = Some(before);
+        *SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner) = Some(before);
         let (sender, quit) = mpsc::channel(1);
         let closed = Arc::new(AtomicBool::new(false));
         let screen = Self {
@@ -93,7 +93,7 @@ impl Screen {
         let mut out = io::stdout().lock();
         let (width, height) = match tcgetwinsize(&out) {
             Ok(size) if size.ws_col > 0 && size.ws_row > 0 => (size.ws_col, size.ws_row),
-            _ => USUAL,
+            _ => DEFAULT_SIZE,
         };
         let mut text = String::new();
         for (row, line) in view::draw(board, width.into(), height.into())
@@ -108,7 +108,7 @@ impl Screen {
         out.flush()
     }
 
-    /// Resolves when the user wants to stop; never without a screen.
+    /// Resolves when the user presses a quit key. Never resolves if `screen` is `None`.
     pub(super) async fn quit(screen: Option<&mut Self>) {
         let asked = match screen {
             Some(screen) => screen.quit.recv().await,
@@ -123,11 +123,11 @@ impl Screen {
 impl Drop for Screen {
     fn drop(&mut self) {
         self.closed.store(true, Ordering::Relaxed);
-        give_back();
+        restore_terminal();
     }
 }
 
-/// Reports each key that means to stop, until the screen is closed or the terminal is gone.
+/// Reports quit keys until the screen is closed or the terminal is gone.
 fn watch_keys(quit: &mpsc::Sender<()>, closed: &AtomicBool) {
     let stdin = io::stdin();
     let mut keys = [0; 64];
@@ -145,7 +145,7 @@ fn watch_keys(quit: &mpsc::Sender<()>, closed: &AtomicBool) {
     }
 }
 
-/// Whether these keys mean to stop. Other keys than Escape begin with its code, too.
+/// Matches `q` or a lone Escape, but not escape sequences such as those of the arrow keys.
 fn means_quit(keys: &[u8]) -> bool {
     keys == b"\x1b" || (keys[0] != b'\x1b' && keys.iter().any(|key| b"qQ".contains(key)))
 }

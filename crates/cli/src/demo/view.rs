@@ -1,5 +1,5 @@
-//! The board as lines of a terminal. What does not fit is left out, column by column and panel by
-//! panel; no number is ever cut.
+//! Lays out the board for the terminal. Columns and panels that do not fit are omitted, so that
+//! numbers are never truncated.
 
 use super::{
     super::units,
@@ -7,12 +7,12 @@ use super::{
     canvas::{Line, Style, curve, framed, wrapped},
 };
 
-/// Cells of a node's name and of one other node in the table of who knows whom.
+/// Column widths in the discovery matrix: the name column, and each peer column.
 const MATRIX_NAME: usize = 9;
 const MATRIX_CELL: usize = 3;
-/// A smaller terminal has no cells for frames.
+/// The minimum terminal width and height for drawing frames.
 const FRAMED: (usize, usize) = (60, 15);
-/// A lower curve shows nothing.
+/// The minimum height of the throughput chart.
 const CURVE_MIN: usize = 2;
 
 /// A column of the table of nodes.
@@ -28,7 +28,7 @@ enum Column {
 }
 
 impl Column {
-    /// As they stand beside each other.
+    /// All columns, from left to right.
     const ALL: [Self; 7] = [
         Self::Node,
         Self::Role,
@@ -38,8 +38,8 @@ impl Column {
         Self::Rtt,
         Self::Knows,
     ];
-    /// What is left out first where there is no room.
-    const SPARE: [Self; 6] = [
+    /// The order in which columns are dropped on a narrow terminal.
+    const DROP_ORDER: [Self; 6] = [
         Self::Knows,
         Self::Bytes,
         Self::Rtt,
@@ -63,7 +63,7 @@ impl Column {
     /// The columns that fit into a width.
     fn fitting(width: usize) -> Vec<Self> {
         let mut columns = Self::ALL.to_vec();
-        for spare in Self::SPARE {
+        for spare in Self::DROP_ORDER {
             let used: usize = columns.iter().map(|column| column.head().1).sum();
             if used <= width {
                 break;
@@ -87,7 +87,7 @@ impl Column {
         (Style::Plain, text)
     }
 
-    /// A cell in this column's width: texts to the left, numbers to the right.
+    /// Pads a cell to the column's width. Text is left-aligned and numbers are right-aligned.
     fn place(self, (style, text): (Style, String)) -> Line {
         let width = self.head().1;
         let text = if matches!(self, Self::Node | Self::Role) {
@@ -119,7 +119,7 @@ pub(super) fn draw(board: &Board, width: usize, height: usize) -> Vec<Line> {
     let mut map = labelled(" map    ", &board.map_line(), width);
     map.truncate(height / 8);
     group.append(&mut map);
-    // For what is between the heading and the last line.
+    // The height that remains for the panels.
     let room = height.saturating_sub(2 + group.len());
     let mut screen = vec![heading(board, width)];
     let frame = if is_framed { 2 } else { 0 };
@@ -145,7 +145,7 @@ pub(super) fn draw(board: &Board, width: usize, height: usize) -> Vec<Line> {
             panel = beside.map(|(left, right)| left.then(right)).collect();
         }
         screen.append(&mut panel);
-        // Below the nodes it must not take the curve's place.
+        // Put the matrix below the node table only if the chart still fits.
         let below = rows + 3 + CURVE_MIN + 2;
         let is_whole = rows == board.rows.len() && matrix_width <= width;
         if is_framed && !is_beside && is_whole && room >= rows + 3 + below {
@@ -167,7 +167,6 @@ pub(super) fn draw(board: &Board, width: usize, height: usize) -> Vec<Line> {
     }
     screen.resize(height.saturating_sub(1), Line::default());
     screen.push((Style::Dim, " q  stop and check".to_owned()).into());
-    // The heading is what is left of a terminal of one line.
     screen.truncate(height);
     screen.into_iter().map(|line| line.fit(width)).collect()
 }
@@ -188,7 +187,7 @@ fn heading(board: &Board, width: usize) -> Line {
     let nodes = format!(" {} nodes on loopback ", board.rows.len());
     let nodes = name.clone().with(Style::Plain, nodes);
     let whole = nodes.clone().with(Style::Plain, " ").then(state.into());
-    // As much of it as leaves room for the time.
+    // Use the longest heading that leaves room for the time.
     let room = width.saturating_sub(time.len() + 1);
     let fitting = [whole, nodes, name]
         .into_iter()
@@ -237,7 +236,7 @@ fn nodes(board: &Board, width: usize, rows: usize) -> Vec<Line> {
     lines
 }
 
-/// Who knows whom, of the first `rows` nodes.
+/// Draws the discovery matrix for the first `rows` nodes.
 fn matrix(board: &Board, rows: usize) -> Vec<Line> {
     let heads = board.rows.iter().map(|row| format!("{:.2} ", row.name));
     let blank = " ".repeat(MATRIX_NAME);

@@ -1,4 +1,4 @@
-//! What can be said to `mosaik ticket`.
+//! The arguments of `mosaik ticket`.
 
 use {
     crate::args::parse_time,
@@ -11,15 +11,15 @@ use {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TicketCommand {
-    /// Make a key that signs tickets.
+    /// Generate a key for signing tickets.
     #[command(after_help = KEY_HELP)]
     Key(KeyArgs),
-    /// Make a ticket for a peer.
+    /// Issue a ticket for a peer.
     #[command(after_help = ISSUE_HELP)]
     Issue(IssueArgs),
-    /// Show what a ticket says, without checking it.
+    /// Show a ticket's claims without verifying it.
     Inspect(InspectArgs),
-    /// Check a ticket as a node does, and say until when it is good or why it is not.
+    /// Verify a ticket as a node would, and show when it expires or why it is invalid.
     Verify(VerifyArgs),
 }
 
@@ -53,22 +53,22 @@ pub(crate) struct IssueArgs {
     /// The id of the peer that the ticket is for.
     #[arg(long, value_name = "ID")]
     pub(crate) peer: PeerId,
-    /// How long it is good: `30m`, `24h`, `7d`, or `never` for a ticket without an end
+    /// How long the ticket is valid: `30m`, `24h`, `7d`, or `never` for no expiry
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_lifetime)]
     pub(crate) expires_in: Lifetime,
-    /// Who makes it (`iss`).
+    /// The issuer (`iss`).
     #[arg(long, value_name = "NAME")]
     pub(crate) issuer: Option<String>,
-    /// Who is to check it (`aud`).
+    /// The intended audience (`aud`).
     #[arg(long, value_name = "NAME")]
     pub(crate) audience: Option<String>,
-    /// Whom it is about (`sub`) [default: the peer's id]
+    /// The subject (`sub`) [default: the peer's id]
     #[arg(long, value_name = "NAME")]
     pub(crate) subject: Option<String>,
     /// The ticket's own id (`jti`), by which it can be revoked.
     #[arg(long, value_name = "ID")]
     pub(crate) id: Option<String>,
-    /// Anything else that it says; the value is JSON, or any other text. Repeatable.
+    /// An additional claim. The value is JSON or plain text. Repeatable.
     #[arg(long = "claim", value_name = "NAME=VALUE", value_parser = parse_claim)]
     pub(crate) claims: Vec<(String, Value)>,
 }
@@ -86,7 +86,7 @@ pub(crate) struct VerifyArgs {
     /// The file with the public keys: a key set (JWKS), or a single key.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) keys: PathBuf,
-    /// The peer that shows it [default: the one that it names]
+    /// The peer that presents the ticket [default: the peer named in the ticket]
     #[arg(long, value_name = "ID")]
     pub(crate) peer: Option<PeerId>,
     /// An issuer that is allowed. Repeatable [default: all]
@@ -95,19 +95,19 @@ pub(crate) struct VerifyArgs {
     /// An audience that is allowed. Repeatable [default: all]
     #[arg(long, value_name = "NAME")]
     pub(crate) audience: Vec<String>,
-    /// The subject that it must have.
+    /// The required subject.
     #[arg(long, value_name = "NAME")]
     pub(crate) subject: Option<String>,
-    /// A file with revocations: `token ID`, `peer ID` or `issuer NAME` on each line, with
-    /// `issued before TIME` after it if newer tickets are good.
+    /// A file with revocations: `token ID`, `peer ID` or `issuer NAME` on each line. Append `issued
+    /// before TIME` to keep newer tickets valid.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) revocations: Option<PathBuf>,
-    /// Accept a ticket without an end.
+    /// Accept a ticket that never expires.
     #[arg(long)]
     pub(crate) allow_non_expiring: bool,
 }
 
-/// How long a ticket is good, if not for ever.
+/// How long a ticket is valid. `None` means that it never expires.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lifetime(pub(crate) Option<Duration>);
 
@@ -116,7 +116,7 @@ fn parse_lifetime(text: &str) -> Result<Lifetime, &'static str> {
         return Ok(Lifetime(None));
     }
     match parse_time(text)? {
-        time if time.as_secs() == 0 => Err("a ticket is good for a second at least"),
+        time if time.as_secs() == 0 => Err("a ticket must be valid for at least one second"),
         time => Ok(Lifetime(Some(time))),
     }
 }

@@ -1,6 +1,6 @@
-//! `mosaik ticket`: makes JSON Web Tokens that admit a peer, and says what is right or wrong with one.
+//! `mosaik ticket`: issues, inspects and verifies the JSON Web Tokens that admit peers.
 //!
-//! Keys come from files only: arguments are seen by all users of a machine, and kept by shells.
+//! Keys are read only from files, because arguments show up in process lists and shell history.
 
 mod args;
 
@@ -26,7 +26,7 @@ use {
     },
 };
 
-/// Bytes of a file, and of standard input.
+/// The maximum number of bytes read from a file or standard input.
 const MAX_TEXT: u64 = 16 << 20;
 
 pub(crate) fn run(command: &TicketCommand) -> Result<(), Failure> {
@@ -38,9 +38,12 @@ pub(crate) fn run(command: &TicketCommand) -> Result<(), Failure> {
     }
 }
 
-/// Writes a new secret key to a file that nobody else can read, and the public one to standard output.
+/// Writes a new secret key to a file, and the public key to standard output.
+///
+/// On Unix, only the owner can read the file. Elsewhere it inherits the directory's permissions.
 fn key(args: &KeyArgs) -> Result<(), Failure> {
-    // The shell has emptied the file with the public key by now, if this is done for the second time.
+    // On a repeated run, the shell's `>` has already emptied the public key file, so print it
+    // again.
     if args.file.exists() {
         return known_key(args);
     }
@@ -60,7 +63,7 @@ fn key(args: &KeyArgs) -> Result<(), Failure> {
     write(&format!("{{\"keys\": [{public}]}}\n"))
 }
 
-/// Writes the public part of a key that was made before.
+/// Prints the public part of an existing key.
 fn known_key(args: &KeyArgs) -> Result<(), Failure> {
     let failed = |why: &str| {
         let path = args.file.display();
@@ -121,7 +124,7 @@ fn inspect(args: &InspectArgs) -> Result<(), Failure> {
 fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     let in_file = |why: String| Failure::new(format!("{}: {why}", args.keys.display()));
     let text = read(&args.keys)?;
-    // A set of keys, or one of them.
+    // The file holds either a key set or a single key.
     let set = KeySet::new("keys", &text);
     let mut policy = match (set, VerifyingKey::from_text(&text)) {
         (Ok(keys), _) => Jwt::with_jwks(keys),
@@ -162,7 +165,7 @@ impl From<Refusal> for Failure {
     }
 }
 
-/// A file as people save it.
+/// Reads a text file in UTF-8, or in UTF-16 with a byte-order mark.
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     let text = File::open(path).and_then(text);
     text.map_err(|error| Failure::new(format!("{}: {error}", path.display())))

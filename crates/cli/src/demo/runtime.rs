@@ -1,4 +1,4 @@
-//! [`Home`]: a runtime of its own for a node that is to be killed.
+//! Simulates the crash of a node within one process.
 
 use {
     super::super::failure::Failure,
@@ -13,15 +13,15 @@ use {
     },
 };
 
-/// Where a node lives apart from the others, so that it can end as a process does that is
-/// killed: in the middle of whatever it was doing, without a word to anyone.
-pub(crate) struct Home {
+/// A node's dedicated runtime. Shutting it down stops the node abruptly without notifying peers, as
+/// if its process had been killed.
+pub(crate) struct NodeRuntime {
     handle: Handle,
-    /// Taken by whoever ends it.
+    /// `None` once the node has been killed.
     runtime: Mutex<Option<Runtime>>,
 }
 
-impl Home {
+impl NodeRuntime {
     pub(crate) fn new() -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -33,7 +33,7 @@ impl Home {
         })
     }
 
-    /// Runs `future` here, and everything that it starts.
+    /// Spawns `future` on this runtime.
     pub(crate) fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send> + Send + 'static,
@@ -41,13 +41,13 @@ impl Home {
         self.handle.spawn(future)
     }
 
-    /// The result of `code`, which may start something here.
+    /// Calls `code` in this runtime's context, so that the tasks it spawns run here.
     pub(crate) fn within<T>(&self, code: impl FnOnce() -> T) -> T {
         let _inside = self.handle.enter();
         code()
     }
 
-    /// The result of `future`, run here.
+    /// Runs `future` on this runtime and returns its output.
     pub(crate) async fn run<F>(&self, future: F) -> Result<F::Output, Failure>
     where
         F: Future<Output: Send> + Send + 'static,
@@ -56,7 +56,7 @@ impl Home {
         task.await.map_err(|error| Failure::new(error.to_string()))
     }
 
-    /// Ends everything that runs here, wherever it is.
+    /// Cancels all tasks without waiting for them.
     pub(crate) fn kill(&self) {
         let mut runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(runtime) = runtime.take() {
@@ -65,9 +65,9 @@ impl Home {
     }
 }
 
-impl Drop for Home {
+impl Drop for NodeRuntime {
     fn drop(&mut self) {
-        // A runtime may not be dropped where others run.
+        // Dropping a runtime normally would panic in an async context.
         self.kill();
     }
 }
