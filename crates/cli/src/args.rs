@@ -448,7 +448,7 @@ pub(crate) struct DemoArgs {
 impl DemoArgs {
     pub(crate) fn draws(&self) -> bool {
         let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
-        !self.plain && !is_dumb && std::io::stdout().is_terminal()
+        cfg!(unix) && !self.plain && !is_dumb && std::io::stdout().is_terminal()
     }
 }
 

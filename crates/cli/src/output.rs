@@ -2,21 +2,23 @@
 
 use {
     bytes::Bytes,
-    rustix::{
-        event::{PollFd, PollFlags, poll},
-        io::Errno,
-    },
     std::{
         io::{self, BufWriter, Write},
         thread::JoinHandle,
     },
-    tokio::sync::{mpsc, oneshot},
+    tokio::sync::mpsc,
 };
 
 /// Resolves when the reading end of standard output is closed, even if nothing is being written.
 /// Never resolves if standard output is a file.
+#[cfg(unix)]
 pub(crate) async fn reader_left() {
-    let (left, noticed) = oneshot::channel();
+    use rustix::{
+        event::{PollFd, PollFlags, poll},
+        io::Errno,
+    };
+
+    let (left, noticed) = tokio::sync::oneshot::channel();
     let watch = move || {
         let stdout = io::stdout();
         // With no events requested, `poll` reports only errors and hang-ups.
@@ -31,6 +33,12 @@ pub(crate) async fn reader_left() {
     if thread.spawn(watch).is_err() || noticed.await.is_err() {
         std::future::pending::<()>().await;
     }
+}
+
+/// Never resolves: without `poll`, a closed pipe is detected only by the next write.
+#[cfg(not(unix))]
+pub(crate) async fn reader_left() {
+    std::future::pending::<()>().await;
 }
 
 /// The capacity of the channel to the writing thread.

@@ -6,14 +6,18 @@
 //! verifies delivery. `board` holds the statistics, `view` draws them with `canvas`, and `screen`
 //! controls the terminal.
 
+#[cfg_attr(not(unix), allow(dead_code, reason = "only `view` reads some statistics"))]
 mod board;
+#[cfg(unix)]
 mod canvas;
 mod group;
 mod runtime;
 mod map;
 mod nodes;
 mod reading;
+#[cfg_attr(not(unix), path = "no_screen.rs")]
 mod screen;
+#[cfg(unix)]
 mod view;
 
 pub(crate) use screen::restore_terminal;

@@ -27,7 +27,8 @@ const KEY_HELP: &str = "\
 The secret key goes to the file. The key set with the public key goes to standard output, for those who
 check tickets:
   mosaik ticket key --id 2026 office.key > office.jwks
-If the file exists, its key is kept, and the same key set is written again.";
+If the file exists, its key is kept, and the same key set is written again.
+On Windows the file inherits the permissions of its directory, so choose a private one.";
 
 const ISSUE_HELP: &str = "\
 Everybody in the network can read a ticket, and only the peer can use it. Its program shows it with

@@ -20,7 +20,6 @@ use {
     std::{
         fs::{File, OpenOptions},
         io::{self, Read, Write},
-        os::unix::fs::OpenOptionsExt,
         path::Path,
         time::SystemTime,
     },
@@ -49,11 +48,10 @@ fn key(args: &KeyArgs) -> Result<(), Failure> {
     }
     let key = EdDsaSigningKey::random();
     let path = args.file.display();
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&args.file);
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.write(true).create_new(true).open(&args.file);
     let written = file.and_then(|mut file| {
         writeln!(file, "{}", key.to_secret_jwk(&args.id))?;
         file.sync_all()
