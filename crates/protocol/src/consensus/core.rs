@@ -2,31 +2,35 @@
 
 use {
     super::{
-        clock::Clock,
+        client::{clock::Clock, proposals::Proposals, reads::Reads},
         config::{Config, ConfigError},
-        continuation::Gathering,
         election::{Candidate, Following},
         entry::{Entry, EntryBody},
-        fetches::Fetches,
-        formation::Fresh,
         ids::{Index, LogIndex, Member, PeerKey, Position},
         input::{Event, Input, NotDone, Outcome, Output, Outputs},
-        leader::{Cx, Leader},
-        leaderless::{Leaderless, Stall},
-        lives::record_location,
-        log::{Log, Mark},
-        membership::Preference,
-        merge::Foreign,
+        lineage::{
+            continuation::Gathering,
+            formation::Fresh,
+            leaderless::{Leaderless, Stall},
+            merge::Foreign,
+            resubmit::Retired,
+            rival::Rival,
+            survey::Survey,
+        },
+        membership::{
+            Preference,
+            lives::record_location,
+            stopping::{Intent, Stopping},
+        },
         message::Body,
         mutants::mutant,
-        proposals::Proposals,
-        reads::Reads,
-        resubmit::Retired,
-        rival::Rival,
+        replication::{
+            fetches::Fetches,
+            leader::{Cx, Leader},
+            log::{Log, Mark},
+            storing::Storing,
+        },
         state::{HardState, SnapshotMeta},
-        stopping::{Intent, Stopping},
-        storing::Storing,
-        survey::Survey,
     },
     core::time::Duration,
     mosaik_primitives::{
@@ -64,7 +68,7 @@ pub struct Restored {
     /// copy may hold less than its member acknowledged. 0 means unknown, and the store is then
     /// assumed to be complete.
     pub place: u64,
-    /// Names the backup or restore that made the store; 0 for a store that was never copied that way.
+    /// Identifies the backup or restore that created the store, or 0 if none did.
     pub backup: u64,
 }
 

@@ -16,7 +16,7 @@ use {
     super::{
         entry::Entry,
         ids::{Index, Lineage, LogIndex, Member, PeerKey, Position, Term, Token},
-        leaderless::Stall,
+        lineage::leaderless::Stall,
         membership::{Membership, Preference},
         message::Message,
         profile::ProcessId,
@@ -108,8 +108,8 @@ pub enum Input {
     /// Whether a peer that discovery shows in the group is certainly alive, and not known to be a
     /// stranger. Until it is heard, this member waits longer before it begins a lineage.
     Connecting(bool),
-    /// The process is about to end. A member in memory leaves. A durable one keeps its data, and its
-    /// vote unless it is one of two durable voters. Ends with [`Event::Left`].
+    /// The process is about to exit. An in-memory member leaves. A durable member keeps its data,
+    /// and also its vote unless it is one of two durable voters. Ends with [`Event::Left`].
     Stop,
     /// Answer to [`Output::CheckProcess`], if the process ran on this machine.
     Process {

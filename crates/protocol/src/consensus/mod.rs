@@ -10,56 +10,23 @@
 //! The driver owns the replicated state machine, snapshot data, networking and the proof of the
 //! group's key. Quorums never depend on which connections exist.
 
-mod abandon;
-pub mod ancestry;
-mod apply;
-mod authority;
-mod change;
-mod clock;
-pub mod codec;
+mod client;
 pub mod config;
-mod continuation;
-mod copying;
 pub mod core;
-mod descent;
 mod election;
-pub mod entry;
-mod fetches;
-mod follower;
-mod formation;
-mod forward;
 pub mod ids;
 pub mod input;
-mod leader;
-mod leaderless;
-mod lives;
-mod log;
+mod lineage;
 pub mod membership;
-mod merge;
-pub mod message;
 pub mod mutants;
-mod newcomer;
-mod pair;
-pub mod profile;
-mod progress;
-mod proposals;
-mod reads;
 mod receive;
-mod recovery;
-mod replicate;
-mod resubmit;
-mod rival;
-mod snapshots;
+mod replication;
 pub mod state;
 pub mod status;
-mod stopping;
-mod storing;
-mod survey;
-pub mod window;
 pub mod wire;
 
 pub use {
-    authority::Authority,
+    client::window,
     config::{Config, ConfigError, MergePolicy, limits},
     core::{Core, Restored, StartError},
     entry::{Commands, Entry, EntryBody, Genesis, Recovery, Seal},
@@ -70,12 +37,11 @@ pub use {
         CommittedEntry, Event, Input, NotDone, Outcome, Output, Outputs, Proposal, ProposalId,
         ReadId, ReadOutcome, Write,
     },
-    leaderless::Stall,
+    lineage::{ancestry, leaderless::Stall, rival::Generations},
     membership::{Membership, Preference, Replacement, Standing},
     message::{Body, Message, Strength},
     profile::{ProcessId, Profile},
-    rival::Generations,
     state::{HardState, History, SnapshotMeta},
     status::{RoleName, Status},
-    wire::WireError,
+    wire::{WireError, authority::Authority, codec, entry, message, profile},
 };

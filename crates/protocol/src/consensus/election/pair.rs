@@ -1,0 +1,79 @@
+//! Two voters: their latest leader is the tie-breaker, and may continue without the other.
+//!
+//! Every commit and election of a pair needs both voters. Only a leader can change that, and the
+//! partner cannot lead without the tie-breaker's vote. So the tie-breaker holds everything that the
+//! lineage will ever commit without it. The role is part of the hard state, and no message leaves
+//! before a change of the hard state is stored: the role is given up durably before a vote for the
+//! partner, or an entry that adds a third voter, reaches anyone.
+
+use crate::consensus::{
+    core::{Core, Role},
+    ids::Member,
+    membership::{Membership, Preference},
+    mutants::mutant,
+};
+
+impl Core {
+    /// As leader: takes or gives up the tie-breaker role. Must run between appending a membership
+    /// and sending it.
+    pub(crate) fn update_tie_breaker(&mut self) {
+        let Role::Leader(leader) = &self.role else {
+            return;
+        };
+        if !leader.is_ready(self.commit) {
+            return;
+        }
+        let is_steady = leader.transfer.is_none() && self.stopping.is_none();
+        let Some(partner) = self.partner() else {
+            if !mutant!("tie-breaker-of-three") {
+                self.set_tie_breaker(None);
+            }
+            return;
+        };
+        let caught_up = leader.peers.get(&partner).is_some_and(|progress| {
+            progress.matched >= self.commit
+                && self.now.since(progress.heard) < self.retry_interval()
+        });
+        // A partner of an earlier version sends no profile, and could not follow a continuation.
+        let report = self
+            .survey
+            .reports
+            .get(&partner.peer)
+            .filter(|report| report.member == partner);
+        let Some((report, profile)) = report.and_then(|report| Some((report, report.trusted()?)))
+        else {
+            return;
+        };
+        if self.config.process.is_none()
+            || profile.process.is_some()
+            || mutant!("memory-outvotes-disk")
+        {
+            self.set_tie_breaker(Some(partner));
+        } else if is_steady
+            && caught_up
+            && !matches!(report.hello.preference, Preference::Reluctant { .. })
+        {
+            // Let the durable voter lead, so that writes never end up only in memory.
+            self.on_transfer(Some(partner));
+        }
+    }
+
+    /// Returns the other of two voters, if both the latest and the committed membership need this
+    /// member for a quorum.
+    fn partner(&self) -> Option<Member> {
+        let me = self.me();
+        let needs_me =
+            |membership: &Membership| membership.counted().count() <= 2 && membership.is_voter(&me);
+        let latest = self.log.membership();
+        if !needs_me(latest) || !needs_me(self.log.membership_at(self.commit)?) {
+            return None;
+        }
+        latest.voters().iter().copied().find(|voter| *voter != me)
+    }
+
+    pub(crate) fn set_tie_breaker(&mut self, partner: Option<Member>) {
+        if self.storing.hard().history.outvotes != partner {
+            self.storing.change().history.outvotes = partner;
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! [`Ancestry`]: the lineages that a lineage continues, and how much of their logs it shares.
+
+use {
+    crate::consensus::{
+        config::limits,
+        ids::{Index, Lineage, LogIndex, Position},
+        wire::{Reader, WireError, put_bool, put_position, put_varint},
+    },
+    bytes::BytesMut,
+};
+
+/// The beginning of a log, up to and including an entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Prefix {
+    /// The last entry.
+    pub index: LogIndex,
+    /// The number of commands up to that entry.
+    pub commands: Index,
+}
+
+/// The part of one lineage's log that a member holds, or that a continuation started from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Branch {
+    /// The lineage.
+    pub lineage: Lineage,
+    /// The last entry.
+    pub last: Position,
+    /// The number of commands up to the last entry.
+    pub commands: Index,
+    /// The part that was known to be committed.
+    pub committed: Prefix,
+    /// Whether the lineage certainly committed nothing after the last entry, and never will.
+    pub complete: bool,
+}
+
+impl Branch {
+    pub(crate) const fn whole(&self) -> Prefix {
+        Prefix {
+            index: self.last.index,
+            commands: self.commands,
+        }
+    }
+
+    /// Returns the entries that two branches of one lineage certainly have in common.
+    pub(crate) fn common(&self, other: &Self) -> Prefix {
+        if self.last.term == other.last.term {
+            // Both are prefixes of the log of that term's leader.
+            return self.whole().min(other.whole());
+        }
+        let certain = |one: &Self, other: &Self| {
+            one.committed.min(if other.complete {
+                other.whole()
+            } else {
+                other.committed
+            })
+        };
+        certain(self, other).max(certain(other, self))
+    }
+}
+
+/// The ancestors of a lineage. Fixed when the lineage begins, and empty for a bootstrapped one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ancestry {
+    /// The bootstrapped lineage at the start of the chain.
+    pub root: Lineage,
+    /// The time of the latest restore from a backup in the chain, or 0.
+    pub generation: u64,
+    /// The latest [`limits::ANCESTORS`] ancestors, the parent first.
+    pub branches: Vec<Branch>,
+}
+
+impl Ancestry {
+    /// Returns the root of `own`, the lineage that has this ancestry.
+    pub(crate) fn root_of(&self, own: Lineage) -> Lineage {
+        if self.root.is_none() { own } else { self.root }
+    }
+
+    pub(crate) fn branch_of(&self, ancestor: Lineage) -> Option<&Branch> {
+        self.branches
+            .iter()
+            .find(|branch| branch.lineage == ancestor)
+    }
+
+    /// Returns the ancestry of a lineage that continues from `tip`, whose lineage has this
+    /// ancestry.
+    pub(crate) fn continued_from(&self, tip: Branch) -> Self {
+        let inherited = self.branches.iter().map(|branch| {
+            if branch.last.index <= tip.last.index {
+                return *branch;
+            }
+            // The member has not caught up to where its own lineage began.
+            let committed = branch.committed.min(tip.whole());
+            Branch {
+                lineage: branch.lineage,
+                committed,
+                complete: false,
+                ..tip
+            }
+        });
+        Self {
+            root: self.root_of(tip.lineage),
+            generation: self.generation,
+            branches: [tip]
+                .into_iter()
+                .chain(inherited)
+                .take(limits::ANCESTORS)
+                .collect(),
+        }
+    }
+
+    /// Returns the branches of the nearest ancestor that two lineages have in common.
+    pub(crate) fn meet(&self, other: &Self) -> Option<(Branch, Branch)> {
+        let mut own = self.branches.iter();
+        own.find_map(|own| Some((*own, *other.branch_of(own.lineage)?)))
+    }
+
+    pub(crate) fn encode(&self, buf: &mut BytesMut) {
+        put_varint(buf, self.branches.len() as u64);
+        if self.branches.is_empty() {
+            return;
+        }
+        buf.extend_from_slice(&self.root.0);
+        put_varint(buf, self.generation);
+        for branch in &self.branches {
+            buf.extend_from_slice(&branch.lineage.0);
+            put_position(buf, branch.last);
+            put_varint(buf, branch.commands.0);
+            put_varint(buf, branch.committed.index.0);
+            put_varint(buf, branch.committed.commands.0);
+            put_bool(buf, branch.complete);
+        }
+    }
+
+    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, WireError> {
+        let count = reader.count("ancestors", limits::ANCESTORS, 38)?;
+        if count == 0 {
+            return Ok(Self::default());
+        }
+        let (root, generation) = (Lineage(reader.array()?), reader.varint()?);
+        let branches = (0..count).map(|_| {
+            Ok(Branch {
+                lineage: Lineage(reader.array()?),
+                last: reader.position()?,
+                commands: Index(reader.varint()?),
+                committed: Prefix {
+                    index: LogIndex(reader.varint()?),
+                    commands: Index(reader.varint()?),
+                },
+                complete: reader.bool()?,
+            })
+        });
+        let branches = branches.collect::<Result<_, WireError>>()?;
+        Ok(Self {
+            root,
+            generation,
+            branches,
+        })
+    }
+}

@@ -1,0 +1,232 @@
+//! When a group that has lost its majority continues by itself, and from whose log (ADR 12).
+//!
+//! Silence alone never lets a minority of the voters continue. How the new lineage begins is in
+//! `recovery`, and how the other members follow it is in `descent`.
+
+use {
+    crate::consensus::{
+        core::{Core, Role},
+        ids::{Member, PeerKey},
+        input::Outputs,
+        lineage::{leaderless::Stall, survey::Report},
+        membership::Standing,
+        mutants::mutant,
+        profile::Fate,
+    },
+    mosaik_primitives::time::Instant,
+};
+
+/// Why a member may continue without the missing voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Grounds {
+    /// It is the tie-breaker of two voters.
+    TieBreaker,
+    /// Every missing voter kept its state in memory and has provably ended.
+    Ended,
+    /// Every voter that is left runs from a copy of its data (ADR 8).
+    Copies,
+    /// Only readers are left, so this newcomer would otherwise found an empty group.
+    Readers,
+}
+
+/// A continuation takes no commands until the members that were in reach have joined it. Otherwise
+/// a short-lived writer could take its acknowledged writes with it.
+#[derive(Debug)]
+pub(crate) struct Gathering {
+    peers: Vec<PeerKey>,
+    /// When to stop waiting for them. The wait for `min_voters` has no limit.
+    pub(crate) until: Instant,
+}
+
+impl Core {
+    /// Returns whether the membership gives this node no vote and no prospect of one.
+    pub(crate) fn is_outsider(&self, peer: PeerKey) -> bool {
+        let mut members = self.log.membership().members();
+        members.all(|(member, standing)| member.peer != peer || standing == Standing::Observer)
+    }
+
+    pub(crate) fn writers_in_reach(&self) -> usize {
+        usize::from(!self.is_observer()) + self.fellows().filter(|report| report.votes()).count()
+    }
+
+    pub(crate) fn only_readers_are_left(&self) -> bool {
+        let may_be_gone = |voter: &Member| {
+            self.has_ended(voter)
+                || self.fate(voter).is_some()
+                    && !self.survey.running.contains(voter)
+                    && !self.links.contains(&voter.peer)
+                || mutant!("continue-without-disk")
+        };
+        self.log.membership().counted().all(may_be_gone)
+            && self.is_outsider(self.me().peer)
+            && self
+                .fellows()
+                .all(|report| self.is_outsider(report.member.peer))
+    }
+
+    pub(crate) fn grounds(&self) -> Option<Grounds> {
+        let (history, membership) = (&self.storing.hard().history, self.log.membership());
+        if membership.is_empty() {
+            return None;
+        }
+        if history.outvotes.is_some() {
+            return Some(Grounds::TieBreaker);
+        }
+        if membership
+            .counted()
+            .all(|voter| self.has_ended(voter) || self.is_present(voter))
+        {
+            return Some(Grounds::Ended);
+        }
+        // An explicit restore overrules voters that hold their state only in memory.
+        let is_overruled = |voter: &Member| history.restored_at != 0 && self.fate(voter).is_some();
+        if membership.voters().len() >= self.config.min_voters as usize
+            && membership.voters().iter().all(|voter| {
+                self.has_restarted(voter) || self.has_ended(voter) || is_overruled(voter)
+            })
+        {
+            return Some(Grounds::Copies);
+        }
+        self.only_readers_are_left().then_some(Grounds::Readers)
+    }
+
+    pub(crate) fn continue_if_allowed(&mut self, out: &mut Outputs) {
+        let recovering = self
+            .leaderless
+            .as_ref()
+            .is_some_and(|state| state.recovering);
+        if self.stopping.is_some() || !recovering && self.hears_of_a_leader() {
+            return;
+        }
+        let grounds = self
+            .grounds()
+            .filter(|_| self.is_cut_off() && !self.is_observer());
+        let is_new = self.log.membership().standing(&self.me()).is_none();
+        // A copy in progress passes through memberships that give no grounds.
+        let has_begun = self
+            .leaderless
+            .as_ref()
+            .is_some_and(|state| state.copying.is_some());
+        let needs_copy = is_new
+            || has_begun
+            || recovering
+            || grounds.is_some_and(|grounds| grounds != Grounds::TieBreaker);
+        let skips = mutant!("continue-from-own-log") && grounds.is_some();
+        if let Some(source) = self.better_copy().filter(|_| needs_copy && !skips) {
+            self.copy_from(source, out);
+        } else if self.log.last_index().is_zero() {
+            // The members with the state left before sending any of it. A durable member that a
+            // leader has contacted may be a voter without knowing it, so it keeps waiting.
+            let may_forget = recovering
+                || has_begun
+                || self.config.process.is_some()
+                || self.storing.hard().term.is_zero();
+            if may_forget
+                && !self.fellows().any(Report::has_state)
+                && self.leaderless_for() >= self.config.death_timeout()
+            {
+                self.forget_lineage(out);
+            }
+        } else if recovering {
+            self.continue_alone(false, out);
+        } else if let Some(grounds) = grounds.filter(|grounds| self.is_due(*grounds)) {
+            let peers = self
+                .in_reach()
+                .filter(|report| report.lineage.is_none() || report.lineage == self.lineage());
+            let peers = peers.map(|report| report.member.peer).collect();
+            self.continue_alone(
+                grounds == Grounds::TieBreaker || self.holds_final_log(),
+                out,
+            );
+            let until = self.now + self.config.election_timeout;
+            self.gathering = Some(Gathering { peers, until });
+        }
+    }
+
+    /// Returns whether the sole voter announced its exit with a log that equals this member's.
+    fn holds_final_log(&self) -> bool {
+        let last = self.log.last();
+        // Before the branch point, the membership is still that of the parent lineage.
+        let parent = self.storing.hard().history.ancestry.branches.first();
+        parent.is_none_or(|parent| parent.last.index < last.index)
+            && matches!(self.log.membership().voters(), [only] if self.fate(only) == Some(Fate::Ended(last)))
+    }
+
+    fn hears_of_a_leader(&self) -> bool {
+        let mut leaders = self.fellows().filter_map(|report| report.hello.leader);
+        leaders.any(|leader| leader.peer != self.me().peer && !self.has_ended(&leader))
+    }
+
+    fn is_due(&self, grounds: Grounds) -> bool {
+        if self.writers_in_reach() < self.config.min_voters as usize {
+            return false;
+        }
+        let waited = self.leaderless_for();
+        // A peer that is still connecting may hold a better copy, or may have continued already.
+        let heard_all = self.has_heard_everyone();
+        let looked_around = waited >= self.peer_wait();
+        match grounds {
+            Grounds::TieBreaker => {
+                let partner = self.storing.hard().history.outvotes;
+                waited >= self.config.death_timeout()
+                    || partner.is_some_and(|partner| self.has_ended(&partner))
+            }
+            Grounds::Ended => {
+                (looked_around || heard_all && self.fellows().next().is_some())
+                    && self.has_best_log()
+            }
+            Grounds::Copies | Grounds::Readers => {
+                let mut profiles = self.fellows().filter_map(|report| report.trusted());
+                looked_around && profiles.all(|profile| profile.cut_off) && self.has_best_log()
+            }
+        }
+    }
+
+    /// Returns whether this is the one writer, of those in reach, that begins the new lineage.
+    fn has_best_log(&self) -> bool {
+        let restored = self.storing.hard().history.restored_at != 0;
+        let own = (
+            restored,
+            self.log.last(),
+            Some(self.config.process.is_none()),
+            self.me().peer,
+        );
+        self.fellows()
+            .filter(|report| report.votes())
+            .all(|report| {
+                let profile = report.trusted();
+                let restored = profile.is_some_and(|profile| profile.restored);
+                let durable = profile.map(|profile| profile.process.is_none());
+                (restored, report.hello.last, durable, report.member.peer) < own
+            })
+    }
+
+    /// As the first leader of a continuation: opens it for commands once the others have joined.
+    pub(crate) fn gather(&mut self, out: &mut Outputs) {
+        let (Some(gathering), Role::Leader(leader)) = (&self.gathering, &self.role) else {
+            return;
+        };
+        let has_joined = |peer: &PeerKey| {
+            let mut members = leader.peers.iter();
+            !self.links.contains(peer)
+                || members.any(|(member, progress)| {
+                    member.peer == *peer && progress.matched >= leader.term_start
+                })
+        };
+        let is_late = self.now >= gathering.until;
+        let voters = self.log.membership().voters().len();
+        let writers_needed = (self.config.min_voters as usize).saturating_sub(voters);
+        if writers_needed == 0 && (is_late || gathering.peers.iter().all(has_joined)) {
+            self.gathering = None;
+        } else if is_late && self.log.membership().learners().len() < writers_needed {
+            self.set_stall(
+                Some(Stall {
+                    voters,
+                    writers_needed,
+                    ..Stall::default()
+                }),
+                out,
+            );
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Lineages with a common past: following a continuation, and giving way to a restore.
+//!
+//! Two lineages that have each committed commands of their own are left to `merge`.
+
+use {
+    crate::consensus::{
+        ancestry::{Ancestry, Branch, Prefix},
+        core::{Core, Role},
+        ids::{Index, Lineage, Member},
+        input::{Event, Output, Outputs},
+        lineage::{formation::Fresh, survey::Report},
+        message::{Body, Hello},
+        mutants::mutant,
+    },
+    core::cmp::Ordering,
+};
+
+/// How another lineage is related to this member's.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Kinship {
+    /// The other's generation compared with this one's. Unrelated lineages count as equal.
+    pub(crate) generation: Ordering,
+    /// Whether the other lineage continues this one.
+    pub(crate) descends: bool,
+    /// Whether the other lineage continues this one with all of its committed entries.
+    complete: bool,
+    /// The part of this member's log that the other lineage certainly holds.
+    pub(crate) shared: Prefix,
+    /// The commands that both have inherited. Their leaders compute the same number.
+    pub(crate) inherited: Index,
+}
+
+impl Core {
+    /// Returns this member's log as a branch of its lineage.
+    pub(crate) fn tip(&self) -> Branch {
+        Branch {
+            lineage: self.lineage(),
+            last: self.log.last(),
+            commands: self.log.end().commands,
+            committed: Prefix {
+                index: self.commit,
+                commands: self.committed_commands(),
+            },
+            complete: false,
+        }
+    }
+
+    pub(crate) fn kinship(&self, lineage: Lineage, hello: &Hello) -> Kinship {
+        let mut kinship = Kinship {
+            generation: Ordering::Equal,
+            descends: false,
+            complete: false,
+            shared: Prefix::default(),
+            inherited: Index::ZERO,
+        };
+        let Some(profile) = hello.profile.as_ref().filter(|profile| profile.trusted) else {
+            return kinship;
+        };
+        let (ours, theirs) = (&self.storing.hard().history.ancestry, &profile.ancestry);
+        if ours.root_of(self.lineage()) == theirs.root_of(lineage) && !mutant!("generations-merge")
+        {
+            kinship.generation = theirs.generation.cmp(&ours.generation);
+        }
+        let tip = self.tip();
+        if let Some(branch) = theirs.branch_of(tip.lineage) {
+            let holds_it = self.log.term(branch.last.index) == Some(branch.last.term);
+            kinship.shared = if holds_it {
+                branch.whole()
+            } else {
+                tip.common(branch)
+            };
+            kinship.inherited = branch.committed.commands;
+            kinship.descends = true;
+            kinship.complete = branch.complete;
+        } else if let Some(branch) = ours.branch_of(lineage) {
+            // The ancestor may still replace the entries that it has not committed.
+            let committed = Prefix {
+                index: profile.commit,
+                commands: hello.committed,
+            };
+            let other = Branch {
+                lineage,
+                last: hello.last,
+                commands: profile.commands,
+                committed,
+                complete: false,
+            };
+            kinship.shared = branch.common(&other).min(committed);
+            kinship.inherited = branch.committed.commands;
+        } else if let Some((own, other)) = ours.meet(theirs) {
+            kinship.shared = own.common(&other);
+            kinship.inherited = own.committed.min(other.committed).commands;
+        }
+        kinship.shared = kinship.shared.min(tip.whole());
+        kinship
+    }
+
+    /// Without a leader: moves to a lineage that continues or supersedes this one. Returns whether
+    /// there is one, in which case this member must not continue by itself.
+    pub(crate) fn follow_successor(&mut self, out: &mut Outputs) -> bool {
+        // Voters that still have a quorum elect a leader, and the two leaders then merge.
+        if self.is_voter() && !self.is_cut_off() {
+            return false;
+        }
+        let others = self.in_reach().filter(|report| {
+            report.lineage != self.lineage() && report.has_state() && !report.hello.sealed
+        });
+        let successors = others
+            .map(|report| (report, self.kinship(report.lineage, &report.hello)))
+            .filter(|(report, kinship)| {
+                kinship.generation.is_gt() || self.can_follow(&report.hello, kinship)
+            });
+        let best = successors.max_by_key(|(report, kinship)| {
+            (
+                kinship.generation,
+                report.hello.leader.is_some(),
+                report.hello.last,
+            )
+        });
+        let Some((report, kinship)) = best.map(|(report, kinship)| (report.clone(), kinship))
+        else {
+            return false;
+        };
+        if !self.can_follow(&report.hello, &kinship) {
+            self.yield_to_restore(&report, kinship.shared, out);
+        } else if let Some(profile) = report.hello.profile {
+            self.follow_descendant(
+                (report.lineage, profile.ancestry),
+                report.member,
+                kinship.shared,
+                out,
+            );
+        }
+        true
+    }
+
+    /// Returns whether this member can move to a descendant with its state, and lose nothing by it.
+    pub(crate) fn can_follow(&self, hello: &Hello, kinship: &Kinship) -> bool {
+        let is_led = hello
+            .leader
+            .is_some_and(|leader| leader.peer != self.me().peer);
+        // Truncate commands only if a leader can resend the committed ones.
+        let has_no_more = self.log.end().commands <= kinship.shared.commands
+            || kinship.complete && is_led
+            || mutant!("descendant-always-wins");
+        // A restored member yields only to a lineage that has a leader.
+        let is_restored = self.storing.hard().history.restored_at != 0;
+        kinship.descends
+            && has_no_more
+            && self.commit <= kinship.shared.index
+            && self.installing.is_none()
+            && (is_led || !is_restored)
+    }
+
+    fn follow_descendant(
+        &mut self,
+        (into, ancestry): (Lineage, Ancestry),
+        contact: Member,
+        shared: Prefix,
+        out: &mut Outputs,
+    ) {
+        let from = self.lineage();
+        let mut unbroken = ancestry
+            .branches
+            .iter()
+            .take_while(|branch| branch.complete);
+        let complete = unbroken.any(|branch| branch.lineage == from);
+        // The log still names the old voters. As a new member, this one cannot form their quorum.
+        let hard = self.storing.change();
+        hard.member.incarnation += 1;
+        hard.vote = None;
+        hard.continued = None;
+        hard.history.outvotes = None;
+        self.storing.drop_held();
+        if self.log.last_index() > shared.index {
+            self.truncate(shared.index.next(), out);
+            // A crash must not leave the old tail under the new lineage.
+            self.storing.flush(out);
+        }
+        let term = self.log.last().term;
+        let hard = self.storing.change();
+        hard.lineage = into;
+        hard.term = term;
+        hard.history.ancestry = ancestry;
+        self.foreign.clear();
+        self.later.clear();
+        self.fetches.give_up(|_| true);
+        self.reads.change_lineage();
+        self.proposals.change_lineage(out);
+        out.push(Output::Event(Event::Followed {
+            from,
+            into,
+            complete,
+        }));
+        self.enter_lineage(out);
+        self.greet_everyone(out);
+        let (member, preference) = (self.me(), self.config.preference);
+        self.send(contact, Body::Join { member, preference }, out);
+    }
+
+    /// Drops the commands that a restore has rolled back, and joins the restored lineage.
+    fn yield_to_restore(&mut self, report: &Report, shared: Prefix, out: &mut Outputs) {
+        if !self.is_observer() {
+            // Wait: the other voters may be restarting, and the restore may have been meant for a
+            // single member.
+            if self.leaderless_for() < self.config.death_timeout() {
+                return;
+            }
+            if let Some(state) = &mut self.leaderless
+                && self.config.process.is_none()
+                && state.set_aside != Some(true)
+            {
+                if state.set_aside.replace(false).is_none() {
+                    out.push(Output::SetAside);
+                }
+                return;
+            }
+        }
+        let dropped = self.log.end().commands.distance(shared.commands);
+        self.start_over_in(report.lineage, Some(report.member), (0, dropped), out);
+    }
+
+    pub(crate) fn on_set_aside(&mut self) {
+        if let Some(done) = self
+            .leaderless
+            .as_mut()
+            .and_then(|state| state.set_aside.as_mut())
+        {
+            *done = true;
+        }
+    }
+
+    /// Forgets this lineage and joins another as a new member.
+    pub(crate) fn start_over_in(
+        &mut self,
+        into: Lineage,
+        contact: Option<Member>,
+        (resubmitted, dropped): (u64, u64),
+        out: &mut Outputs,
+    ) {
+        let (from, commands) = (self.lineage(), self.committed_commands());
+        if self.config.merge_fails_proposals {
+            self.proposals
+                .expire(mosaik_primitives::time::Instant::FAR_FUTURE, out);
+        }
+        self.leave_lineage(out);
+        out.push(Output::Event(Event::Merged {
+            from,
+            into,
+            commands,
+            resubmitted,
+            dropped,
+        }));
+        self.role = Role::Fresh(Box::new(match contact {
+            Some(contact) => Fresh::joining(self.now, into, contact),
+            None => Fresh::new(self.now),
+        }));
+    }
+}

@@ -1,0 +1,587 @@
+//! How fresh members, which have no lineage yet, join or bootstrap one.
+//!
+//! A fresh member joins any lineage that it meets. If fresh members meet only each other, the
+//! lowest of those that hear each other proposes a genesis naming them all, after a delay. It
+//! becomes leader once a majority of the named voters, and at least `min_voters`, have accepted.
+//! Accepting a genesis is a persisted vote in term 1 and makes the member part of that lineage.
+
+use {
+    crate::consensus::{
+        config::limits,
+        core::{Core, Role, violation},
+        election::{Candidate, Following, Standing},
+        entry::{Entry, EntryBody, Genesis},
+        ids::{Lineage, LogIndex, Member, PeerKey, Term},
+        input::{Event, Output, Outputs},
+        membership::{Membership, Preference},
+        message::{Body, Hello},
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_primitives::time::Instant,
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+/// Another fresh member, as described by its latest hello.
+#[derive(Debug)]
+struct Other {
+    member: Member,
+    preference: Preference,
+    started: Instant,
+    sees: BTreeSet<Member>,
+    heard: Instant,
+}
+
+#[derive(Debug)]
+pub(crate) struct Fresh {
+    others: BTreeMap<PeerKey, Other>,
+    hello_at: Instant,
+    /// Since when all discovered peers have heard each other.
+    settled: Option<Instant>,
+    /// The lineage being joined, and the member to send the request to.
+    joining: Option<(Lineage, Member)>,
+    joining_since: Instant,
+    join_at: Instant,
+    bootstrap_at: Instant,
+    /// When this member started, or left its previous lineage.
+    pub(crate) since: Instant,
+    /// Whether an operator has allowed a bootstrap although peers hold state that cannot be copied.
+    pub(crate) recovering: bool,
+}
+
+impl Fresh {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            others: BTreeMap::new(),
+            hello_at: now,
+            settled: None,
+            joining: None,
+            joining_since: now,
+            join_at: now,
+            bootstrap_at: now,
+            recovering: false,
+            since: now,
+        }
+    }
+
+    /// Creates the state of a fresh member that joins `lineage` through `contact`.
+    pub(crate) fn joining(now: Instant, lineage: Lineage, contact: Member) -> Self {
+        Self {
+            joining: Some((lineage, contact)),
+            ..Self::new(now)
+        }
+    }
+
+    /// Schedules the next hello and join request for `now`.
+    pub(crate) fn say_hello_at(&mut self, now: Instant) {
+        self.hello_at = now;
+        self.join_at = now;
+    }
+
+    pub(crate) fn sees(&self) -> Vec<Member> {
+        self.others.values().map(|other| other.member).collect()
+    }
+
+    pub(crate) fn deadline(&self, core: &Core) -> Instant {
+        let founding = if core.is_observer() || self.bootstrap_at <= core.now {
+            self.hello_at
+        } else {
+            self.bootstrap_at
+        };
+        let joining = if self.joining.is_some() {
+            self.join_at
+        } else {
+            self.hello_at
+        };
+        self.hello_at.min(founding).min(joining)
+    }
+
+    /// Returns a set of members, including `me`, that all hear each other. Two observers need not
+    /// hear each other.
+    fn circle(&self, me: Member) -> BTreeSet<Member> {
+        let hears = |one: &Member, other: &Member| {
+            let one = self.others.get(&one.peer);
+            one.is_some_and(|one| one.sees.contains(other))
+        };
+        let observes = |member: &Member| {
+            let other = self.others.get(&member.peer);
+            other.is_some_and(|other| other.preference == Preference::Observer)
+        };
+        let mut circle = BTreeSet::from([me]);
+        for new in self.others.values().map(|other| other.member) {
+            let belongs = circle.iter().all(|member| {
+                let is_heard = *member == me || hears(member, &new);
+                *member == new
+                    || is_heard && hears(&new, member)
+                    || observes(member) && observes(&new)
+            });
+            if belongs {
+                circle.insert(new);
+            }
+        }
+        circle
+    }
+}
+
+impl Core {
+    fn hello_interval(&self) -> Duration {
+        self.config
+            .heartbeat_interval
+            .min(self.config.settle_delay * 2)
+    }
+
+    pub(crate) fn on_link_up(&mut self, peer: PeerKey, out: &mut Outputs) {
+        if peer == self.config.peer || self.links.len() >= limits::MEMBERS * 2 {
+            return;
+        }
+        self.links.insert(peer);
+        self.wake();
+        let members = self.log.membership().members();
+        let known = members
+            .map(|(member, _)| member)
+            .find(|member| member.peer == peer)
+            .copied();
+        // Greet known members too, because they may have a new incarnation.
+        self.say_hello(known.unwrap_or(Member::new(peer, 0)), true, out);
+        if let Role::Leader(leader) = &mut self.role {
+            leader.heartbeat_at = leader.heartbeat_at.min(self.now);
+        }
+    }
+
+    pub(crate) fn on_link_down(&mut self, peer: PeerKey) {
+        self.links.remove(&peer);
+        self.survey.reports.remove(&peer);
+        self.foreign.remove(&peer);
+        self.wake();
+        if let Role::Fresh(fresh) = &mut self.role {
+            fresh.others.remove(&peer);
+            fresh.joining.take_if(|(_, contact)| contact.peer == peer);
+        }
+        // Losing the link to the leader triggers an early pre-vote.
+        if self
+            .following
+            .leader
+            .is_some_and(|leader| leader.peer == peer)
+            && matches!(self.role, Role::Follower)
+            && self.is_voter()
+        {
+            if self.following.quiet {
+                self.following.heard = self.now;
+                self.reset_election_timer();
+            }
+            self.suspect_leader();
+        }
+        if self
+            .following
+            .leader
+            .is_some_and(|leader| leader.peer == peer)
+        {
+            self.following.quiet = false;
+        }
+    }
+
+    pub(crate) fn fresh_tick(&mut self, out: &mut Outputs) {
+        self.wait_beside_state(out);
+        let interval = self.hello_interval();
+        let (now, me) = (self.now, self.me());
+        let Role::Fresh(fresh) = &mut self.role else {
+            return;
+        };
+        fresh
+            .others
+            .retain(|_, other| now.since(other.heard) < interval * 4);
+        if now >= fresh.hello_at {
+            fresh.hello_at = now + interval;
+            let known: BTreeMap<_, _> = fresh
+                .others
+                .iter()
+                .map(|(peer, other)| (*peer, other.member))
+                .collect();
+            for peer in self.links.clone() {
+                let to = known.get(&peer).copied().unwrap_or(Member::new(peer, 0));
+                self.say_hello(to, !known.contains_key(&peer), out);
+            }
+        }
+        let Role::Fresh(fresh) = &mut self.role else {
+            return;
+        };
+        // Drop a stale join attempt. If the lineage is alive, its next hello starts another.
+        let death_timeout = self.config.death_timeout();
+        fresh
+            .joining
+            .take_if(|_| now.since(fresh.joining_since) > death_timeout);
+        if let Some((lineage, contact)) = fresh.joining {
+            if now >= fresh.join_at {
+                fresh.join_at = now + self.config.heartbeat_interval;
+                self.ask_to_join(lineage, contact, out);
+            }
+            return;
+        }
+        if !self.is_observer() && !self.must_not_bootstrap() {
+            self.bootstrap_if_due(me, out);
+        }
+    }
+
+    /// A node that has just been admitted needs time to hear of the group before it may found one.
+    pub(crate) fn on_refused(&mut self, refused: bool) {
+        if let Role::Fresh(fresh) = &mut self.role
+            && self.refused
+        {
+            fresh.since = self.now;
+        }
+        self.refused = refused;
+    }
+
+    /// Sends a join request that carries the target lineage instead of this member's own.
+    fn ask_to_join(&mut self, lineage: Lineage, contact: Member, out: &mut Outputs) {
+        let member = self.me();
+        let body = Body::Join {
+            member,
+            preference: self.config.preference,
+        };
+        self.storing.send_to_lineage(lineage, contact, body, out);
+    }
+
+    fn bootstrap_if_due(&mut self, me: Member, out: &mut Outputs) {
+        let delay = self.peer_wait();
+        let now = self.now;
+        let Role::Fresh(fresh) = &mut self.role else {
+            return;
+        };
+        let circle = fresh.circle(me);
+        let earliest = fresh
+            .others
+            .values()
+            .filter(|other| circle.contains(&other.member))
+            .map(|other| other.started)
+            .fold(self.started, Instant::min);
+        fresh.bootstrap_at = earliest.max(fresh.since) + delay;
+        let all_here = !self.discovered.is_empty()
+            && self.discovered.iter().all(|peer| {
+                *peer == me.peer
+                    || fresh
+                        .others
+                        .get(peer)
+                        .is_some_and(|other| circle.contains(&other.member))
+            });
+        if all_here {
+            let settled = *fresh.settled.get_or_insert(now) + self.config.settle_delay;
+            fresh.bootstrap_at = fresh.bootstrap_at.min(settled);
+        } else {
+            fresh.settled = None;
+        }
+        let eligible = |member: &Member| {
+            *member == me
+                || fresh
+                    .others
+                    .get(&member.peer)
+                    .is_some_and(|other| other.preference != Preference::Observer)
+        };
+        let (able, observers): (Vec<_>, Vec<_>) = circle.iter().copied().partition(eligible);
+        let lowest = able.first() == Some(&me);
+        // Wait until the previous lineage is erased, so that the store never mixes two lineages.
+        let leaving = self.storing.is_busy();
+        if now < fresh.bootstrap_at
+            || leaving
+            || !lowest
+            || able.len() < self.config.min_voters as usize
+        {
+            return;
+        }
+        let voters = able
+            .iter()
+            .copied()
+            .take(self.config.max_voters as usize)
+            .collect();
+        let learners = able
+            .into_iter()
+            .skip(self.config.max_voters as usize)
+            .collect();
+        if let Ok(membership) = Membership::new(voters, learners, observers) {
+            self.bootstrap(membership, out);
+        }
+    }
+
+    fn bootstrap(&mut self, membership: Membership, out: &mut Outputs) {
+        let founder = self.me();
+        let nonce = self.rng.next();
+        let genesis = Genesis {
+            group: self.config.group,
+            founder,
+            nonce,
+            membership,
+        };
+        let body = EntryBody::Genesis(genesis.clone()).encode();
+        self.take_genesis(&genesis, body.clone(), out);
+        let votes = BTreeSet::new();
+        let retry_at = self.now + self.retry_interval();
+        let standing = Standing::Founding(body.clone());
+        self.role = Role::Candidate(Candidate {
+            standing,
+            votes,
+            retry_at,
+        });
+        let voters = genesis.membership.voters().to_vec();
+        for voter in voters.into_iter().filter(|voter| *voter != founder) {
+            self.send(voter, Body::Genesis(body.clone()), out);
+        }
+        self.tally(out);
+    }
+
+    /// Enters the lineage of `genesis` by voting for its founder in term 1.
+    fn take_genesis(&mut self, genesis: &Genesis, body: Bytes, out: &mut Outputs) {
+        let hard = self.storing.change();
+        hard.lineage = genesis.lineage();
+        hard.term = Term(1);
+        hard.vote = Some(genesis.founder);
+        let entry = Entry {
+            index: LogIndex(1),
+            term: Term(1),
+            body,
+        };
+        self.log
+            .append(entry.clone(), &EntryBody::Genesis(genesis.clone()));
+        self.storing.append(entry);
+        self.enter_lineage(out);
+    }
+
+    pub(crate) fn enter_lineage(&mut self, out: &mut Outputs) {
+        self.leaderless = None;
+        self.gathering = None;
+        self.rival = None;
+        self.learn_ancestry();
+        self.role = Role::Follower;
+        self.following = Following {
+            heard: self.now,
+            ..Default::default()
+        };
+        self.reset_election_timer();
+        out.push(Output::Event(Event::Lineage(self.lineage())));
+        if !self.log.membership().is_empty() {
+            self.announce_membership(out);
+        }
+    }
+
+    /// Enters a lineage with an empty log, to be filled by its leader or from a copy.
+    pub(crate) fn adopt_lineage(&mut self, lineage: Lineage, out: &mut Outputs) {
+        let hard = self.storing.change();
+        hard.lineage = lineage;
+        hard.term = Term::ZERO;
+        hard.vote = None;
+        self.enter_lineage(out);
+    }
+
+    pub(crate) fn on_genesis(
+        &mut self,
+        from: Member,
+        lineage: Lineage,
+        entry: Bytes,
+        out: &mut Outputs,
+    ) {
+        let Ok(EntryBody::Genesis(genesis)) = EntryBody::decode(entry.clone()) else {
+            violation(from.peer, "sent a genesis that cannot be read", out);
+            return;
+        };
+        if genesis.group != self.config.group
+            || genesis.lineage() != lineage
+            || !genesis.membership.is_voter(&self.me())
+            || genesis.membership.voters().len() < self.config.min_voters as usize
+        {
+            return;
+        }
+        let joining = matches!(&self.role, Role::Fresh(fresh) if fresh.joining.is_some());
+        if self.lineage().is_none() && !joining && !self.must_not_bootstrap() && !self.is_observer()
+        {
+            self.take_genesis(&genesis, entry, out);
+        }
+        let hard = self.storing.hard();
+        let granted =
+            hard.lineage == lineage && hard.term == Term(1) && hard.vote == Some(genesis.founder);
+        if granted && genesis.founder == from {
+            self.send(from, Body::GenesisAnswer { granted }, out);
+        } else if hard.lineage != lineage {
+            // Tell the sender which lineage this member is in instead.
+            self.say_hello(from, false, out);
+        }
+    }
+
+    pub(crate) fn on_genesis_answer(&mut self, from: Member, granted: bool, out: &mut Outputs) {
+        if let Role::Candidate(candidate) = &mut self.role
+            && matches!(candidate.standing, Standing::Founding(_))
+            && granted
+        {
+            candidate.votes.insert(from);
+            self.tally(out);
+        }
+    }
+
+    pub(crate) fn on_hello(
+        &mut self,
+        from: Member,
+        lineage: Lineage,
+        hello: &Hello,
+        out: &mut Outputs,
+    ) {
+        if hello.group != self.config.group {
+            violation(from.peer, "sent a hello for another group", out);
+            return;
+        }
+        let answer = hello.answer;
+        self.note_hello(from, lineage, hello);
+        self.compare_incarnations(from, lineage, out);
+        if matches!(self.role, Role::Fresh(_)) {
+            self.on_hello_while_fresh(from, lineage, hello, out);
+        } else if lineage.is_none() {
+            // A restarted member asks to join by itself. But if only the genesis exists, the
+            // incarnation named there will never accept it.
+            self.note_replaced(from, out);
+        } else if lineage != self.lineage() {
+            if self.following.leader == Some(from) && self.kinship(lineage, hello).descends {
+                // The leader itself has continued the group in another lineage.
+                self.become_follower(self.storing.hard().term, None, out);
+            }
+            if let Some(state) = &mut self.leaderless {
+                state.look_at = self.now;
+            }
+            self.on_foreign(from, lineage, hello, out);
+        } else {
+            self.on_hello_of_own(from, hello, out);
+        }
+        if answer {
+            self.say_hello(from, false, out);
+        }
+    }
+
+    fn on_hello_while_fresh(
+        &mut self,
+        from: Member,
+        lineage: Lineage,
+        hello: &Hello,
+        out: &mut Outputs,
+    ) {
+        let now = self.now;
+        let Role::Fresh(fresh) = &mut self.role else {
+            return;
+        };
+        if !lineage.is_none() {
+            fresh.others.remove(&from.peer);
+            let stale = fresh.joining.is_some_and(|(joining, contact)| {
+                joining != lineage
+                    && (contact.peer == from.peer
+                        || now.since(fresh.joining_since) > self.config.election_timeout)
+            });
+            if stale {
+                // The contact has changed lineage, or the join has timed out.
+                fresh.joining = None;
+            }
+            self.on_hello_of_lineage(from, lineage, hello, out);
+            return;
+        }
+        if fresh.others.len() >= limits::FRESH_MEMBERS && !fresh.others.contains_key(&from.peer) {
+            return;
+        }
+        let age = Duration::from_millis(hello.age_ms);
+        let started = Instant::from_nanos(now.as_nanos().saturating_sub(age.as_nanos() as u64));
+        let sees: BTreeSet<Member> = hello.sees.iter().copied().collect();
+        let me = self.storing.hard().member;
+        let unseen = !sees.contains(&me);
+        let preference = hello.preference;
+        let other = Other {
+            member: from,
+            preference,
+            started,
+            sees,
+            heard: now,
+        };
+        let known = fresh.others.insert(from.peer, other);
+        let is_new = known.is_none_or(|old| old.member != from);
+        if is_new {
+            // Announce the newly heard member to all peers right away.
+            fresh.hello_at = now;
+        } else if unseen && !hello.answer {
+            self.say_hello(from, false, out);
+        }
+    }
+
+    /// Asks to join the sender's lineage, if it has a leader and is not sealed.
+    fn on_hello_of_lineage(
+        &mut self,
+        from: Member,
+        lineage: Lineage,
+        hello: &Hello,
+        out: &mut Outputs,
+    ) {
+        let now = self.now;
+        let Role::Fresh(fresh) = &mut self.role else {
+            return;
+        };
+        let contact = hello
+            .leader
+            .filter(|l| self.links.contains(&l.peer))
+            .unwrap_or(from);
+        let better = match fresh.joining {
+            None => true,
+            Some((joining, old)) => joining == lineage && old != contact,
+        };
+        if hello.formed && hello.leader.is_some() && !hello.sealed && better {
+            if fresh.joining.is_none() {
+                fresh.joining_since = now;
+            }
+            fresh.joining = Some((lineage, contact));
+            fresh.join_at = now + self.config.heartbeat_interval;
+            self.ask_to_join(lineage, contact, out);
+        }
+    }
+
+    /// Handles a hello from the same lineage. If the sender has a leader and this member has none,
+    /// it may have been removed without knowing, so it asks to join. Joining is idempotent.
+    fn on_hello_of_own(&mut self, from: Member, hello: &Hello, out: &mut Outputs) {
+        let unsealed = self
+            .seal_in_log()
+            .is_none_or(|(index, _)| index > self.commit);
+        if matches!(self.role, Role::Retired(_)) && unsealed && hello.leader == Some(from) {
+            // This member retired for lack of a leader, and has now found one.
+            let term = self.storing.hard().term;
+            self.become_follower(term, None, out);
+        }
+        let leads = [self.following.leader, hello.leader].contains(&Some(from));
+        if self.following.quiet && leads {
+            // Leaders greet non-members, so this member may have been removed and would then stay
+            // quiescent forever. If it is still a member, heartbeats will follow.
+            self.following.quiet = false;
+            self.following.heard = self.now;
+            self.reset_election_timer();
+        }
+        let lost = self.following.leader.is_none()
+            && matches!(self.role, Role::Follower | Role::Candidate(_));
+        let Some(leader) = hello.leader.filter(|_| lost && self.now >= self.ask_at) else {
+            return;
+        };
+        self.ask_at = self.now + self.retry_interval();
+        let contact = if self.links.contains(&leader.peer) {
+            leader
+        } else {
+            from
+        };
+        let (member, preference) = (self.me(), self.config.preference);
+        self.send(contact, Body::Join { member, preference }, out);
+    }
+
+    /// Looks for a leader in any lineage. While nothing is committed, also resends the genesis,
+    /// which an interrupted founder may not have delivered to every voter.
+    pub(crate) fn seek(&mut self, out: &mut Outputs) {
+        let genesis = self.log.entry(LogIndex(1)).map(|entry| entry.body);
+        if let Some(genesis) = genesis.filter(|_| self.commit.is_zero() && self.is_voter()) {
+            let me = self.me();
+            let voters = self.log.membership().voters().to_vec();
+            let others = voters.into_iter().filter(|voter| *voter != me);
+            for voter in others
+                .filter(|voter| self.links.contains(&voter.peer))
+                .collect::<Vec<_>>()
+            {
+                self.send(voter, Body::Genesis(genesis.clone()), out);
+            }
+        }
+        self.greet_everyone(out);
+    }
+}

@@ -1,0 +1,15 @@
+//! The life cycle of a lineage: bootstrapping, continuing after a lost majority, and merging.
+
+mod abandon;
+pub mod ancestry;
+pub(super) mod continuation;
+mod copying;
+mod descent;
+pub(super) mod formation;
+pub(super) mod leaderless;
+pub(super) mod merge;
+mod newcomer;
+mod recovery;
+pub(super) mod resubmit;
+pub(super) mod rival;
+pub(super) mod survey;

@@ -1,0 +1,99 @@
+//! Keeps a fresh member from bootstrapping an empty group while a peer holds the group's state.
+
+use crate::consensus::{
+    core::{Core, Role},
+    ids::Lineage,
+    input::Outputs,
+    lineage::{leaderless::Stall, survey::Report},
+    mutants::mutant,
+};
+
+impl Core {
+    /// Returns the linked peers whose state prevents a bootstrap.
+    fn holders(&self) -> impl Iterator<Item = &Report> {
+        let reports = self.survey.reports.values().map(|report| &**report);
+        reports.filter(|report| report.has_state() && !is_orphan(report))
+    }
+
+    /// Excludes process pauses from the bootstrap delay. A fresh member ticks at least once per
+    /// heartbeat interval, so a much longer gap is a pause.
+    pub(crate) fn discount_pause(&mut self, now: mosaik_primitives::time::Instant) {
+        if let Role::Fresh(fresh) = &mut self.role
+            && let gap = now.since(self.now)
+            && gap > self.config.heartbeat_interval * 2
+        {
+            fresh.since += gap.saturating_sub(self.config.heartbeat_interval);
+        }
+    }
+
+    pub(crate) fn must_not_bootstrap(&self) -> bool {
+        let is_told_to = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
+        self.refused
+            || !is_told_to && self.holders().next().is_some() && !mutant!("found-beside-state")
+    }
+
+    /// Returns the lineage to copy, if no reachable lineage has a leader and the best one has lost
+    /// its majority.
+    pub(crate) fn lineage_to_copy(&self) -> Option<Lineage> {
+        if self.holders().any(|report| report.hello.leader.is_some())
+            || mutant!("found-beside-state")
+        {
+            return None;
+        }
+        let open = self
+            .in_reach()
+            .filter(|report| report.has_state() && !report.hello.sealed);
+        let sources = open.filter_map(|report| Some((report, report.trusted()?)));
+        let (report, profile) = sources.max_by_key(|(report, profile)| {
+            (
+                profile.ancestry.generation,
+                profile.commands,
+                report.hello.last,
+            )
+        })?;
+        profile.cut_off.then_some(report.lineage)
+    }
+
+    /// Enters a leaderless lineage to copy it, or reports a stall if no leader can admit this
+    /// member.
+    pub(crate) fn wait_beside_state(&mut self, out: &mut Outputs) {
+        let Role::Fresh(fresh) = &self.role else {
+            return;
+        };
+        let waited = self.now.since(fresh.since);
+        if let Some(lineage) = self.lineage_to_copy()
+            && waited >= self.config.settle_delay
+            && (self.has_heard_everyone() || waited >= self.config.bootstrap_delay)
+            && !self.storing.is_busy()
+        {
+            return self.adopt_lineage(lineage, out);
+        }
+        let is_led = self.holders().any(|report| report.hello.leader.is_some());
+        let voters = self
+            .holders()
+            .map(|report| report.hello.voters as usize)
+            .max();
+        match voters {
+            Some(voters) if !is_led && waited >= self.config.stall_timeout() * 2 => {
+                self.set_stall(
+                    Some(Stall {
+                        voters,
+                        ..Stall::default()
+                    }),
+                    out,
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether the peer is read-only and has lost its voters, which were all in memory. Its
+/// copy of the state can no longer be trusted.
+fn is_orphan(report: &Report) -> bool {
+    report.hello.profile.as_ref().is_some_and(|profile| {
+        !profile.trusted
+            && profile.cut_off
+            && profile.volatile.len() >= report.hello.voters as usize
+    })
+}

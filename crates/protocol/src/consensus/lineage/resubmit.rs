@@ -1,0 +1,363 @@
+//! Resubmits a lineage's commands to the winner of a merge.
+//!
+//! Each batch is sent after the winner has committed the previous one, and commands keep their
+//! operation ids. Members query a batch before sending it, so usually only the first one transfers
+//! it. The old log is kept until the end, so a crash loses nothing.
+
+use {
+    crate::consensus::{
+        ancestry::Prefix,
+        client::proposals::command_bytes,
+        config::limits,
+        core::{Core, Role},
+        entry::{Commands, Entry, EntryBody},
+        ids::{Index, Lineage, LogIndex, Member, OpRun, Origin},
+        input::Outputs,
+        message::{Body, Resubmit},
+        mutants::mutant,
+        replication::fetches::Purpose,
+    },
+    bytes::Bytes,
+    core::time::Duration,
+    mosaik_primitives::time::Instant,
+};
+
+/// The target and progress of a resubmission.
+#[derive(Debug)]
+pub(crate) struct Retired {
+    pub(crate) winner: Lineage,
+    pub(crate) contact: Option<Member>,
+    /// When the winner was last heard.
+    pub(crate) heard: Instant,
+    /// How long a sealed lineage waits for a winner before continuing alone.
+    pub(crate) grace: Duration,
+    /// The last entry to resubmit.
+    pub(crate) upto: LogIndex,
+    /// The last command to resubmit.
+    pub(crate) limit: Index,
+
+    /// The current batch. The next one is read once the winner has committed it.
+    pub(crate) batch: Option<Resubmit>,
+    /// The next entry to read.
+    pub(crate) next: LogIndex,
+    /// The index of the next command to read.
+    pub(crate) next_command: Index,
+    pub(crate) resubmitted: u64,
+    /// The last command counted in `resubmitted`.
+    pub(crate) counted: Index,
+    pub(crate) dropped: u64,
+    pub(crate) retry_at: Instant,
+}
+
+impl Retired {
+    pub(crate) fn deadline(&self) -> Instant {
+        self.retry_at
+    }
+
+    /// Restarts the resubmission after the given prefix.
+    pub(crate) fn start_over(&mut self, after: Prefix, lacking: Option<Resubmit>) {
+        self.next = after.index.next();
+        self.next_command = after.commands.next();
+        self.batch = lacking;
+    }
+
+    /// Returns whether this member waits for others to resubmit commands that it has compacted.
+    pub(crate) fn lacks_commands(&self) -> bool {
+        self.batch
+            .as_ref()
+            .is_some_and(|batch| batch.commands.is_empty())
+    }
+}
+
+/// Soft limit on the command bytes in one batch.
+const BATCH_BYTES: usize = 1 << 20;
+/// Soft limit on the runs of operation ids in one batch; the last entry may exceed it.
+const BATCH_RUNS: usize = 256;
+
+impl Resubmit {
+    /// Returns whether `commands` fit into this batch, which holds `bytes` so far. An empty batch
+    /// accepts any entry.
+    fn takes(&self, commands: &Commands, bytes: usize) -> bool {
+        let fits = bytes <= BATCH_BYTES
+            && self.runs.len() <= BATCH_RUNS
+            && self.runs.len() + commands.runs.len() <= limits::ENTRY_RUNS
+            && self.commands.len() + commands.count as usize <= limits::ENTRY_COMMANDS;
+        self.commands.is_empty() || fits
+    }
+}
+
+fn add_to_runs(runs: &mut Vec<OpRun>, origin: Origin, seq: u64) {
+    match runs.last_mut() {
+        Some(run) if run.origin == origin && run.first + u64::from(run.count) == seq => {
+            run.count += 1;
+        }
+        _ => runs.push(OpRun {
+            origin,
+            first: seq,
+            count: 1,
+        }),
+    }
+}
+
+impl Core {
+    pub(crate) fn retired_tick(&mut self, out: &mut Outputs) {
+        let (now, retry) = (self.now, self.config.heartbeat_interval);
+        let Role::Retired(retired) = &mut self.role else {
+            return;
+        };
+        if now < retired.retry_at {
+            return;
+        }
+        retired.retry_at = now + retry;
+        if self.give_up_waiting(out) {
+            return;
+        }
+        let Role::Retired(retired) = &self.role else {
+            return;
+        };
+        if retired.batch.is_none() {
+            self.read_to_resubmit(out);
+        } else {
+            self.ask_about_batch(out);
+        }
+        self.seek(out);
+    }
+
+    /// Reads the next batch, or joins the winner if no commands are left.
+    fn read_to_resubmit(&mut self, out: &mut Outputs) {
+        loop {
+            let Role::Retired(retired) = &self.role else {
+                return;
+            };
+            let (from, upto) = (retired.next, retired.upto);
+            if from > upto {
+                self.rejoin(out);
+                return;
+            }
+            let cached = self
+                .log
+                .slice(from, self.config.append_bytes, limits::APPEND_ENTRIES);
+            if cached.first().is_none_or(|first| first.index != from) {
+                let (log, config) = (&self.log, &self.config);
+                let purpose = Purpose::Resubmit;
+                // If too many reads are pending, the next tick retries.
+                self.fetches.ask(from, purpose, log, config, out);
+                return;
+            }
+            self.make_batch(&cached);
+            if self.ask_about_batch(out) {
+                return;
+            }
+        }
+    }
+
+    pub(crate) fn on_fetched_to_resubmit(&mut self, entries: &[Entry], out: &mut Outputs) {
+        if matches!(&self.role, Role::Retired(retired) if retired.batch.is_some()) {
+            return;
+        }
+        self.make_batch(entries);
+        if !self.ask_about_batch(out) && !entries.is_empty() {
+            self.read_to_resubmit(out);
+        }
+    }
+
+    /// Builds the next batch from the commands in `entries`, if there are any.
+    fn make_batch(&mut self, entries: &[Entry]) {
+        let Role::Retired(retired) = &mut self.role else {
+            return;
+        };
+        let mut batch = Resubmit {
+            upto: Index::ZERO,
+            runs: Vec::new(),
+            commands: Vec::new(),
+        };
+        let mut bytes = 0;
+        for entry in entries {
+            if entry.index != retired.next || entry.index > retired.upto {
+                break;
+            }
+            let Ok(EntryBody::Commands(commands)) = entry.decode() else {
+                retired.next = entry.index.next();
+                continue;
+            };
+            if !batch.takes(&commands, bytes) {
+                break;
+            }
+            retired.next = entry.index.next();
+            for ((origin, seq), command) in commands.ops().zip(commands.iter()) {
+                let index = retired.next_command;
+                if index > retired.limit {
+                    break;
+                }
+                retired.next_command = index.next();
+                bytes += command.len() + 8;
+                batch.upto = index;
+                add_to_runs(&mut batch.runs, origin, seq);
+                batch.commands.push(command);
+            }
+        }
+        if !batch.commands.is_empty() {
+            retired.batch = Some(batch);
+        }
+    }
+
+    /// Queries the winner for the current batch's progress. Returns `false` if there is no batch.
+    fn ask_about_batch(&mut self, out: &mut Outputs) -> bool {
+        let Role::Retired(retired) = &self.role else {
+            return false;
+        };
+        let Some(batch) = &retired.batch else {
+            return false;
+        };
+        let (upto, runs) = (batch.upto, batch.runs.clone());
+        if let Some(contact) = retired.contact {
+            self.send(
+                contact,
+                Body::Resubmit(Resubmit {
+                    upto,
+                    runs,
+                    commands: vec![],
+                }),
+                out,
+            );
+        }
+        true
+    }
+
+    /// As the winning leader: appends another lineage's commands in order, skipping duplicates.
+    pub(crate) fn on_resubmit(
+        &mut self,
+        from: Member,
+        lineage: Lineage,
+        resubmit: &Resubmit,
+        out: &mut Outputs,
+    ) {
+        if lineage.is_none() || lineage == self.lineage() || self.lineage().is_none() {
+            return;
+        }
+        self.wake();
+        let open = match &self.role {
+            Role::Leader(leader) => leader.is_ready(self.commit) && leader.transfer.is_none(),
+            _ => false,
+        };
+        let leading = open && self.seal_in_log().is_none();
+        let counted: u64 = resubmit.runs.iter().map(|run| u64::from(run.count)).sum();
+        let fits = counted == resubmit.commands.len() as u64
+            && counted <= limits::ENTRY_COMMANDS as u64
+            && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
+        // Readers of earlier versions also resubmit. Report their batches as done without appending
+        // them.
+        let report = self.survey.reports.get(&from.peer);
+        let reads_only =
+            report.is_some_and(|report| !report.votes() && report.hello.profile.is_none());
+        if leading && fits && !reads_only && !resubmit.commands.is_empty() {
+            if !self.has_capacity(self.backlog_entries()) {
+                // The sender will query again and resend the batch.
+                return;
+            }
+            self.append_resubmitted(resubmit);
+        }
+        let committed_commands = self.committed_commands();
+        let window = self.log.window();
+        let in_log = |run: &OpRun| window.last(&run.origin) >= run.last();
+        let in_commit =
+            |run: &OpRun| window.last_committed(&run.origin, committed_commands) >= run.last();
+        let body = Body::ResubmitAnswer {
+            lineage,
+            leading,
+            leader: self.following.leader,
+            upto: resubmit.upto,
+            taken: reads_only || resubmit.runs.iter().all(in_log),
+            committed: reads_only || resubmit.runs.iter().all(in_commit),
+        };
+        self.send(from, body, out);
+    }
+
+    /// Appends the commands that are not in the log yet.
+    fn append_resubmitted(&mut self, resubmit: &Resubmit) {
+        let mut runs: Vec<OpRun> = Vec::new();
+        let mut commands: Vec<Bytes> = Vec::new();
+        let mut at = 0;
+        for run in &resubmit.runs {
+            let count = run.count as usize;
+            let known = self
+                .log
+                .window()
+                .last(&run.origin)
+                .saturating_sub(run.first - 1);
+            let skip = known.min(u64::from(run.count)) as usize;
+            let skip = if mutant!("merge-applied-twice") {
+                0
+            } else {
+                skip
+            };
+            if skip < count {
+                let first = run.first + skip as u64;
+                runs.push(OpRun {
+                    origin: run.origin,
+                    first,
+                    count: (count - skip) as u32,
+                });
+                commands.extend(resubmit.commands[at + skip..at + count].iter().cloned());
+            }
+            at += count;
+        }
+        if !commands.is_empty() {
+            self.append_commands(&runs, &commands);
+        }
+    }
+
+    pub(crate) fn on_resubmit_answer(
+        &mut self,
+        from: Member,
+        winner: Lineage,
+        answer: &Body,
+        out: &mut Outputs,
+    ) {
+        let &Body::ResubmitAnswer {
+            leading,
+            leader,
+            upto,
+            taken,
+            committed,
+            ..
+        } = answer
+        else {
+            return;
+        };
+        let (now, poll) = (self.now, self.config.heartbeat_interval / 8);
+        let me = self.config.peer;
+        let Role::Retired(retired) = &mut self.role else {
+            return;
+        };
+        if winner != retired.winner {
+            return;
+        }
+        if !leading {
+            // The sender may still believe that an earlier incarnation of this node is its leader.
+            let leader = leader.filter(|leader| leader.peer != me);
+            retired.contact = leader.or(retired.contact);
+            return;
+        }
+        retired.contact = Some(from);
+        if committed || !retired.lacks_commands() {
+            retired.heard = now;
+        }
+        let Some(batch) = retired.batch.as_ref().filter(|batch| batch.upto == upto) else {
+            return;
+        };
+        retired.retry_at = now + poll;
+        if committed {
+            retired.batch = None;
+            self.read_to_resubmit(out);
+        } else if !taken && !batch.commands.is_empty() {
+            if retired.counted < batch.upto {
+                // Count a batch only once, even if it is resent.
+                retired.counted = batch.upto;
+                retired.resubmitted += batch.commands.len() as u64;
+            }
+            let batch = batch.clone();
+            self.send(from, Body::Resubmit(batch), out);
+        }
+    }
+}

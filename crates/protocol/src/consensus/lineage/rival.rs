@@ -1,0 +1,94 @@
+//! Two generations of a group that both have a leader (ADR 12).
+//!
+//! A merge would undo the restore, and following the restore would let a backup that was started by
+//! mistake roll a working group back. An operator has to discard one side, so neither side accepts
+//! commands while it hears the other.
+
+use {
+    crate::consensus::{
+        core::Core,
+        ids::{Lineage, Member},
+        input::{Event, Output, Outputs},
+        lineage::leaderless::Stall,
+        message::Hello,
+        mutants::mutant,
+    },
+    mosaik_primitives::time::Instant,
+};
+
+/// The leaders of two generations that block each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Generations {
+    /// The leader of the side that began with the later restore.
+    pub restored: Member,
+    /// The leader of the other side.
+    pub earlier: Member,
+}
+
+/// The leader of another generation.
+#[derive(Debug)]
+pub(crate) struct Rival {
+    leader: Member,
+    lineage: Lineage,
+    is_newer: bool,
+    heard: Instant,
+    pub(crate) probe_at: Instant,
+}
+
+impl Core {
+    /// Records the hello of another lineage's leader, if that lineage is of another generation.
+    pub(crate) fn note_rival(&mut self, leader: Member, lineage: Lineage, hello: &Hello) {
+        let generation = self.kinship(lineage, hello).generation;
+        // With several rivals, the report stays with the first one until that one is gone.
+        let has_other = self.rival.as_ref().is_some_and(|known| {
+            known.lineage != lineage && self.now.since(known.heard) < self.config.election_timeout
+        });
+        if generation.is_eq() || has_other || mutant!("generations-both-write") {
+            return;
+        }
+        self.rival = Some(Box::new(Rival {
+            leader,
+            lineage,
+            is_newer: generation.is_gt(),
+            heard: self.now,
+            probe_at: self.now + self.config.heartbeat_interval,
+        }));
+    }
+
+    /// Probes the rival, which may be idle, and forgets it once it has stopped leading.
+    pub(crate) fn rival_tick(&mut self, out: &mut Outputs) {
+        let now = self.now;
+        // Long enough for the other side to replace its leader.
+        let timeout = self.config.election_timeout * 2;
+        self.rival.take_if(|rival| now.since(rival.heard) > timeout);
+        if let Some(rival) = self.rival.as_mut().filter(|rival| now >= rival.probe_at) {
+            rival.probe_at = now + self.config.heartbeat_interval;
+            let leader = rival.leader;
+            if self.links.contains(&leader.peer) {
+                self.say_hello(leader, true, out);
+            }
+        }
+    }
+
+    /// Updates the stall of a member that has a leader.
+    pub(crate) fn report_rival(&mut self, own: Member, out: &mut Outputs) {
+        let Some(rival) = &self.rival else {
+            return self.set_stall(None, out);
+        };
+        let (restored, earlier) = if rival.is_newer {
+            (rival.leader, own)
+        } else {
+            (own, rival.leader)
+        };
+        let stall = Some(Stall {
+            voters: self.log.membership().voters().len(),
+            generations: Some(Generations { restored, earlier }),
+            ..Stall::default()
+        });
+        if self.stall != stall {
+            let apart = Event::Apart(rival.lineage);
+            self.set_stall(stall, out);
+            out.push(Output::Event(apart));
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! What a member knows about its peers: their latest hellos, and which voters have ended.
+//!
+//! None of this counts towards a quorum. It decides only whether a new lineage may begin.
+
+use {
+    crate::consensus::{
+        config::limits,
+        core::{Core, Role},
+        ids::{Lineage, LogIndex, Member, PeerKey, Position},
+        input::{Output, Outputs},
+        membership::{Membership, Preference},
+        message::Hello,
+        mutants::mutant,
+        profile::{Fate, Profile, Volatile},
+    },
+    mosaik_primitives::time::Instant,
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+/// The latest hello of a linked peer.
+#[derive(Clone, Debug)]
+pub(crate) struct Report {
+    pub(crate) member: Member,
+    pub(crate) lineage: Lineage,
+    pub(crate) hello: Hello,
+    heard: Instant,
+}
+
+impl Report {
+    /// Returns the peer's profile if it is trusted, which requires write permission.
+    pub(crate) fn trusted(&self) -> Option<&Profile> {
+        self.hello
+            .profile
+            .as_ref()
+            .filter(|profile| profile.trusted)
+    }
+
+    pub(crate) fn votes(&self) -> bool {
+        self.hello.preference != Preference::Observer
+    }
+
+    /// Returns whether the peer's lineage has had a leader. After a restart, only the log shows
+    /// that.
+    pub(crate) fn has_state(&self) -> bool {
+        !self.lineage.is_none() && (self.hello.formed || self.hello.last.index > LogIndex(1))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) reports: BTreeMap<PeerKey, Box<Report>>,
+    /// Silent voters whose process ran on this machine when the driver last looked.
+    pub(crate) running: BTreeSet<Member>,
+    /// The membership index at the last update of the volatile voters. `None` forces an update.
+    noted: Option<LogIndex>,
+    ask_at: Instant,
+    /// See [`Input::Connecting`](crate::consensus::Input::Connecting).
+    pub(crate) connecting: bool,
+}
+
+impl Core {
+    pub(crate) fn profile(&self) -> Profile {
+        let history = &self.storing.hard().history;
+        Profile {
+            process: self.config.process,
+            trusted: true,
+            cut_off: self.is_cut_off(),
+            restored: history.restored_at != 0,
+            commit: self.commit,
+            commands: self.log.end().commands,
+            compacted: self.log.base().commands,
+            ancestry: history.ancestry.clone(),
+            volatile: history.volatile.clone(),
+        }
+    }
+
+    pub(crate) fn note_hello(&mut self, member: Member, lineage: Lineage, hello: &Hello) {
+        if !self.links.contains(&member.peer) {
+            return;
+        }
+        let hello = Hello {
+            sees: Vec::new(),
+            ..hello.clone()
+        };
+        let report = Report {
+            member,
+            lineage,
+            hello,
+            heard: self.now,
+        };
+        self.survey.reports.insert(member.peer, Box::new(report));
+        self.survey.noted = None;
+    }
+
+    /// Returns the hellos that are recent enough to describe their senders. A member without a
+    /// leader keeps asking, so it has one from every peer in reach.
+    pub(crate) fn in_reach(&self) -> impl Iterator<Item = &Report> {
+        let since = self.leaderless.as_ref().map(|state| state.since);
+        self.survey
+            .reports
+            .values()
+            .map(|report| &**report)
+            .filter(move |report| {
+                Some(report.heard) >= since
+                    && self.now.since(report.heard) < self.config.election_timeout
+                    && !self.has_ended(&report.member)
+            })
+    }
+
+    /// Returns whether a hello has come over the current link to this peer.
+    pub fn has_heard(&self, peer: &PeerKey) -> bool {
+        self.survey.reports.contains_key(peer)
+    }
+
+    /// Returns the peers in reach that belong to this member's lineage.
+    pub(crate) fn fellows(&self) -> impl Iterator<Item = &Report> {
+        self.in_reach()
+            .filter(|report| report.lineage == self.lineage())
+    }
+
+    /// Returns whether every peer that is linked or that discovery shows has been heard, or has
+    /// ended.
+    pub(crate) fn has_heard_everyone(&self) -> bool {
+        let volatile = self.storing.hard().history.volatile.iter();
+        let ended = volatile
+            .map(|voter| voter.member)
+            .filter(|voter| self.has_ended(voter));
+        let heard = self.in_reach().map(|report| report.member);
+        let known: BTreeSet<_> = heard
+            .chain(ended)
+            .chain([self.me()])
+            .map(|member| member.peer)
+            .collect();
+        self.links.is_subset(&known) && self.discovered.is_subset(&known)
+    }
+
+    /// Returns how long to wait for peers before beginning a lineage. An unheard peer gets more
+    /// time, and much more if it is certainly alive. The wait is bounded, so strangers cannot block
+    /// a group.
+    pub(crate) fn peer_wait(&self) -> core::time::Duration {
+        let factor = if self.has_heard_everyone() {
+            1
+        } else if self.survey.connecting {
+            10
+        } else {
+            2
+        };
+        self.config.bootstrap_delay.saturating_mul(factor)
+    }
+
+    /// Returns the voter's fate, or `None` unless it is known to keep its state in memory.
+    pub(crate) fn fate(&self, voter: &Member) -> Option<Fate> {
+        fate_in(&self.storing.hard().history.volatile, voter)
+    }
+
+    pub(crate) fn has_ended(&self, voter: &Member) -> bool {
+        matches!(self.fate(voter), Some(Fate::Ended(_)))
+    }
+
+    /// Brings the hard state in line with the hellos and the membership.
+    pub(crate) fn update_survey(&mut self, out: &mut Outputs) {
+        let index = Some(self.log.membership_index());
+        if core::mem::replace(&mut self.survey.noted, index) == index || self.lineage().is_none() {
+            return;
+        }
+        self.learn_ancestry();
+        // A change that is not committed may be rolled back.
+        let committed = self.log.membership_at(self.commit).into_iter();
+        let memberships = committed.chain([self.log.membership()]);
+        let voters: BTreeSet<_> = memberships.flat_map(Membership::counted).copied().collect();
+        let volatile: Vec<_> = voters
+            .into_iter()
+            .filter_map(|member| {
+                Some(Volatile {
+                    member,
+                    fate: self.reported_fate(&member)?,
+                })
+            })
+            .take(limits::VOLATILE)
+            .collect();
+        self.survey
+            .running
+            .retain(|member| fate_in(&volatile, member).is_some());
+        if volatile != self.storing.hard().history.volatile {
+            self.storing.change().history.volatile = volatile;
+            if self.is_leader() {
+                // A short-lived voter may end before the other members have met it.
+                for peer in self.links.clone() {
+                    self.say_hello(Member::new(peer, 0), false, out);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn learn_ancestry(&mut self) {
+        if !self.storing.hard().history.ancestry.branches.is_empty() {
+            return;
+        }
+        let fellows = self
+            .survey
+            .reports
+            .values()
+            .filter(|report| report.lineage == self.lineage());
+        let mut known = fellows.filter_map(|report| Some(&report.trusted()?.ancestry));
+        if let Some(ancestry) = known.find(|known| !known.branches.is_empty()).cloned() {
+            self.storing.change().history.ancestry = ancestry;
+        }
+    }
+
+    fn reported_fate(&self, voter: &Member) -> Option<Fate> {
+        let me = self.me();
+        if *voter == me {
+            return self.config.process.map(Fate::Open);
+        }
+        let direct = self.survey.reports.get(&voter.peer);
+        let own_word = direct
+            .filter(|report| report.member == *voter)
+            .and_then(|report| report.trusted()?.process.map(Fate::Open));
+        let reports = self.survey.reports.values();
+        let hearsay = reports.filter_map(|report| fate_in(&report.trusted()?.volatile, voter));
+        let fate = hearsay.chain(own_word).chain(self.fate(voter)).max()?;
+        // An in-memory node with a later incarnation no longer has the voter's state.
+        let mut current = direct.map(|report| report.member).into_iter().chain([me]);
+        if current.any(|now| now.peer == voter.peer && now.incarnation > voter.incarnation) {
+            return Some(fate.max(Fate::Ended(Position::ZERO)));
+        }
+        Some(fate)
+    }
+
+    /// Requests missing hellos from voters, and asks the driver to check silent voters' processes.
+    pub(crate) fn survey_tick(&mut self, out: &mut Outputs) {
+        if self.now < self.survey.ask_at || self.lineage().is_none() {
+            return;
+        }
+        self.survey.ask_at = self.now + self.retry_interval();
+        let me = self.me();
+        let voters: Vec<_> = self.log.membership().counted().copied().collect();
+        for member in voters.into_iter().filter(|voter| voter.peer != me.peer) {
+            let linked = self.links.contains(&member.peer);
+            let report = self.survey.reports.get(&member.peer);
+            if linked && report.is_none_or(|known| known.member.incarnation < member.incarnation) {
+                self.say_hello(member, true, out);
+            }
+            let silent = match &self.role {
+                Role::Leader(leader) => leader.peers.get(&member).is_some_and(|progress| {
+                    self.now.since(progress.heard) > self.config.answers_within()
+                }),
+                _ => self.following.leader.is_none() || self.following.pinged.is_some(),
+            };
+            if let Some(Fate::Open(process)) = self.fate(&member)
+                && (silent || !linked)
+            {
+                out.push(Output::CheckProcess { member, process });
+            }
+        }
+    }
+
+    pub(crate) fn on_process(&mut self, member: Member, running: bool, out: &mut Outputs) {
+        if !running || mutant!("paused-counts-as-ended") {
+            self.on_ended(member, Position::ZERO, out);
+        } else if self.fate(&member).is_some() {
+            self.survey.running.insert(member);
+        }
+    }
+
+    /// Records that a member has provably ended and its state is lost.
+    pub(crate) fn on_ended(&mut self, member: Member, last: Position, out: &mut Outputs) {
+        let fate = Fate::Ended(last);
+        if self.log.membership().is_voter(&member) && self.fate(&member) < Some(fate) {
+            let volatile = &mut self.storing.change().history.volatile;
+            volatile.retain(|voter| voter.member != member);
+            volatile.truncate(limits::VOLATILE - 1);
+            volatile.push(Volatile { member, fate });
+            volatile.sort_unstable_by_key(|voter| voter.member);
+        }
+        if self
+            .log
+            .membership()
+            .is_quorum(|voter| !self.has_ended(voter))
+        {
+            return;
+        }
+        // The majority is provably gone, so do not wait for a timeout.
+        if self.is_leader() || self.following.leader == Some(member) {
+            self.become_follower(self.storing.hard().term, None, out);
+        }
+    }
+}
+
+pub(crate) fn fate_in(volatile: &[Volatile], member: &Member) -> Option<Fate> {
+    let known = volatile.iter().find(|voter| voter.member == *member);
+    known.map(|voter| voter.fate)
+}

@@ -1,0 +1,422 @@
+//! Membership changes, which the leader makes through the log, one voter at a time.
+//!
+//! A change is proposed only after the previous one is committed and the leader has committed an
+//! entry of its own term (Ongaro's correction to single-server changes). A voter is removed only
+//! while majorities of both the current and the remaining voters respond.
+
+use crate::consensus::{
+    config::limits,
+    core::{Core, Role},
+    entry::EntryBody,
+    ids::{LogIndex, Member},
+    input::{Event, Output, Outputs},
+    lineage::survey::fate_in,
+    membership::{Membership, Preference, Standing},
+    message::Body,
+    mutants::mutant,
+    profile::Fate,
+    replication::{
+        leader::{Cx, Leader, Transfer},
+        progress::{Mode, Progress},
+    },
+};
+
+/// Maximum lag, in entries, at which a learner counts as caught up.
+const CAUGHT_UP_ENTRIES: u64 = 64;
+
+impl Leader {
+    /// Returns the next membership, if a change is both needed and allowed.
+    fn next_membership(&self, cx: &Cx<'_>) -> Option<Membership> {
+        let pending = cx.log.membership_index() > cx.commit;
+        if pending && !mutant!("two-changes-at-once") {
+            return None;
+        }
+        if !self.is_ready(cx.commit) && !mutant!("change-before-own-term") {
+            return None;
+        }
+        if cx.seal().is_some() {
+            return None;
+        }
+        let now = cx.log.membership();
+        if now.replacement().is_some() {
+            return Some(now.settled());
+        }
+        self.with_joins(cx)
+            .or_else(|| self.with_leave(now, cx))
+            .or_else(|| {
+                let steady = cx.commit == cx.log.last_index() || self.transfer.is_none();
+                if !steady {
+                    return None;
+                }
+                self.with_replacement(now, cx)
+                    .or_else(|| self.without_dead(now, cx))
+                    .or_else(|| self.with_promotion(now, cx))
+            })
+    }
+
+    /// Admits pending joins. A new incarnation replaces the old one, which may remove a voter, so
+    /// at most one such join is admitted per change.
+    fn with_joins(&self, cx: &Cx<'_>) -> Option<Membership> {
+        let now = cx.log.membership();
+        let mut next = now.clone();
+        for (member, preference) in &self.joins {
+            let standing = match preference {
+                Preference::Observer => Standing::Observer,
+                _ => Standing::Learner,
+            };
+            // An observer that asks to vote is already listed with the same incarnation.
+            let newest = next.members().all(|(old, _)| {
+                old.peer != member.peer || old.incarnation < member.incarnation || old == member
+            });
+            let with = next.with(*member, Some(standing));
+            let few = now.voters_changed(&with) == 0
+                || now.voters_changed(&with) == 1 && self.could_commit(&with, cx);
+            if newest && few && with.len() <= limits::MEMBERS {
+                next = with;
+            }
+        }
+        (next != *now).then_some(next)
+    }
+
+    fn with_leave(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
+        let leaver = self
+            .leaves
+            .iter()
+            .find(|member| now.standing(member).is_some())?;
+        let next = now.with(*leaver, None);
+        let counted = now.voters_changed(&next) > 0;
+        (!counted || self.could_commit(&next, cx)).then_some(next)
+    }
+
+    /// Returns whether majorities of both the current voters and those of `next` have responded
+    /// recently. A silent voter may never return, and an uncommittable change would then block
+    /// elections.
+    fn could_commit(&self, next: &Membership, cx: &Cx<'_>) -> bool {
+        let recently = cx.config.answers_within();
+        let heard = |voter: &Member| {
+            let progress = self.peers.get(voter);
+            *voter == cx.me() || progress.is_some_and(|p| cx.now.since(p.heard) < recently)
+        };
+        !next.voters().is_empty() && self.hears_quorum(cx) && next.is_quorum(heard)
+    }
+
+    /// Replaces a dead voter with a caught-up learner. This is a single change, because between a
+    /// separate addition and removal one more failure could cost the majority.
+    fn with_replacement(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
+        let limit = cx.config.death_timeout();
+        let dead = |voter: &&Member| {
+            let progress = self.peers.get(voter);
+            progress.is_some_and(|progress| cx.now.since(progress.heard) > limit)
+        };
+        let old = *now.voters().iter().find(dead)?;
+        let next = now.replace(old, self.caught_up(now, cx)?);
+        self.could_commit(&next, cx).then_some(next)
+    }
+
+    /// Removes a dead member, unless keeping its vote is better for availability.
+    fn without_dead(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
+        let limit = cx.config.death_timeout();
+        let silent = |progress: &Progress| cx.now.since(progress.heard) > limit;
+        let dead: Vec<_> = self
+            .peers
+            .iter()
+            .filter(|(_, progress)| silent(progress))
+            .map(|(member, _)| *member)
+            .collect();
+        let voters = now.voters();
+        let dead_voters = dead.iter().filter(|member| voters.contains(member)).count();
+        // Removing one of an odd number of voters does not shrink the quorum. A voter that was kept
+        // counts as soon as it returns. A removed one must catch up first, and another failure in
+        // that time could cost the majority.
+        let gains = voters.len().is_multiple_of(2) || dead_voters > 1;
+        // An in-memory voter that has ended never comes back.
+        let volatile = &cx.storing.hard().history.volatile;
+        let has_ended = |voter: &Member| {
+            voters.len() > cx.config.min_voters as usize
+                && matches!(fate_in(volatile, voter), Some(Fate::Ended(_)))
+        };
+        dead.iter()
+            .filter(|member| gains || has_ended(member) || !voters.contains(member))
+            .map(|member| now.with(*member, None))
+            .find(|next| self.could_commit(next, cx))
+    }
+
+    fn is_full(now: &Membership, cx: &Cx<'_>) -> bool {
+        now.voters().len() >= cx.config.max_voters as usize
+    }
+
+    /// Returns a learner that is ready for promotion.
+    pub(crate) fn caught_up(&self, now: &Membership, cx: &Cx<'_>) -> Option<Member> {
+        let last = cx.log.last_index();
+        let caught_up = |member: &&Member| {
+            self.peers.get(member).is_some_and(|progress| {
+                progress.mode == Mode::Replicate
+                    && last.distance(progress.matched) <= CAUGHT_UP_ENTRIES
+                    && !progress.matched.is_zero()
+                    && cx.now.since(progress.heard) < cx.config.election_timeout
+            })
+        };
+        now.learners().iter().find(caught_up).copied()
+    }
+
+    /// Makes a learner that has caught up a voter.
+    fn with_promotion(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
+        if Self::is_full(now, cx) {
+            return None;
+        }
+        let learner = self.caught_up(now, cx)?;
+        // Wait if a voter has been silent since the learner joined: the learner may have to replace
+        // it.
+        let first = self.peers.get(&learner)?.first_round;
+        let answers = |voter: &Member| {
+            let progress = self.peers.get(voter);
+            *voter == cx.me() || progress.is_some_and(|progress| progress.acked_round >= first)
+        };
+        if !now.voters().iter().all(answers) {
+            return None;
+        }
+        Some(now.with(learner, Some(Standing::Voter)))
+    }
+
+    /// Tells the target of a leadership transfer to campaign, once its log has caught up.
+    pub(crate) fn hand_over(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
+        let Some(transfer) = &mut self.transfer else {
+            return;
+        };
+        let last = cx.log.last_index();
+        let ready = self
+            .peers
+            .get(&transfer.to)
+            .is_some_and(|p| p.matched == last);
+        // A message held back for the store could be sent after the log has grown.
+        if !transfer.told
+            && cx.storing.hard_stored()
+            && (ready || mutant!("transfer-without-catch-up"))
+        {
+            transfer.told = true;
+            cx.storing.send(transfer.to, Body::TimeoutNow, out);
+        }
+    }
+
+    /// Returns the voter that could take over soonest.
+    fn successor(&self, cx: &Cx<'_>) -> Option<Member> {
+        let alive =
+            |progress: &&Progress| cx.now.since(progress.heard) < cx.config.election_timeout;
+        let voters = cx.log.membership().voters().iter();
+        voters
+            .filter(|voter| !self.leaves.contains(voter))
+            .filter_map(|voter| Some((self.peers.get(voter).filter(alive)?.matched, *voter)))
+            .max()
+            .map(|(_, voter)| voter)
+    }
+}
+
+/// Returns whether `member` already has the standing that it asks for, or is a learner.
+fn has_place(membership: &Membership, member: &Member, preference: Preference) -> bool {
+    match membership.standing(member) {
+        None => false,
+        Some(Standing::Observer) => preference == Preference::Observer,
+        Some(_) => true,
+    }
+}
+
+impl Core {
+    pub(crate) fn change_membership(&mut self, out: &mut Outputs) {
+        let Some((leader, mut cx)) = self.leading() else {
+            return;
+        };
+        if leader.quiet {
+            return;
+        }
+        let membership = cx.log.membership();
+        leader
+            .joins
+            .retain(|(member, preference)| !has_place(membership, member, *preference));
+        let Some(next) = leader.next_membership(&cx) else {
+            return;
+        };
+        assert!(
+            cx.log.membership().leads_to(&next),
+            "one voter changes at a time"
+        );
+        let body = EntryBody::Membership(next);
+        let bytes = body.encode();
+        cx.append(&body, bytes);
+        let (me, now) = (cx.me(), cx.now);
+        leader.adopt_membership(cx.log, me, now);
+        leader.wake(now);
+        if leader
+            .peers
+            .values()
+            .any(|progress| progress.first_round > leader.round)
+        {
+            // A new learner is promoted only after all voters have answered this round.
+            leader.heartbeat(false, &mut cx, out);
+        }
+        self.announce_membership(out);
+    }
+
+    pub(crate) fn announce_membership(&self, out: &mut Outputs) {
+        out.push(Output::Event(Event::Membership(
+            self.log.membership().clone(),
+        )));
+    }
+
+    pub(crate) fn on_join(
+        &mut self,
+        from: Member,
+        member: Member,
+        preference: Preference,
+        out: &mut Outputs,
+    ) {
+        if self.is_taken(&member) {
+            // Resume heartbeats to learn whether the other incarnation still responds. The joiner
+            // will retry.
+            self.wake();
+        } else if let Role::Leader(leader) = &mut self.role {
+            let known = leader.joins.iter().any(|(other, _)| *other == member)
+                || has_place(self.log.membership(), &member, preference);
+            if !known && leader.joins.len() < limits::MEMBERS {
+                leader.joins.push((member, preference));
+            }
+            self.wake();
+        } else if let Some(leader) = self.following.leader
+            && from == member
+            && leader != from
+        {
+            self.send(leader, Body::Join { member, preference }, out);
+        }
+    }
+
+    pub(crate) fn on_leave_request(&mut self, from: Member, member: Member, out: &mut Outputs) {
+        if member.peer == self.me().peer {
+            // A delayed request from an earlier incarnation of this node, which has already left.
+            return;
+        }
+        if let Role::Leader(leader) = &mut self.role {
+            // If both want to go, the leader stays until the other has left.
+            leader.transfer.take_if(|transfer| transfer.to == member);
+            if self.log.membership().standing(&member).is_none() {
+                if self.log.membership_index() <= self.commit && leader.is_ready(self.commit) {
+                    self.send(member, Body::Removed, out);
+                }
+            } else if !leader.leaves.contains(&member) && leader.leaves.len() < limits::MEMBERS {
+                leader.leaves.push(member);
+            }
+
+            self.wake();
+        } else if let Some(leader) = self.following.leader
+            && from == member
+            && leader != from
+        {
+            self.send(leader, Body::Leave { member }, out);
+        }
+    }
+
+    /// As leader: notifies leaving members once their removal is committed.
+    pub(crate) fn release_leavers(&mut self, out: &mut Outputs) {
+        let Some((leader, cx)) = self.leading() else {
+            return;
+        };
+        if leader.leaves.is_empty() || cx.log.membership_index() > cx.commit {
+            return;
+        }
+        let gone = |member: &mut Member| cx.log.membership().standing(member).is_none();
+        for member in leader.leaves.extract_if(.., gone) {
+            cx.storing.send(member, Body::Removed, out);
+        }
+    }
+
+    pub(crate) fn on_transfer(&mut self, to: Option<Member>) {
+        self.wake();
+        let Some((leader, cx)) = self.leading() else {
+            return;
+        };
+        let target = to.or_else(|| leader.successor(&cx));
+        let until = cx.now + cx.config.election_timeout;
+        if let Some(to) = target.filter(|to| *to != cx.me() && cx.log.membership().is_voter(to)) {
+            leader.transfer = Some(Transfer {
+                to,
+                until,
+                told: false,
+            });
+        }
+    }
+
+    /// Changes an observer's preference so that it can become a voter.
+    pub(crate) fn take_part(&mut self, preference: Preference) {
+        if !self.is_observer() || preference == Preference::Observer {
+            return;
+        }
+        self.config.preference = preference;
+        self.ask_at = self.now;
+        if let Role::Fresh(fresh) = &mut self.role {
+            // Peers can now count this member when they bootstrap.
+            fresh.say_hello_at(self.now);
+        }
+    }
+
+    /// Returns whether this member wants to vote, is still logged as an observer, and has a leader
+    /// to ask.
+    pub(crate) fn could_ask_to_vote(&self) -> bool {
+        !self.is_observer()
+            && !self.is_leaving()
+            && matches!(self.role, Role::Follower)
+            && self.following.leader.is_some()
+            && self.log.membership().standing(&self.me()) == Some(Standing::Observer)
+    }
+
+    /// Periodically asks the leader to end this member's observer standing.
+    pub(crate) fn ask_to_vote(&mut self, out: &mut Outputs) {
+        let Some(leader) = self.following.leader else {
+            return;
+        };
+        if self.now >= self.ask_at && self.could_ask_to_vote() {
+            self.ask_at = self.now + self.config.heartbeat_interval;
+            let (member, preference) = (self.me(), self.config.preference);
+            self.send(leader, Body::Join { member, preference }, out);
+        }
+    }
+
+    /// A leader says that this member is not in its membership.
+    pub(crate) fn on_removed(&mut self, from: Member, out: &mut Outputs) {
+        if self.is_leaving() {
+            self.left(out);
+            return;
+        }
+        if self.now >= self.ask_at && !matches!(self.role, Role::Leader(_) | Role::Retired(_)) {
+            self.ask_at = self.now + self.retry_interval();
+            let (member, preference) = (self.me(), self.config.preference);
+            out.push(Output::Event(Event::Removed));
+            self.send(from, Body::Join { member, preference }, out);
+        }
+    }
+
+    /// Returns whether the committed membership, as this leader knows it, lacks `member`.
+    pub(crate) fn surely_no_member(&self, member: &Member) -> bool {
+        match &self.role {
+            Role::Leader(leader) => {
+                leader.is_ready(self.commit)
+                    && self.log.membership_index() <= self.commit
+                    && self.log.membership().standing(member).is_none()
+            }
+            _ => false,
+        }
+    }
+
+    /// A leader that has committed its own removal stops leading.
+    pub(crate) fn step_down_when_removed(&mut self, out: &mut Outputs) {
+        let index: LogIndex = self.log.membership_index();
+        if index > self.commit || self.log.membership().standing(&self.me()).is_some() {
+            return;
+        }
+        if let Some((leader, mut cx)) = self.leading() {
+            leader.heartbeat(false, &mut cx, out);
+            let term = self.storing.hard().term;
+            self.become_follower(term, None, out);
+            if self.is_leaving() {
+                self.left(out);
+            }
+        }
+    }
+}

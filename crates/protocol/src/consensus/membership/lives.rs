@@ -1,0 +1,206 @@
+//! Incarnations: a node that may have lost acknowledged entries becomes a different member.
+//!
+//! Commits rely on a member keeping what it acknowledged, and restoring an older copy of its store
+//! breaks that promise. Peers cannot always notice: in a group of three, the only other member that
+//! stored a command may be down.
+//!
+//! A store is therefore trusted only in the location where it was written (`Restored::place`).
+//! Elsewhere, the node takes a new incarnation. It keeps the log, but its votes and
+//! acknowledgements do not count until it is readmitted and has caught up. A leader that detects
+//! lost entries triggers the same with [`Body::Forgot`].
+//!
+//! A copy may also run beside the original. The original keeps its membership while it responds,
+//! and the copy is not admitted. The core stops neither, because it cannot know which one should
+//! survive.
+//!
+//! If every voter runs from a copy, none can admit the others. The one with the latest log then
+//! starts a new lineage, as after [`Input::Recover`](crate::consensus::Input::Recover). That log
+//! has every committed command found in any of the copies, by leader completeness (Raft §5.4). If
+//! only a majority runs from copies, the remaining voters may hold more, so the group reports a
+//! stall and waits for an operator.
+
+use {
+    crate::consensus::{
+        config::Config,
+        core::{Core, Role},
+        election::Following,
+        ids::{Lineage, LogIndex, Member},
+        input::{Event, Output, Outputs},
+        message::Body,
+        mutants::mutant,
+        replication::progress::Progress,
+        state::HardState,
+    },
+    mosaik_primitives::prng::Prng,
+};
+
+/// Picks an incarnation above `before`. The same copy may be restored repeatedly, so the result
+/// must also differ from incarnations that this store never saw. It is the start time plus up to a
+/// second of jitter or, if the clock is behind, `before` plus a large random step.
+fn next_incarnation(config: &Config, before: u64, rng: &mut Prng) -> u64 {
+    if config.incarnation > before {
+        config.incarnation.saturating_add(rng.next() >> 54)
+    } else {
+        before.saturating_add(1 + (rng.next() >> 32))
+    }
+}
+
+/// Records the store's location in the hard state. If the store has moved, takes a new incarnation
+/// and returns the previous identity.
+pub(crate) fn record_location(
+    hard: &mut HardState,
+    (place, backup): (u64, u64),
+    config: &Config,
+    rng: &mut Prng,
+) -> Option<Member> {
+    let moved = ![0, hard.place].contains(&place) && hard.place != 0;
+    if place != 0 {
+        hard.place = place;
+    }
+    let is_restored = core::mem::replace(&mut hard.history.backup, backup) != backup;
+    if !moved || mutant!("copy-counts-as-original") {
+        return None;
+    }
+    let was = hard.member;
+    hard.member.incarnation = next_incarnation(config, was.incarnation, rng);
+    hard.history.outvotes = None;
+    if is_restored && !hard.lineage.is_none() {
+        hard.history.restored_at = config.incarnation.max(1);
+    }
+    hard.vote = None;
+    Some(was)
+}
+
+impl Core {
+    /// Reports the new incarnation of a member that starts from a copied store.
+    pub(crate) fn start_as_another(&mut self, was: Member, out: &mut Outputs) {
+        let now = self.me();
+        out.push(Output::Event(Event::Reborn { was, now }));
+        let empty = self.log.last_index().is_zero() || self.has_only_genesis();
+        if !self.lineage().is_none() && empty {
+            // The log holds at most a genesis, which names the previous incarnation.
+            self.forget_lineage(out);
+        }
+    }
+
+    /// Takes an incarnation above `before`, which may exceed the current one. Keeps the log.
+    fn renew_incarnation(&mut self, before: u64, out: &mut Outputs) {
+        if matches!(self.role, Role::Leader(_)) {
+            let term = self.storing.hard().term;
+            self.become_follower(term, None, out);
+        }
+        let was = self.me();
+        let incarnation = next_incarnation(&self.config, before, &mut self.rng);
+        let hard = self.storing.change();
+        hard.member.incarnation = incarnation;
+        hard.history.outvotes = None;
+        hard.vote = None;
+        let now = hard.member;
+        self.storing.drop_held();
+        self.ask_at = self.now;
+        self.reads.requeue();
+        // The ids of pending proposals belong to the previous incarnation.
+        self.proposals.change_lineage(out);
+        out.push(Output::Event(Event::Reborn { was, now }));
+        if let Role::Fresh(fresh) = &mut self.role {
+            fresh.say_hello_at(self.now);
+            return;
+        }
+        self.role = Role::Follower;
+        self.following = Following {
+            heard: self.now,
+            ..Following::default()
+        };
+        self.reset_election_timer();
+        let term = self.storing.hard().term;
+        out.push(Output::Event(Event::Leader { leader: None, term }));
+        self.seek(out);
+    }
+
+    /// Handles the leader's report that this member has lost acknowledged entries.
+    pub(crate) fn on_forgot(&mut self, from: Member, had: LogIndex, out: &mut Outputs) {
+        let follows = matches!(self.role, Role::Follower) && self.following.leader == Some(from);
+        if follows && self.storing.durable() < had {
+            self.renew_incarnation(self.me().incarnation, out);
+        }
+    }
+
+    /// Handles a report that this node has a later incarnation. Either a clock was wrong, or
+    /// another process uses this node's identity.
+    pub(crate) fn on_outlived(&mut self, incarnation: u64, surely: bool, out: &mut Outputs) {
+        if incarnation < self.me().incarnation || incarnation > u64::MAX / 4 {
+            return;
+        }
+        let is_member = self.log.membership().standing(&self.me()).is_some();
+        if is_member && !surely && !mutant!("member-believes-those-behind") {
+            // A lagging peer may remember an earlier incarnation that had a higher number.
+            return;
+        }
+        if !matches!(self.role, Role::Retired(_)) {
+            self.renew_incarnation(incarnation, out);
+        }
+    }
+
+    /// As leader: returns whether the joiner's node identity is in use, by this process or by
+    /// another incarnation that still responds.
+    pub(crate) fn is_taken(&self, member: &Member) -> bool {
+        let Role::Leader(leader) = &self.role else {
+            return false;
+        };
+        if member.peer == self.me().peer {
+            return !mutant!("copy-ousts-leader");
+        }
+        let within = self.config.answers_within();
+        let answers = |progress: &Progress| {
+            progress.forgot.is_none() && self.now.since(progress.heard) < within
+        };
+        let mut others = leader.peers.iter();
+        others.any(|(other, progress)| {
+            other.peer == member.peer && other != member && answers(progress)
+        }) && !mutant!("copy-ousts-original")
+    }
+
+    /// Compares the sender's incarnation with the one in the membership.
+    pub(crate) fn compare_incarnations(
+        &mut self,
+        from: Member,
+        lineage: Lineage,
+        out: &mut Outputs,
+    ) {
+        let membership = self.log.membership();
+        let known = membership
+            .members()
+            .find(|(member, _)| member.peer == from.peer)
+            .map(|(member, _)| *member);
+        let Some(known) = known.map(|member| member.incarnation) else {
+            return;
+        };
+        let own = lineage == self.lineage();
+        if from.incarnation == known {
+            self.later.remove(&from.peer);
+        } else if from.incarnation > known {
+            self.later.insert(from.peer, from.incarnation);
+        } else if (own || lineage.is_none()) && !mutant!("slow-clock-shuts-out") {
+            let body = Body::Outlived {
+                incarnation: known,
+                surely: self.surely_no_member(&from),
+            };
+            self.send(from, body, out);
+        }
+    }
+
+    /// Returns whether an earlier incarnation of this node is listed as a voter.
+    pub(crate) fn is_outlived(&self) -> bool {
+        let me = self.me();
+        let mut voters = self.log.membership().voters().iter();
+        voters.any(|voter| voter.peer == me.peer && voter.incarnation < me.incarnation)
+    }
+
+    /// Returns the voters whose nodes came back in a new incarnation, so that their votes are lost.
+    pub fn lost_voters(&self) -> impl Iterator<Item = &Member> {
+        self.log.membership().voters().iter().filter(|voter| {
+            let later = self.later.get(&voter.peer);
+            later.is_some_and(|later| *later > voter.incarnation)
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Tracks pending reads of log entries from the store.
+//!
+//! Only evicted entries are read. They are committed and immutable, so a late response is still
+//! valid, unless the member has left the lineage. Reads therefore stay tracked until they complete.
+//! At most one read per start index is in flight, so each response matches one request.
+
+use {
+    crate::consensus::{
+        config::{Config, limits},
+        ids::{LogIndex, Member, Position},
+        input::{Output, Outputs},
+        replication::log::Log,
+    },
+    mosaik_primitives::time::Instant,
+    std::mem,
+};
+
+/// Why entries are being read from the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// To emit them to the state machine.
+    Apply,
+    /// To send them to a member that lags.
+    Peer(Member),
+    /// To propose them to another lineage.
+    Resubmit,
+    /// To answer a peer that asked for a copy of the entries after this one.
+    Copy(Member, Position),
+    /// The read was cancelled.
+    Nothing,
+    /// The read is stale, because the member has since left the lineage.
+    Left,
+}
+
+/// Pending reads, by start index.
+#[derive(Debug, Default)]
+pub(crate) struct Fetches {
+    asked: Vec<(LogIndex, Purpose)>,
+    /// When to retry a failed read of entries to apply.
+    pub(crate) again_at: Option<Instant>,
+}
+
+/// Maximum number of pending reads: one per member, plus as many cancelled ones.
+const MAX_PENDING_FETCHES: usize = 2 * limits::MEMBERS;
+
+impl Fetches {
+    pub(crate) fn is_asked(&self, from: LogIndex, purpose: Purpose) -> bool {
+        self.asked.contains(&(from, purpose))
+    }
+
+    fn is_under_way(&self, from: LogIndex) -> bool {
+        self.asked.iter().any(|(at, _)| *at == from)
+    }
+
+    /// Requests evicted entries starting at `from`, replacing any earlier request for `purpose`.
+    /// Returns `false` if too many reads are pending, in which case the caller must retry later.
+    pub(crate) fn ask(
+        &mut self,
+        from: LogIndex,
+        purpose: Purpose,
+        log: &Log,
+        config: &Config,
+        out: &mut Outputs,
+    ) -> bool {
+        if self.is_asked(from, purpose) {
+            return true;
+        }
+        self.give_up(|other| other == purpose);
+        if !self.is_under_way(from) {
+            if self.asked.len() >= MAX_PENDING_FETCHES {
+                return false;
+            }
+            out.push(Output::Fetch {
+                from,
+                upto: log.first_cached().prev(),
+                max_bytes: config.append_bytes,
+            });
+        }
+        self.asked.push((from, purpose));
+        true
+    }
+
+    /// Cancels the reads whose purpose matches the predicate.
+    pub(crate) fn give_up(&mut self, given_up: impl Fn(Purpose) -> bool) {
+        for (from, purpose) in mem::take(&mut self.asked) {
+            if purpose == Purpose::Left || !given_up(purpose) {
+                self.asked.push((from, purpose));
+            } else if !self.is_asked(from, Purpose::Nothing) {
+                self.asked.push((from, Purpose::Nothing));
+            }
+        }
+    }
+
+    /// Marks all pending reads as stale when the member leaves its lineage.
+    pub(crate) fn leave(&mut self) {
+        for (_, purpose) in &mut self.asked {
+            *purpose = Purpose::Left;
+        }
+    }
+
+    /// Completes the read at `from`. Returns its purposes and whether it belongs to the current
+    /// log.
+    pub(crate) fn answered(&mut self, from: LogIndex) -> (Vec<Purpose>, bool) {
+        let mut wanted = Vec::new();
+        self.asked.retain(|(at, purpose)| {
+            if *at == from {
+                wanted.push(*purpose);
+            }
+            *at != from
+        });
+        let current = !wanted.contains(&Purpose::Left);
+        (wanted, current)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::consensus::ids::{GroupKeyId, PeerKey},
+    };
+
+    fn ask(fetches: &mut Fetches, from: u64, purpose: Purpose) -> (bool, usize) {
+        let config = Config::new(GroupKeyId::default(), PeerKey::default(), 1, 1);
+        let (log, mut out) = (Log::default(), Vec::new());
+        let asked = fetches.ask(LogIndex(from), purpose, &log, &config, &mut out);
+        (asked, out.len())
+    }
+
+    #[test]
+    fn an_answer_from_before_a_lineage_was_left_is_not_taken_for_another() {
+        let mut fetches = Fetches::default();
+        assert_eq!(ask(&mut fetches, 5, Purpose::Resubmit), (true, 1));
+        fetches.give_up(|_| true);
+        fetches.leave();
+        assert_eq!(ask(&mut fetches, 5, Purpose::Apply), (true, 0));
+        let (wanted, current) = fetches.answered(LogIndex(5));
+        assert!(wanted.contains(&Purpose::Apply) && !current);
+        assert_eq!(ask(&mut fetches, 5, Purpose::Apply), (true, 1));
+        let answer = fetches.answered(LogIndex(5));
+        assert_eq!(answer, (vec![Purpose::Apply], true));
+    }
+
+    #[test]
+    fn what_a_store_is_asked_without_answering_is_bounded() {
+        let mut fetches = Fetches::default();
+        for from in 0..3 * MAX_PENDING_FETCHES as u64 {
+            ask(
+                &mut fetches,
+                from % (2 * MAX_PENDING_FETCHES as u64),
+                Purpose::Apply,
+            );
+        }
+        assert!(
+            fetches.asked.len() <= MAX_PENDING_FETCHES + 1,
+            "{}",
+            fetches.asked.len()
+        );
+    }
+}

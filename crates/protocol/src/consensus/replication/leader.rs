@@ -1,0 +1,555 @@
+//! The leader role: replication, heartbeats, check-quorum, commit and quiescence.
+
+use {
+    crate::consensus::{
+        client::reads::Rounds,
+        config::Config,
+        core::{Core, Role, violation},
+        entry::{Entry, EntryBody},
+        ids::{Lineage, LogIndex, Member, PeerKey, Position},
+        input::Outputs,
+        membership::{Membership, Preference},
+        message::{Body, Strength},
+        mutants::{self, mutant},
+        replication::{
+            fetches::Fetches,
+            log::Log,
+            progress::{Mode, Progress, Sent},
+            replicate::replicate_to,
+            storing::Storing,
+        },
+        state::SnapshotMeta,
+    },
+    mosaik_primitives::time::Instant,
+    std::{
+        borrow::Cow,
+        collections::{BTreeMap, BTreeSet},
+    },
+};
+
+/// A leadership transfer in progress.
+#[derive(Debug)]
+pub(crate) struct Transfer {
+    pub(crate) to: Member,
+    /// When the transfer times out.
+    pub(crate) until: Instant,
+    /// Whether `TimeoutNow` was sent to the target.
+    pub(crate) told: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Leader {
+    /// The replication progress of every other member.
+    pub(crate) peers: BTreeMap<Member, Progress>,
+    /// The peak number of voters under this leader. Other lineages base merge decisions on the
+    /// advertised number, so it must not decrease.
+    pub(crate) most_voters: u32,
+    /// The first entry of the leader's term.
+    pub(crate) term_start: LogIndex,
+    /// Number of the latest heartbeat round.
+    pub(crate) round: u64,
+    /// When the latest liveness check began. Voters not heard since then count as missing.
+    liveness_checked_at: Instant,
+    pub(crate) heartbeat_at: Instant,
+    pub(crate) since: Instant,
+    pub(crate) rounds: Rounds,
+    pub(crate) transfer: Option<Transfer>,
+    pub(crate) joins: Vec<(Member, Preference)>,
+    pub(crate) leaves: Vec<Member>,
+    /// Whether the leader is quiescent: it runs no timers and sends nothing until it is woken.
+    pub(crate) quiet: bool,
+    /// The strength sent with the latest heartbeat. `told_strength` counts its repetitions.
+    pub(crate) strength: Strength,
+    told_strength: u32,
+    /// The index of the committed membership at the latest heartbeat.
+    told_members: LogIndex,
+    pub(crate) hello_at: Instant,
+    /// When the leader began to announce the committed seal.
+    pub(crate) sealed_since: Option<Instant>,
+    /// The heartbeat round that announced the seal.
+    pub(crate) told_seal: Option<u64>,
+}
+
+/// The parts of `Core` that the leader borrows.
+pub(crate) struct Cx<'c> {
+    pub(crate) config: &'c Config,
+    pub(crate) storing: &'c mut Storing,
+    pub(crate) log: &'c mut Log,
+    pub(crate) fetches: &'c mut Fetches,
+    pub(crate) snapshot: Option<&'c SnapshotMeta>,
+    pub(crate) links: &'c BTreeSet<PeerKey>,
+    pub(crate) commit: LogIndex,
+    pub(crate) now: Instant,
+}
+
+impl Cx<'_> {
+    pub(crate) fn me(&self) -> Member {
+        self.storing.hard().member
+    }
+
+    pub(crate) fn seal(&self) -> Option<(LogIndex, Lineage)> {
+        self.log.seal(self.storing.hard().lineage)
+    }
+
+    /// Appends an entry of the leader's term.
+    pub(crate) fn append(&mut self, body: &EntryBody, bytes: bytes::Bytes) -> LogIndex {
+        let index = self.log.last_index().next();
+        let entry = Entry {
+            index,
+            term: self.storing.hard().term,
+            body: bytes,
+        };
+        self.log.append(entry.clone(), body);
+        self.storing.append(entry);
+        index
+    }
+}
+
+/// Returns the membership used for quorums. It differs from `membership` only under a mutant.
+pub(crate) fn electorate<'a>(
+    membership: &'a Membership,
+    links: &BTreeSet<PeerKey>,
+) -> Cow<'a, Membership> {
+    let mut voters = Cow::Borrowed(membership.voters());
+    if mutant!("count-observers") {
+        voters.to_mut().extend(membership.observers());
+    }
+    if mutant!("count-learners") {
+        voters.to_mut().extend(membership.learners());
+    }
+    if mutant!("replaced-by-one-majority") && membership.replacement().is_some() {
+        return Cow::Owned(membership.settled());
+    }
+    if mutant!("quorum-from-links") {
+        // The member itself has no link to itself; it counts as one more below.
+        let linked: Vec<_> = voters
+            .iter()
+            .filter(|v| links.contains(&v.peer))
+            .copied()
+            .collect();
+        if !linked.is_empty() {
+            voters = Cow::Owned(linked);
+        }
+    }
+    match voters {
+        Cow::Borrowed(_) => Cow::Borrowed(membership),
+        Cow::Owned(voters) => Cow::Owned(
+            Membership::new(voters, vec![], vec![]).expect("a part of a membership is one"),
+        ),
+    }
+}
+
+impl Leader {
+    pub(crate) fn new(log: &Log, me: Member, now: Instant) -> Self {
+        let mut leader = Self {
+            peers: BTreeMap::new(),
+            most_voters: 0,
+            term_start: log.last_index().next(),
+            round: 0,
+            liveness_checked_at: now,
+            heartbeat_at: now,
+            since: now,
+            rounds: Rounds::default(),
+            transfer: None,
+            joins: Vec::new(),
+            leaves: Vec::new(),
+            quiet: false,
+            strength: Strength::default(),
+            told_strength: 0,
+            told_members: log.membership_index(),
+            hello_at: now,
+            sealed_since: None,
+            told_seal: None,
+        };
+        leader.adopt_membership(log, me, now);
+        leader
+    }
+
+    /// Updates `peers` to match the current membership.
+    pub(crate) fn adopt_membership(&mut self, log: &Log, me: Member, now: Instant) {
+        let membership = log.membership();
+        self.most_voters = self.most_voters.max(membership.voters().len() as u32);
+        self.peers
+            .retain(|member, _| membership.standing(member).is_some());
+        let others = membership.members().map(|(member, _)| member);
+        let old = membership.replacement().map(|one| one.old);
+        for member in others.chain(&old).filter(|member| **member != me) {
+            let first_round = self.round + 1;
+            let new = || Progress::new(log.last_index().next(), now).since_round(first_round);
+            self.peers.entry(*member).or_insert_with(new);
+        }
+    }
+
+    /// Returns whether the leader has committed in its own term, and so knows the commit index.
+    pub(crate) fn is_ready(&self, commit: LogIndex) -> bool {
+        commit >= self.term_start
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let transfer = self.transfer.as_ref().map(|transfer| transfer.until);
+        let heartbeat = (!self.quiet).then_some(self.heartbeat_at);
+        [transfer, heartbeat].into_iter().flatten().min()
+    }
+
+    /// Ends quiescence and restarts the peers' liveness timeouts.
+    pub(crate) fn wake(&mut self, now: Instant) {
+        if self.quiet {
+            self.quiet = false;
+            self.heartbeat_at = now;
+            self.since = now;
+            for progress in self.peers.values_mut() {
+                progress.heard = now;
+            }
+        }
+        self.told_strength = 0;
+        for progress in self.peers.values_mut() {
+            progress.quiesced = false;
+        }
+    }
+
+    /// Returns whether a majority of the voters was heard within the election timeout.
+    pub(crate) fn hears_quorum(&self, cx: &Cx<'_>) -> bool {
+        let (me, limit) = (cx.me(), cx.config.election_timeout);
+        electorate(cx.log.membership(), cx.links).is_quorum(|voter| {
+            *voter == me
+                || self
+                    .peers
+                    .get(voter)
+                    .is_some_and(|p| cx.now.since(p.heard) < limit)
+        })
+    }
+
+    /// Returns the index up to which a majority has stored the log.
+    fn quorum_index(&self, cx: &Cx<'_>) -> LogIndex {
+        let me = cx.me();
+        let own = if mutant!("count-self-before-persist") {
+            cx.log.last_index()
+        } else {
+            cx.storing.durable()
+        };
+        let matched = |voter: &Member| {
+            if *voter == me {
+                return own;
+            }
+            self.peers
+                .get(voter)
+                .map_or(LogIndex::ZERO, |progress| progress.matched)
+        };
+        let voters = cx.log.membership();
+        // This runs on every commit, so avoid allocating for common group sizes.
+        let plain = voters.replacement().is_none();
+        if plain && voters.voters().len() <= 7 && !mutants::any_planted() {
+            let mut values = [LogIndex::ZERO; 7];
+            for (value, voter) in values.iter_mut().zip(voters.voters()) {
+                *value = matched(voter);
+            }
+            let values = &mut values[..voters.voters().len()];
+            values.sort_unstable_by(|a, b| b.cmp(a));
+            return values.get(voters.quorum() - 1).copied().unwrap_or_default();
+        }
+        electorate(voters, cx.links).quorum_value(matched)
+    }
+
+    /// Returns the new commit index. Only entries of the current term are committed by counting
+    /// replicas; earlier ones commit with them (Raft §5.4.2).
+    pub(crate) fn committed(&self, cx: &Cx<'_>) -> LogIndex {
+        let index = self.quorum_index(cx);
+        let countable = index >= self.term_start || mutant!("commit-older-term");
+        if countable && index > cx.commit {
+            index
+        } else {
+            cx.commit
+        }
+    }
+
+    /// Sends pending entries to every member, subject to flow control.
+    pub(crate) fn replicate(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
+        let last = cx.log.last_index();
+        for (member, progress) in &mut self.peers {
+            let due = progress.next <= last
+                || progress.commit_sent < cx.commit
+                || progress.mode == (Mode::Probe { waiting: false });
+            if due && progress.forgot.is_none() {
+                replicate_to(*member, progress, cx, out);
+            }
+        }
+    }
+
+    /// Starts a heartbeat round. Responses from a majority confirm leadership.
+    pub(crate) fn heartbeat(&mut self, quiesce: bool, cx: &mut Cx<'_>, out: &mut Outputs) {
+        let mut strength = self.strength_now(cx);
+        // Reads can start rounds faster than voters respond. Such rounds must not make a voter
+        // count as missing.
+        let interval = cx.config.heartbeat_interval;
+        if self.round == 0 || cx.now.since(self.liveness_checked_at) >= interval / 2 {
+            self.liveness_checked_at = cx.now;
+        } else if !strength.whole {
+            strength = self.strength;
+        }
+        if strength != std::mem::replace(&mut self.strength, strength) {
+            self.told_strength = 0;
+        }
+        self.told_strength = self.told_strength.saturating_add(1);
+        self.told_members = cx.log.membership_index().min(cx.commit);
+        self.round += 1;
+        for (member, progress) in &mut self.peers {
+            let commit = if mutant!("commit-beyond-match") {
+                cx.commit
+            } else {
+                cx.commit.min(progress.matched)
+            };
+            progress.round_sent = Sent {
+                round: self.round,
+                upto: progress.next.prev(),
+                commit,
+                acked: progress.matched,
+            };
+            progress.commit_sent = commit.max(progress.commit_sent);
+            let body = Body::Heartbeat {
+                commit,
+                round: self.round,
+                quiesce,
+                strength,
+            };
+            cx.storing.send(*member, body, out);
+            if let Mode::Snapshot { since, .. } = progress.mode
+                && cx.now.since(since) > cx.config.election_timeout * 4
+            {
+                progress.probe(progress.next);
+            }
+        }
+    }
+
+    /// Computes the group's fault tolerance from the voters heard since the latest liveness check.
+    fn strength_now(&self, cx: &Cx<'_>) -> Strength {
+        let (me, limit) = (cx.me(), cx.config.death_timeout());
+        let membership = cx.log.membership();
+        let heard = |voter: &Member| self.peers.get(voter).map(|progress| progress.heard);
+        let answers =
+            |voter: &Member| *voter == me || heard(voter) > Some(self.liveness_checked_at);
+        let silent = |voter: &&Member| !answers(voter);
+        let given_up = |voter: &Member| heard(voter).is_some_and(|at| cx.now.since(at) > limit);
+        let voters = membership.voters();
+        let missing = voters.iter().filter(silent).count();
+        // A learner is about to replace a missing voter.
+        let replaced = missing > 0 && self.caught_up(membership, cx).is_some();
+        Strength {
+            spare: (voters.len() - missing).saturating_sub(membership.quorum()) as u32,
+            whole: cx.log.membership_index() <= cx.commit
+                && !replaced
+                && voters.iter().filter(silent).all(given_up),
+            open: missing > 0 || voters.len() < cx.config.max_voters as usize,
+        }
+    }
+
+    /// Sends an early heartbeat when no voter is missing any more or the membership has changed,
+    /// because members may be waiting for that.
+    fn tell_when_whole(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
+        let is_told = self.strength.whole && self.told_members >= cx.log.membership_index();
+        if !is_told && !self.quiet && self.strength_now(cx).whole {
+            self.heartbeat(false, cx, out);
+        }
+    }
+
+    /// Returns whether no work is pending and all members have caught up.
+    pub(crate) fn is_idle(&self, cx: &Cx<'_>) -> bool {
+        let last = cx.log.last_index();
+        let member = |peer: &PeerKey| {
+            let mut members = cx.log.membership().members();
+            members.any(|(member, _)| member.peer == *peer)
+        };
+        cx.commit == last
+            && self.transfer.is_none()
+            && self.joins.is_empty()
+            && self.leaves.is_empty()
+            && self.rounds.is_empty()
+            && cx.seal().is_none()
+            && !cx.storing.is_busy()
+            && self.peers.values().all(|progress| progress.matched == last)
+            && cx.links.iter().all(member)
+    }
+}
+
+impl Core {
+    /// Runs the leader's duties after each input.
+    pub(crate) fn lead(&mut self, out: &mut Outputs) {
+        if !matches!(self.role, Role::Leader(_)) {
+            return;
+        }
+        self.gather(out);
+        self.append_proposals(out);
+        self.change_membership(out);
+        self.advance_commit(out);
+        self.update_tie_breaker();
+        if let Some((leader, mut cx)) = self.leading() {
+            leader.replicate(&mut cx, out);
+            leader.hand_over(&mut cx, out);
+            leader.tell_when_whole(&mut cx, out);
+        }
+        self.release_leavers(out);
+        self.serve_reads(out);
+        self.retire_when_told(out);
+    }
+
+    fn advance_commit(&mut self, out: &mut Outputs) {
+        let Some((leader, cx)) = self.leading() else {
+            return;
+        };
+        let committed = leader.committed(&cx);
+        let becomes_ready = !leader.is_ready(cx.commit) && leader.is_ready(committed);
+        self.commit_to(committed, out);
+        if becomes_ready && self.storing.hard().continued.is_some() {
+            // The members of the parent lineage are waiting to hear of this one.
+            self.greet_everyone(out);
+        }
+    }
+
+    pub(crate) fn leader_tick(&mut self, out: &mut Outputs) {
+        let next = self.jittered_heartbeat();
+        let may_rest = self.config.quiesce && self.stopping.is_none();
+        let Some((leader, mut cx)) = self.leading() else {
+            return;
+        };
+        if leader
+            .transfer
+            .as_ref()
+            .is_some_and(|transfer| cx.now >= transfer.until)
+        {
+            leader.transfer = None;
+        }
+        if leader.quiet || cx.now < leader.heartbeat_at {
+            return;
+        }
+        leader.heartbeat_at = next;
+        let settled = cx.now.since(leader.since) >= cx.config.election_timeout;
+        if settled && !leader.hears_quorum(&cx) && !mutant!("no-check-quorum") {
+            // Check-quorum failed. Step down, because another leader may exist by now.
+            let term = cx.storing.hard().term;
+            self.become_follower(term, None, out);
+            return;
+        }
+        let idle = may_rest && leader.is_idle(&cx);
+        // Followers trust the strength only from the second report, as the first may predate them.
+        let told = leader.told_strength >= 2 && leader.strength == leader.strength_now(&cx);
+        if idle && told && leader.peers.values().all(|progress| progress.quiesced) {
+            leader.quiet = true;
+            for progress in leader.peers.values_mut() {
+                progress.shrink();
+            }
+            cx.log.evict(cx.commit, 0);
+            return;
+        }
+        leader.heartbeat(idle, &mut cx, out);
+        self.greet_non_members(out);
+    }
+
+    /// Ends the leader's quiescence.
+    pub(crate) fn wake(&mut self) {
+        let now = self.now;
+        if let Role::Leader(leader) = &mut self.role {
+            leader.wake(now);
+        }
+    }
+
+    pub(crate) fn on_append_ack(&mut self, from: Member, matched: LogIndex, out: &mut Outputs) {
+        let Some((leader, cx)) = self.leading() else {
+            return;
+        };
+        let Some(progress) = leader.peers.get_mut(&from) else {
+            return;
+        };
+        if progress.forgot.is_some() {
+            return;
+        }
+        progress.heard = cx.now;
+        if matched > cx.log.last_index() {
+            violation(from.peer, "acknowledged entries that were never sent", out);
+            return;
+        }
+        progress.acked(matched);
+    }
+
+    pub(crate) fn on_append_reject(
+        &mut self,
+        from: Member,
+        prev: LogIndex,
+        hint: Position,
+        out: &mut Outputs,
+    ) {
+        let Some((leader, cx)) = self.leading() else {
+            return;
+        };
+        let Some(progress) = leader.peers.get_mut(&from) else {
+            return;
+        };
+        if progress.forgot.is_some() {
+            return;
+        }
+        progress.heard = cx.now;
+        if prev > cx.log.last_index() {
+            violation(from.peer, "rejected entries that were never sent", out);
+            return;
+        }
+        if prev <= progress.matched {
+            return;
+        }
+        match progress.mode {
+            Mode::Replicate | Mode::Fetch { probing: false, .. } => {
+                let next = progress.matched.next().max(hint.index.next().min(prev));
+                progress.probe(next);
+            }
+            Mode::Probe { .. } if progress.next.prev() == prev => {
+                let mut meet = hint.index.min(prev.prev());
+                while meet > progress.matched
+                    && cx.log.term(meet).is_some_and(|term| term > hint.term)
+                {
+                    meet = meet.prev();
+                }
+                progress.probe(meet.next());
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn on_heartbeat_ack(
+        &mut self,
+        from: Member,
+        (round, matched, stored, end): (u64, LogIndex, LogIndex, LogIndex),
+        quiesced: bool,
+        out: &mut Outputs,
+    ) {
+        let Some((leader, cx)) = self.leading() else {
+            return;
+        };
+        let Some(progress) = leader.peers.get_mut(&from) else {
+            return;
+        };
+        if round > leader.round || stored > cx.log.last_index() {
+            violation(from.peer, "answered a heartbeat that was never sent", out);
+            return;
+        }
+        let sent = progress.round_sent;
+        if round == sent.round && end < sent.acked && !mutant!("losses-unnoticed") {
+            progress.forget(sent.acked);
+        }
+        if let Some(had) = progress.forgot {
+            cx.storing.send(from, Body::Forgot { had }, out);
+            return;
+        }
+        progress.heard = cx.now;
+        progress.acked_round = progress.acked_round.max(round);
+        progress.quiesced = quiesced;
+        progress.acked(stored);
+        if round == sent.round {
+            progress.knows_commit = progress.knows_commit.max(sent.commit);
+        }
+        match progress.mode {
+            Mode::Probe { waiting: true } => progress.mode = Mode::Probe { waiting: false },
+            // Entries sent before this heartbeat had not arrived, so they were lost or reordered.
+            Mode::Replicate if round == sent.round && matched < sent.upto => {
+                progress.probe(matched.max(progress.matched).next());
+            }
+            _ => {}
+        }
+    }
+}

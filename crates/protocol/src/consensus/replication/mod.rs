@@ -1,0 +1,11 @@
+//! Log replication: the leader and follower roles, persistence, snapshots and applying entries.
+
+mod apply;
+pub(super) mod fetches;
+mod follower;
+pub(super) mod leader;
+pub(super) mod log;
+pub(super) mod progress;
+mod replicate;
+mod snapshots;
+pub(super) mod storing;

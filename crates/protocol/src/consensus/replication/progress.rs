@@ -1,0 +1,161 @@
+//! The leader's replication state for one follower.
+
+use {
+    crate::consensus::{
+        config::Config,
+        ids::{LogIndex, Position},
+    },
+    mosaik_primitives::time::Instant,
+    std::collections::VecDeque,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// The match point is unknown, so appends are sent one at a time.
+    Probe {
+        /// Whether a response is outstanding.
+        waiting: bool,
+    },
+    /// Appends are pipelined.
+    Replicate,
+    /// Entries are being read from the store.
+    Fetch {
+        /// The first index being read.
+        from: LogIndex,
+        /// The preceding entry, if it has already been read.
+        prev: Option<Position>,
+        /// Whether to resume probing after the entries are sent.
+        probing: bool,
+    },
+    /// A snapshot up to `last` was offered.
+    Snapshot {
+        /// Last index it covers.
+        last: LogIndex,
+        /// When it was offered.
+        since: Instant,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// The last entry known to match and to be persisted by the follower.
+    pub(crate) matched: LogIndex,
+    /// The next entry to send.
+    pub(crate) next: LogIndex,
+    pub(crate) mode: Mode,
+    /// Last index and size of appends that are not acknowledged.
+    inflight: VecDeque<(LogIndex, usize)>,
+    inflight_bytes: usize,
+    /// When the follower last responded.
+    pub(crate) heard: Instant,
+    /// The first heartbeat round that includes the follower.
+    pub(crate) first_round: u64,
+    /// The latest heartbeat round that the follower answered.
+    pub(crate) acked_round: u64,
+    /// The latest heartbeat sent to the follower.
+    pub(crate) round_sent: Sent,
+    /// The latest commit index sent to the follower.
+    pub(crate) commit_sent: LogIndex,
+    /// The commit index that the follower has confirmed receiving.
+    pub(crate) knows_commit: LogIndex,
+    pub(crate) quiesced: bool,
+    /// The previously acknowledged index, if the follower has lost entries. It then no longer
+    /// counts towards quorums.
+    pub(crate) forgot: Option<LogIndex>,
+}
+
+/// A follower's progress at the time when a heartbeat was sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sent {
+    pub(crate) round: u64,
+    /// The last entry sent.
+    pub(crate) upto: LogIndex,
+    /// The commit index in the heartbeat.
+    pub(crate) commit: LogIndex,
+    /// The last entry acknowledged.
+    pub(crate) acked: LogIndex,
+}
+
+impl Progress {
+    pub(crate) fn new(next: LogIndex, heard: Instant) -> Self {
+        Self {
+            matched: LogIndex::ZERO,
+            next,
+            mode: Mode::Probe { waiting: false },
+            inflight: VecDeque::new(),
+            inflight_bytes: 0,
+            heard,
+            first_round: 0,
+            acked_round: 0,
+            round_sent: Sent::default(),
+            knows_commit: LogIndex::ZERO,
+            commit_sent: LogIndex::ZERO,
+            quiesced: false,
+            forgot: None,
+        }
+    }
+
+    pub(crate) fn since_round(mut self, round: u64) -> Self {
+        self.first_round = round;
+        self
+    }
+
+    /// Records that the follower lost entries after acknowledging up to `had`.
+    pub(crate) fn forget(&mut self, had: LogIndex) {
+        *self = Self {
+            heard: self.heard,
+            forgot: Some(had),
+            ..Self::new(had.next(), self.heard)
+        };
+    }
+
+    pub(crate) fn is_full(&self, config: &Config) -> bool {
+        self.inflight.len() >= config.inflight_appends
+            || self.inflight_bytes >= config.inflight_bytes
+    }
+
+    /// Records an in-flight append that ends at `last`.
+    pub(crate) fn sent(&mut self, last: LogIndex, bytes: usize) {
+        self.next = last.next();
+        self.inflight.push_back((last, bytes));
+        self.inflight_bytes += bytes;
+    }
+
+    /// Records an acknowledgement up to `matched`. Returns whether the match index advanced.
+    pub(crate) fn acked(&mut self, matched: LogIndex) -> bool {
+        while let Some((_, bytes)) = self.inflight.pop_front_if(|(last, _)| *last <= matched) {
+            self.inflight_bytes -= bytes;
+        }
+        let is_new = matched > self.matched;
+        self.matched = self.matched.max(matched);
+        match self.mode {
+            Mode::Probe { .. } if is_new || matched.next() >= self.next => self.replicate(),
+            Mode::Snapshot { last, .. } if matched >= last => self.replicate(),
+            _ => {}
+        }
+        self.next = self.next.max(self.matched.next());
+        is_new
+    }
+
+    fn replicate(&mut self) {
+        self.mode = Mode::Replicate;
+        self.next = self.matched.next();
+        self.forget_inflight();
+    }
+
+    /// Restarts probing at `next`, after a lost append or a log mismatch.
+    pub(crate) fn probe(&mut self, next: LogIndex) {
+        self.mode = Mode::Probe { waiting: false };
+        self.next = next.max(self.matched.next());
+        self.forget_inflight();
+    }
+
+    fn forget_inflight(&mut self) {
+        self.inflight.clear();
+        self.inflight_bytes = 0;
+    }
+
+    pub(crate) fn shrink(&mut self) {
+        self.inflight.shrink_to_fit();
+    }
+}

@@ -1,0 +1,151 @@
+//! Snapshot metadata, log compaction and snapshot installation.
+
+use crate::consensus::{
+    core::{Core, Role, violation},
+    ids::{LogIndex, Member, Position},
+    input::{Output, Outputs},
+    mutants::mutant,
+    replication::log::{Log, Mark},
+    state::SnapshotMeta,
+    window::Window,
+};
+
+impl Core {
+    /// Returns the metadata for a snapshot at the applied index `at`.
+    ///
+    /// Returns `None` if nothing is applied, if `at` is not the index last reported as applied, or
+    /// if the log is needed for resubmission to another lineage.
+    pub fn snapshot_meta(&self, at: LogIndex) -> Option<SnapshotMeta> {
+        if at != self.applied || at.is_zero() || self.is_giving_way() {
+            return None;
+        }
+        let mark = self.log.mark(at)?;
+        let window = if mutant!("window-dropped") {
+            Window::default()
+        } else {
+            self.log.window().as_of(mark.commands)
+        };
+        Some(SnapshotMeta {
+            last: mark.at,
+            commands: mark.commands,
+            time: mark.time,
+            // The membership is committed, so any replacement is complete.
+            membership: self.log.membership_at(at)?.settled(),
+            window,
+        })
+    }
+
+    pub(crate) fn on_snapshot_taken(&mut self, meta: SnapshotMeta, upto: LogIndex) {
+        let newer = self
+            .snapshot
+            .as_ref()
+            .is_none_or(|old| old.last.index < meta.last.index);
+        if !newer || meta.last.index > self.applied {
+            return;
+        }
+        if self.is_giving_way() {
+            // Resubmission needs the whole log, so do not compact it. Still record the snapshot: it
+            // has replaced the previous one, and this member may return to its lineage.
+            self.snapshot = Some(Box::new(meta));
+            return;
+        }
+        // Compaction needs a known command count, which only cached entries and snapshots have.
+        let mark = |meta: &SnapshotMeta| Mark {
+            at: meta.last,
+            commands: meta.commands,
+            time: meta.time,
+        };
+        let cut = if upto >= meta.last.index {
+            Some(mark(&meta))
+        } else {
+            let earlier = self.snapshot.as_deref().map(mark);
+            self.log
+                .mark(upto)
+                .or(earlier.filter(|earlier| earlier.at.index <= upto))
+        };
+        self.snapshot = Some(Box::new(meta));
+        if let Some(cut) = cut
+            && cut.at.index > self.log.base().at.index
+        {
+            self.log.compact(cut);
+            self.storing.compact(cut.at.index);
+        }
+    }
+
+    /// Handles a snapshot that is offered in place of compacted entries.
+    pub(crate) fn on_snapshot(&mut self, from: Member, meta: Box<SnapshotMeta>, out: &mut Outputs) {
+        self.following.quiet = false;
+        let last = meta.last;
+        let stale = last.index <= self.commit && !mutant!("snapshot-over-newer");
+        if last.term > self.storing.hard().term
+            || meta.membership.voters().is_empty()
+            || last.index.0.max(meta.commands.0) > u64::MAX / 4
+        {
+            violation(from.peer, "offered an invalid snapshot", out);
+        } else if stale || self.log.term(last.index) == Some(last.term) {
+            // The log already covers the snapshot.
+            self.commit_to(last.index, out);
+            self.following.matched = self.following.matched.max(last.index);
+            self.following.ack_due = true;
+        } else if self
+            .installing
+            .as_ref()
+            .is_none_or(|other| other.last.index < last.index)
+        {
+            self.installing = Some(meta.clone());
+            out.push(Output::FetchSnapshot { meta, source: from });
+        }
+    }
+
+    pub(crate) fn on_snapshot_installed(&mut self, position: Position, out: &mut Outputs) {
+        let wanted = self.wants_snapshot(position);
+        let Some(meta) = self.installing.take_if(|meta| meta.last == position) else {
+            return;
+        };
+        if !wanted {
+            return;
+        }
+        if self.log.term(position.index) == Some(position.term) {
+            // The snapshot covers a prefix of this log. Keep the rest, which may have been
+            // acknowledged.
+            self.commit = self.commit.max(position.index);
+        } else {
+            self.log = Log::after(&meta);
+            self.storing.reset(position);
+            self.fetches.give_up(|_| true);
+            self.commit = position.index;
+            self.following.matched = position.index;
+        }
+        self.storing.note_commit(self.commit);
+        self.emitted = position.index;
+        self.emitted_commands = meta.commands;
+        self.applied = position.index;
+        self.unapplied.clear();
+        self.unapplied_bytes = 0;
+        self.snapshot = Some(meta);
+        self.announce_membership(out);
+        self.following.matched = self.following.matched.max(position.index);
+        self.following.ack_due = true;
+    }
+
+    pub(crate) fn on_snapshot_failed(&mut self, position: Position) {
+        // The leader repeats its offer after a timeout.
+        self.installing.take_if(|meta| meta.last == position);
+    }
+
+    /// Returns whether the requested snapshot should still be installed. It should not once the
+    /// commit index has reached it, or while this member leads or resubmits its log.
+    ///
+    /// [`Input::SnapshotInstalled`] is ignored for an unwanted snapshot, so the entries that it
+    /// covers are still emitted. The driver must either call this right before replacing the state,
+    /// or skip commands that the state already includes.
+    ///
+    /// [`Input::SnapshotInstalled`]: crate::consensus::Input::SnapshotInstalled
+    pub fn wants_snapshot(&self, position: Position) -> bool {
+        let follows = !matches!(self.role, Role::Retired(_) | Role::Leader(_));
+        let fetched = self.installing.as_ref();
+        follows
+            && fetched.is_some_and(|meta| meta.last == position)
+            && (position.index > self.commit || mutant!("snapshot-over-newer"))
+    }
+}

@@ -1,0 +1,241 @@
+//! Orders writes and messages: batches each step's writes and holds back dependent messages.
+//!
+//! Nothing that depends on a write is sent or counted before the write is confirmed. While a change
+//! to the hard state, such as a vote or term, is unconfirmed, all messages wait. Entries are
+//! acknowledged, or counted by the leader for itself, only up to [`Storing::durable`].
+
+use {
+    crate::consensus::{
+        config::limits,
+        entry::Entry,
+        ids::{Lineage, LogIndex, Member, Position, Term, Token},
+        input::{Output, Outputs, Write},
+        message::{Body, Message},
+        mutants::mutant,
+        state::HardState,
+    },
+    std::collections::VecDeque,
+};
+
+#[derive(Debug, Default)]
+pub(crate) struct Storing {
+    /// The latest hard state, which may not be persisted yet.
+    hard: HardState,
+    hard_dirty: bool,
+    /// The write that carries the latest hard state.
+    hard_token: Token,
+    issued: Token,
+    confirmed: Token,
+    writes: Vec<Write>,
+    /// Last entry of each unconfirmed append.
+    appends: VecDeque<(Token, LogIndex)>,
+    durable: LogIndex,
+    held: VecDeque<(Token, Message)>,
+    /// Commit index when the hard state was last written.
+    commit_stored: LogIndex,
+}
+
+/// How many entries the persisted commit index may lag before it is added to the next write.
+const COMMIT_HINT_EVERY: u64 = 1_024;
+
+impl Storing {
+    pub(crate) fn new(hard: HardState, durable: LogIndex) -> Self {
+        let commit_stored = hard.commit;
+        Self {
+            hard,
+            durable,
+            commit_stored,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn hard(&self) -> &HardState {
+        &self.hard
+    }
+
+    /// Marks the hard state as dirty and returns it for modification.
+    pub(crate) fn change(&mut self) -> &mut HardState {
+        self.hard_dirty = true;
+        &mut self.hard
+    }
+
+    /// Updates the commit index without forcing a write. The persisted value is capped at
+    /// `durable`.
+    pub(crate) fn note_commit(&mut self, commit: LogIndex) {
+        self.hard.commit = commit;
+    }
+
+    /// Returns whether the current hard state is persisted.
+    pub(crate) fn hard_stored(&self) -> bool {
+        !self.hard_dirty && self.hard_token <= self.confirmed
+    }
+
+    /// Returns the last persisted entry that no pending write will remove.
+    pub(crate) fn durable(&self) -> LogIndex {
+        self.durable
+    }
+
+    /// Returns whether any writes are queued or unconfirmed.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.confirmed < self.issued || !self.writes.is_empty() || self.hard_dirty
+    }
+
+    /// Returns the number of unconfirmed appends.
+    pub(crate) fn appends_waiting(&self) -> usize {
+        self.appends.len()
+    }
+
+    pub(crate) fn append(&mut self, entry: Entry) {
+        let (token, last) = (self.issued.next(), entry.index);
+        match self.writes.last_mut() {
+            Some(Write::Append(entries)) => entries.push(entry),
+            _ => self.writes.push(Write::Append(vec![entry])),
+        }
+        match self.appends.back_mut() {
+            Some(back) if back.0 == token => back.1 = last,
+            _ => self.appends.push_back((token, last)),
+        }
+    }
+
+    pub(crate) fn truncate(&mut self, from: LogIndex) {
+        self.writes.push(Write::Truncate(from));
+        self.durable = self.durable.min(from.prev());
+        for (_, last) in &mut self.appends {
+            *last = (*last).min(from.prev());
+        }
+        self.withdraw(from.prev());
+    }
+
+    /// Drops held acknowledgements of entries after `last`, because those entries are being
+    /// removed.
+    fn withdraw(&mut self, last: LogIndex) {
+        self.held.retain(|(_, message)| match message.body {
+            Body::AppendAck { matched } | Body::HeartbeatAck { matched, .. } => matched <= last,
+            _ => true,
+        });
+    }
+
+    /// Empties the log. Entries up to `after` count as durable, because a snapshot covers them.
+    pub(crate) fn reset(&mut self, after: Position) {
+        self.writes.push(Write::Reset(after));
+        self.appends.clear();
+        self.durable = after.index;
+        self.withdraw(after.index);
+    }
+
+    pub(crate) fn compact(&mut self, upto: LogIndex) {
+        self.writes.push(Write::Compact(upto));
+    }
+
+    /// Sends a message, or holds it back until the hard state is persisted.
+    pub(crate) fn send(&mut self, to: Member, body: Body, out: &mut Outputs) {
+        let (lineage, from, term) = (self.hard.lineage, self.hard.member, self.hard.term);
+        self.post(
+            Message {
+                lineage,
+                from,
+                to,
+                term,
+                body,
+            },
+            out,
+        );
+    }
+
+    /// Sends to a member of a lineage that this one does not belong to yet.
+    pub(crate) fn send_to_lineage(
+        &mut self,
+        lineage: Lineage,
+        to: Member,
+        body: Body,
+        out: &mut Outputs,
+    ) {
+        let (from, term) = (self.hard.member, Term::ZERO);
+        self.post(
+            Message {
+                lineage,
+                from,
+                to,
+                term,
+                body,
+            },
+            out,
+        );
+    }
+
+    /// Sends at once: the member stops, and the message depends on nothing that is being stored.
+    pub(crate) fn send_immediately(&self, to: Member, body: Body, out: &mut Outputs) {
+        let (lineage, from, term) = (self.hard.lineage, self.hard.member, Term::ZERO);
+        out.push(Output::Send(Message {
+            lineage,
+            from,
+            to,
+            term,
+            body,
+        }));
+    }
+
+    fn post(&mut self, message: Message, out: &mut Outputs) {
+        if self.hard_stored() || mutant!("vote-not-stored") {
+            out.push(Output::Send(message));
+        } else if self.held.len() < limits::HELD_MESSAGES {
+            let token = if self.hard_dirty {
+                self.issued.next()
+            } else {
+                self.hard_token
+            };
+            self.held.push_back((token, message));
+        }
+    }
+
+    /// Drops the held messages, which belong to a previous lineage or incarnation.
+    pub(crate) fn drop_held(&mut self) {
+        self.held.clear();
+    }
+
+    /// Emits this step's writes, if there are any.
+    pub(crate) fn flush(&mut self, out: &mut Outputs) {
+        // Cap the commit index. A crash may persist it without the pending writes, and it must not
+        // cover entries that those would have replaced.
+        let commit = self.hard.commit.min(self.durable);
+        let lags = commit.distance(self.commit_stored) >= COMMIT_HINT_EVERY;
+        if self.writes.is_empty() && !self.hard_dirty {
+            return;
+        }
+        self.issued = self.issued.next();
+        let mut writes = std::mem::take(&mut self.writes);
+        if self.hard_dirty || lags {
+            self.commit_stored = commit;
+            // Write the hard state first. A crash must not leave entries without their term, or an
+            // emptied log under the old incarnation.
+            let mut hard = self.hard.clone();
+            hard.commit = commit;
+            hard.vote = hard.vote.filter(|_| !mutant!("vote-not-stored"));
+            writes.insert(0, Write::HardState(hard.encode()));
+        }
+        if self.hard_dirty {
+            self.hard_token = self.issued;
+            self.hard_dirty = false;
+        }
+        out.push(Output::Persist {
+            token: self.issued,
+            writes,
+        });
+    }
+
+    /// Confirms the writes up to `token` and releases their messages. Returns `false` for a stale
+    /// or unknown token.
+    pub(crate) fn confirm(&mut self, token: Token, out: &mut Outputs) -> bool {
+        if token <= self.confirmed || token > self.issued {
+            return false;
+        }
+        self.confirmed = token;
+        while let Some((_, last)) = self.appends.pop_front_if(|(at, _)| *at <= token) {
+            self.durable = self.durable.max(last);
+        }
+        while let Some((_, message)) = self.held.pop_front_if(|(at, _)| *at <= token) {
+            out.push(Output::Send(message));
+        }
+        true
+    }
+}

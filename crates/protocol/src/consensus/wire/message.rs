@@ -1,0 +1,338 @@
+//! The messages that members exchange.
+//!
+//! Every message carries the sender's lineage and term, and both members' incarnations. Raft
+//! messages for another lineage or incarnation have no effect on the receiver. Messages may be
+//! lost, duplicated, delayed and reordered.
+
+use crate::consensus::{
+    entry::Entry,
+    ids::{GroupKeyId, Index, Lineage, LogIndex, Member, OpRun, Position, Term},
+    membership::Preference,
+    profile::Profile,
+    state::SnapshotMeta,
+};
+use bytes::Bytes;
+
+/// A message from one member to another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message {
+    /// The sender's lineage; [`Lineage::NONE`] while it has none. A [`Body::Genesis`] names the
+    /// lineage it proposes.
+    pub lineage: Lineage,
+    /// The sender.
+    pub from: Member,
+    /// The recipient. Its other incarnations accept only [`Body::Hello`] and [`Body::Farewell`].
+    pub to: Member,
+    /// The sender's term in its lineage.
+    pub term: Term,
+    /// The payload.
+    pub body: Body,
+}
+
+impl Message {
+    /// Converts this message for a peer that predates [`Profile`]s. Returns `None` if that peer
+    /// does not know this kind of message.
+    pub fn for_legacy_peer(mut self) -> Option<Self> {
+        match &mut self.body {
+            Body::Hello(hello) | Body::Foreign { hello, .. } => hello.profile = None,
+            Body::Farewell { .. }
+            | Body::CopyRequest { .. }
+            | Body::Copy { .. }
+            | Body::CopySnapshot(_) => return None,
+            _ => {}
+        }
+        Some(self)
+    }
+}
+
+/// The payload of a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Body {
+    /// Describes the sender and the peers that it hears. Also accepted from other lineages.
+    Hello(Box<Hello>),
+    /// Proposes the lineage named in the envelope. Carries an encoded
+    /// [`EntryBody::Genesis`](crate::consensus::EntryBody::Genesis), which becomes the first entry.
+    Genesis(Bytes),
+    /// Answer to [`Body::Genesis`]. A grant is a vote in term 1.
+    GenesisAnswer {
+        /// Whether the genesis was accepted and persisted.
+        granted: bool,
+    },
+    /// Asks the leader to add `member`. Followers relay the request.
+    Join {
+        /// The joining member, which is the sender unless the request was relayed.
+        member: Member,
+        /// The role that the member asks for.
+        preference: Preference,
+    },
+    /// Asks the leader to remove `member`. Followers relay the request.
+    Leave {
+        /// The member to remove.
+        member: Member,
+    },
+    /// The receiver is not in the sender's committed membership.
+    Removed,
+    /// Asks whether the receiver would vote for the sender in the sender's next term. Changes
+    /// neither the receiver's term nor its vote.
+    PreVote {
+        /// End of the sender's log.
+        last: Position,
+    },
+    /// Answer to [`Body::PreVote`].
+    PreVoteAnswer {
+        /// The term asked for.
+        term: Term,
+        /// Whether the sender would grant its vote.
+        granted: bool,
+    },
+    /// Requests a vote in the envelope's term.
+    Vote {
+        /// End of the sender's log.
+        last: Position,
+        /// Whether this is a leadership transfer, so that a live leader is no reason to refuse.
+        transfer: bool,
+    },
+    /// Answer to [`Body::Vote`], for the envelope's term.
+    VoteAnswer {
+        /// Whether the vote was granted and persisted.
+        granted: bool,
+    },
+    /// Entries that follow `prev`.
+    Append {
+        /// The entry before the first.
+        prev: Position,
+        /// The leader's commit index.
+        commit: LogIndex,
+        /// The entries, without gaps.
+        entries: Vec<Entry>,
+    },
+    /// The follower has persisted the leader's log up to `matched`.
+    AppendAck {
+        /// The last persisted entry known to match the leader's log.
+        matched: LogIndex,
+    },
+    /// The follower's log does not hold `prev`.
+    AppendReject {
+        /// Index of the `prev` that was refused.
+        prev: LogIndex,
+        /// Where the logs may match: the follower's last entry at or before `prev` whose term does
+        /// not exceed that of `prev`.
+        hint: Position,
+    },
+    /// The leader is alive.
+    Heartbeat {
+        /// The leader's commit index, as far as the receiver's log is known to match.
+        commit: LogIndex,
+        /// Number of this round; an answer shows that the sender was leader when it was sent.
+        round: u64,
+        /// Whether the group is idle, so that the follower may quiesce after responding.
+        quiesce: bool,
+        /// The group's fault tolerance, as the leader sees it.
+        strength: Strength,
+    },
+    /// Answer to [`Body::Heartbeat`].
+    HeartbeatAck {
+        /// The round answered.
+        round: u64,
+        /// The last entry known to match the leader's log, persisted or not. Reveals lost appends.
+        matched: LogIndex,
+        /// The last matching entry that is persisted. Counts like a [`Body::AppendAck`].
+        stored: LogIndex,
+        /// The follower's last persisted entry, matching or not. A value below an earlier
+        /// acknowledgement reveals data loss.
+        end: LogIndex,
+        /// Whether the follower has quiesced.
+        quiesced: bool,
+    },
+    /// The follower needs compacted entries. Its driver must fetch this snapshot from the leader or
+    /// another member.
+    Snapshot(Box<SnapshotMeta>),
+    /// Commands for the leader to append, in the sender's order.
+    Forward(Forward),
+    /// Answer to [`Body::Forward`].
+    ForwardAnswer(ForwardAnswer),
+    /// Asks the leader for the index that must be applied before serving a strong read.
+    ReadIndex {
+        /// An increasing request number.
+        seq: u64,
+    },
+    /// Answer to [`Body::ReadIndex`], after a majority confirmed the sender's leadership.
+    ReadIndexAnswer {
+        /// The number of the request.
+        seq: u64,
+        /// The read index, or `None` if the request must be retried.
+        index: Option<LogIndex>,
+    },
+    /// Tells the target of a leadership transfer to campaign immediately.
+    TimeoutNow,
+    /// Probes a leader whose heartbeat is late. Also wakes a quiescent leader.
+    Ping,
+    /// Answer to [`Body::Ping`].
+    Pong,
+    /// Commands from a lineage that lost a merge, to be applied once in the receiver's lineage.
+    Resubmit(Resubmit),
+    /// Reports the progress of a [`Body::Resubmit`] batch.
+    ResubmitAnswer {
+        /// The lineage that the commands come from.
+        lineage: Lineage,
+        /// Whether the sender is a leader that accepts batches. If not, the progress is
+        /// meaningless.
+        leading: bool,
+        /// The leader to contact instead.
+        leader: Option<Member>,
+        /// The batch, by the index of its last command in its own lineage.
+        upto: Index,
+        /// Whether the whole batch is in the leader's log.
+        taken: bool,
+        /// Whether the whole batch is committed.
+        committed: bool,
+    },
+    /// The receiver has lost entries that it acknowledged. It no longer counts towards quorums and
+    /// must rejoin with a new incarnation.
+    Forgot {
+        /// The last entry that the receiver had acknowledged.
+        had: LogIndex,
+    },
+    /// The sender knows a later incarnation of the receiver's node.
+    Outlived {
+        /// The later incarnation.
+        incarnation: u64,
+        /// Whether the sender is the leader and its committed membership excludes the receiver.
+        surely: bool,
+    },
+    /// The sender, a voter, is stopping permanently and its state will be lost.
+    Farewell {
+        /// The end of its log if it was the only voter; otherwise [`Position::ZERO`].
+        last: Position,
+    },
+    /// Asks a member of a leaderless lineage for its log.
+    CopyRequest {
+        /// The entry before the first that is wanted.
+        after: Position,
+    },
+    /// Answer to [`Body::CopyRequest`].
+    Copy {
+        /// The entry before the first.
+        prev: Position,
+        /// The sender's commit index.
+        commit: LogIndex,
+        /// The entries, without gaps.
+        entries: Vec<Entry>,
+    },
+    /// Answer to [`Body::CopyRequest`] for entries that have been compacted.
+    CopySnapshot(Box<SnapshotMeta>),
+    /// A hello from another lineage, relayed to the leader.
+    Foreign {
+        /// The original sender.
+        member: Member,
+        /// The original sender's lineage.
+        lineage: Lineage,
+        /// The relayed hello.
+        hello: Box<Hello>,
+    },
+}
+
+/// A group's fault tolerance, as its leader sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Strength {
+    /// How many more responsive voters can fail without losing the majority.
+    pub spare: u32,
+    /// Whether the voters are stable: each one either responds or is already considered dead.
+    pub whole: bool,
+    /// Whether a caught-up learner would become a voter, by filling a vacancy or replacing a silent
+    /// voter.
+    pub open: bool,
+}
+
+/// A member's description of itself and its lineage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Hello {
+    /// The sender's group. Hellos from other groups are ignored.
+    pub group: GroupKeyId,
+    /// The sender's uptime in milliseconds.
+    pub age_ms: u64,
+    /// The role that the sender asks for.
+    pub preference: Preference,
+    /// Whether the sender's lineage is known to have committed an entry. Fresh members do not ask
+    /// to join it before that.
+    pub formed: bool,
+    /// The leader the sender follows; itself when it leads and has committed in its term.
+    pub leader: Option<Member>,
+    /// The number of commands known to be committed.
+    pub committed: Index,
+    /// The number of voters. A leader reports the peak since its election.
+    pub voters: u32,
+    /// The end of the sender's log.
+    pub last: Position,
+    /// The parent of the sender's lineage, if the sender started that continuation; otherwise
+    /// [`Lineage::NONE`].
+    pub continues: Lineage,
+    /// Whether the sender's log ends in a seal.
+    pub sealed: bool,
+    /// Whether the sender has compacted commands, which it therefore cannot resubmit.
+    pub cut: bool,
+    /// Fresh members the sender hears.
+    pub sees: Vec<Member>,
+    /// Whether the sender requests a hello in return.
+    pub answer: bool,
+    /// The sender's storage and history. `None` if either side runs an earlier version.
+    pub profile: Option<Profile>,
+}
+
+/// Commands on their way to the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forward {
+    /// The sender's pending operation before `first`, or 0. To preserve the order, the leader
+    /// refuses these commands until its log has that operation.
+    pub after: u64,
+    /// Sequence number of the first command.
+    pub first: u64,
+    /// The commands.
+    pub commands: Vec<Bytes>,
+}
+
+/// The response to a [`Forward`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForwardAnswer {
+    /// Sequence number of the first command that the verdict covers.
+    pub first: u64,
+    /// The number of commands that the verdict covers.
+    pub count: u32,
+    /// The verdict on these commands.
+    pub verdict: Verdict,
+}
+
+/// A leader's verdict on forwarded commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Appended starting at this index, but not necessarily committed.
+    At(Index),
+    /// Refused, because an earlier operation is missing. Resend everything after `last`.
+    Missing {
+        /// The last operation of the sender in the log.
+        last: u64,
+    },
+    /// Refused permanently, because later operations of the sender are already in the log.
+    Skipped,
+    /// Unknown, because the operations are older than the deduplication window.
+    Forgotten,
+    /// Refused for now, for example during a leadership transfer or overload. Retry later.
+    Busy,
+    /// Refused, because the member is not the leader.
+    NotLeader {
+        /// The leader, if known.
+        leader: Option<Member>,
+    },
+}
+
+/// Commands of another lineage. The sender waits for one batch to be committed before the next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resubmit {
+    /// The index in the sender's lineage of the last of these commands.
+    pub upto: Index,
+    /// Operation ids, one for each command, as runs.
+    pub runs: Vec<OpRun>,
+    /// The commands. If empty, the message only queries the batch's progress.
+    pub commands: Vec<Bytes>,
+}

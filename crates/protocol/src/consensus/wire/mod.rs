@@ -1,0 +1,14 @@
+//! Messages, log entries and their binary encoding.
+
+pub(super) mod authority;
+pub mod codec;
+pub mod entry;
+pub mod message;
+mod primitives;
+pub mod profile;
+
+pub use primitives::WireError;
+pub(super) use primitives::{
+    Reader, put_bool, put_bytes, put_member, put_option_member, put_position, put_varint,
+    varint_len,
+};

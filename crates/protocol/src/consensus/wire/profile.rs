@@ -1,0 +1,113 @@
+//! [`Profile`]: the part of a hello from which members decide whether a group can continue.
+
+use {
+    crate::consensus::{
+        ancestry::Ancestry,
+        config::limits,
+        ids::{Index, LogIndex, Member, Position},
+        wire::{Reader, WireError, put_bool, put_member, put_position, put_varint},
+    },
+    bytes::BytesMut,
+    core::num::NonZeroU64,
+};
+
+/// Names the process of a member that keeps its state in memory. Chosen at random by the driver.
+pub type ProcessId = NonZeroU64;
+
+/// A voter whose state does not outlive its process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Volatile {
+    /// The voter.
+    pub member: Member,
+    /// Whether it has ended.
+    pub fate: Fate,
+}
+
+/// Whether a [`Volatile`] voter has ended. When reports are combined, the greatest value wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fate {
+    /// The voter may still be running in the given process.
+    Open(ProcessId),
+    /// The voter has provably ended. Holds the end of its log if it announced its exit as the sole
+    /// voter, and otherwise [`Position::ZERO`].
+    Ended(Position),
+}
+
+/// The sender's storage and history.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Profile {
+    /// The sender's process, if it keeps its state in memory.
+    pub process: Option<ProcessId>,
+    /// Whether the sender may write. The receiver's driver clears this if it may not, see
+    /// [`Message::distrust`](crate::consensus::Message::distrust).
+    pub trusted: bool,
+    /// Whether the sender has no leader and reaches too few voters to get one.
+    pub cut_off: bool,
+    /// Whether the sender has started from a backup and has not followed a leader since.
+    pub restored: bool,
+    /// The sender's commit index.
+    pub commit: LogIndex,
+    /// The number of commands in the sender's log, committed or not.
+    pub commands: Index,
+    /// The number of commands that have been compacted out of the sender's log.
+    pub compacted: Index,
+    /// The ancestry of the sender's lineage.
+    pub ancestry: Ancestry,
+    /// The voters that the sender knows to keep their state in memory.
+    pub volatile: Vec<Volatile>,
+}
+
+impl Profile {
+    pub(crate) fn encode(&self, buf: &mut BytesMut) {
+        put_varint(buf, self.process.map_or(0, ProcessId::get));
+        for flag in [self.trusted, self.cut_off, self.restored] {
+            put_bool(buf, flag);
+        }
+        for number in [self.commit.0, self.commands.0, self.compacted.0] {
+            put_varint(buf, number);
+        }
+        self.ancestry.encode(buf);
+        put_volatile(buf, &self.volatile);
+    }
+
+    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, WireError> {
+        Ok(Self {
+            process: ProcessId::new(reader.varint()?),
+            trusted: reader.bool()?,
+            cut_off: reader.bool()?,
+            restored: reader.bool()?,
+            commit: LogIndex(reader.varint()?),
+            commands: Index(reader.varint()?),
+            compacted: Index(reader.varint()?),
+            ancestry: Ancestry::decode(reader)?,
+            volatile: get_volatile(reader)?,
+        })
+    }
+}
+
+pub(crate) fn put_volatile(buf: &mut BytesMut, voters: &[Volatile]) {
+    put_varint(buf, voters.len() as u64);
+    for voter in voters {
+        put_member(buf, &voter.member);
+        match voter.fate {
+            Fate::Open(process) => put_varint(buf, process.get()),
+            Fate::Ended(last) => {
+                put_varint(buf, 0);
+                put_position(buf, last);
+            }
+        }
+    }
+}
+
+pub(crate) fn get_volatile(reader: &mut Reader) -> Result<Vec<Volatile>, WireError> {
+    let count = reader.count("volatile voters", limits::VOLATILE, 41)?;
+    let voters = (0..count).map(|_| {
+        let member = reader.member()?;
+        let fate = match ProcessId::new(reader.varint()?) {
+            Some(process) => Fate::Open(process),
+            None => Fate::Ended(reader.position()?),
+        };
+        Ok(Volatile { member, fate })
+    });
+    voters.collect()
+}
