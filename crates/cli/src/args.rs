@@ -1,21 +1,31 @@
 //! The command line: the list of commands, and the arguments and parsers that they share.
 
 use {
-    super::{
-        call::{self, CallArgs},
-        dht::{self, DhtArgs},
-        doctor::{self, DoctorArgs},
+    crate::{
+        commands::{
+            beacon::{self, BeaconArgs},
+            call::{self, CallArgs},
+            completions::{self, CompletionsArgs},
+            dht::{self, DhtArgs},
+            doctor::{self, DoctorArgs},
+            group::{self, GroupCommand},
+            map::{self, MapCommand},
+            peers::PeersArgs,
+            publish::{self, PubArgs},
+            serve::{self, ServeArgs},
+            subscribe::{self, SubArgs},
+            ticket::TicketCommand,
+        },
+        demo::DemoArgs,
         names,
-        serve::{self, ServeArgs},
-        ticket::TicketCommand,
     },
     clap::{
         Args, Parser, Subcommand, ValueHint,
         builder::{PossibleValuesParser, TypedValueParser},
     },
-    core::{num::NonZeroUsize, str::FromStr, time::Duration},
-    mosaik::{Criteria, Digest, PeerId, SecretKey, iroh::RelayUrl, network::Preset},
-    std::{io::IsTerminal, net::SocketAddr, num::NonZeroU64, path::PathBuf},
+    core::{str::FromStr, time::Duration},
+    mosaik::{Digest, PeerId, SecretKey, iroh::RelayUrl, network::Preset},
+    std::path::PathBuf,
 };
 
 /// Processes that form a distributed system from a network name alone.
@@ -44,10 +54,10 @@ pub(crate) enum Command {
     /// Run several nodes in this process and watch them find each other and stream.
     Demo(DemoArgs),
     /// Publish standard input on a stream. Each line or frame is one item.
-    #[command(after_help = PUB_HELP)]
+    #[command(after_help = publish::HELP)]
     Pub(PubArgs),
     /// Write the items of a stream to standard output.
-    #[command(after_help = SUB_HELP)]
+    #[command(after_help = subscribe::HELP)]
     Sub(SubArgs),
     /// List the nodes in a network and what they offer.
     Peers(PeersArgs),
@@ -58,12 +68,12 @@ pub(crate) enum Command {
     #[command(after_help = dht::HELP)]
     Dht(DhtArgs),
     /// Run a node through which others can join the network, until interrupted.
-    #[command(after_help = BEACON_HELP)]
+    #[command(after_help = beacon::HELP)]
     Beacon(BeaconArgs),
     /// Run a relay for nodes that cannot connect to each other directly, until interrupted.
     #[cfg(feature = "relay")]
-    #[command(after_help = super::relay::HELP)]
-    Relay(super::relay::RelayArgs),
+    #[command(after_help = crate::commands::relay::HELP)]
+    Relay(crate::commands::relay::RelayArgs),
     /// Call a function and write its response to standard output.
     #[command(after_help = call::HELP)]
     Call(CallArgs),
@@ -71,314 +81,21 @@ pub(crate) enum Command {
     #[command(after_help = serve::HELP)]
     Serve(ServeArgs),
     /// Read, write and watch a map that all nodes of a network share.
-    #[command(subcommand, after_help = MAP_HELP)]
+    #[command(subcommand, after_help = map::HELP)]
     Map(MapCommand),
     /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
-    #[command(subcommand, after_help = GROUP_HELP)]
+    #[command(subcommand, after_help = group::HELP)]
     Group(GroupCommand),
     /// Inspect and verify hardware attestations, and compute expected measurements.
     #[cfg(feature = "attest")]
     #[command(subcommand)]
-    Attest(super::attest::AttestCommand),
+    Attest(crate::commands::attest::AttestCommand),
     /// Issue and verify tickets, which admit peers.
     #[command(subcommand)]
     Ticket(TicketCommand),
     /// Write a shell completion script.
-    #[command(after_help = COMPLETIONS_HELP)]
+    #[command(after_help = completions::HELP)]
     Completions(CompletionsArgs),
-}
-
-const PUB_HELP: &str = "\
-Everyone who subscribed before the start receives all items from the first one on. Nothing is lost:
-the slowest subscriber sets the pace. At the end of the input, `mosaik pub` waits until every
-subscriber has received everything, and exits.
-
-An item is the text of a line without its line ending. Windows line endings, byte-order marks and
-UTF-16 with a byte-order mark are recognised. --frames sends any input byte for byte. Programs read
-the lines of a stream as `String`.";
-
-const BEACON_HELP: &str = "\
-With --identity and --port, the node has the same id and port each time it starts, so that you can
-configure others with its address:
-  mosaik beacon -n weather --preset lan --identity \"$SECRET\" --port 4433";
-
-const COMPLETIONS_HELP: &str = "\
-  bash  mosaik completions bash > ~/.local/share/bash-completion/completions/mosaik
-  zsh   mosaik completions zsh > ~/.zfunc/_mosaik    (a directory of your $fpath)
-  fish  mosaik completions fish > ~/.config/fish/completions/mosaik.fish";
-
-const SUB_HELP: &str = "\
-Published lines are written as lines, and frames byte for byte. If a program publishes the stream,
-text items are written as lines, byte items unchanged, and all other items as one line of JSON each.
-
-Selection, for lines that are JSON:
-  --where 'celsius > 30 and site in [\"oslo\", \"rome\"]'
-  --where 'position.altitude >= 1_000 or not (tags has \"test\")'
-  --where 'level == \"error\" sample 1/10 last 20'
-Comparisons: == != < <= > >= in has; and, or, not, parentheses; `.` is the whole item.
-`sample 1/10` selects one item in ten. `last 20` starts with the last 20 matching items that were
-published before. The publisher evaluates the selection, so items that are not selected are not
-sent.";
-
-const MAP_HELP: &str = "\
-A map lives as long as somebody keeps it. In one terminal, or as a service:
-  mosaik map keep --network shop prices
-Anywhere else:
-  mosaik map set --network shop prices apple 45
-  mosaik map get --network shop prices apple
-Programs open the same map as `Map::<String, serde_json::Value>`.
-
-A new keeper copies the content from the keepers and watchers that it can reach, and never starts an
-empty map beside them. With --data-dir, a keeper also has the content after a restart. Stop keepers
-with Ctrl-C, SIGTERM or SIGHUP, so that they hand the map over.
-
-  1 keeper   The map waits while it is down. Without --data-dir, only watchers still have the content.
-  2 keepers  Either can stop. If the follower crashes, the leader continues. If the leader crashes, the
-             other continues only if the leader had no --data-dir and ran on the same machine.
-  3 keepers  Any one can fail. Use this for failover between machines. Keepers with --data-dir keep
-             their vote while stopped: retire one with `mosaik map leave`.
-
-If the map cannot continue, every command says within 10 s which keepers are missing and what to do.
-
-Keepers that start without seeing each other each found a map, and merge when they meet. With three
-keepers, `--min-keepers 2` in all commands prevents that. Choose it at the start: another value opens
-another map.";
-
-const GROUP_HELP: &str = "\
-Every map, lock and other collection is a group. A group needs a majority of its voters.
-
-  a voter is gone for good, a majority is left    mosaik group remove-member GROUP MEMBER
-  a majority is gone for good                     mosaik group recover GROUP
-  all data is lost, or you want an earlier state  mosaik group restore FROM DIR
-
-`status`, `recover` and `remove-member` find the nodes that you run on this machine, with or without a
-data directory. Name a data directory to address that node only.";
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum MapCommand {
-    /// Keep the map for others, until interrupted.
-    Keep {
-        #[command(flatten)]
-        map: MapArgs,
-        /// Also store the map on disk, in this directory.
-        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
-        data_dir: Option<PathBuf>,
-    },
-    /// Write the value of a key to standard output, as JSON.
-    Get {
-        #[command(flatten)]
-        map: MapArgs,
-        /// The key.
-        key: String,
-    },
-    /// Set the value of a key.
-    Set {
-        #[command(flatten)]
-        map: MapArgs,
-        /// The key.
-        key: String,
-        /// The value: JSON, or any other text.
-        #[arg(allow_hyphen_values = true)]
-        value: String,
-        /// Remove the key after this time, unless it is set again: `30`, `500ms`, `2m`
-        /// [default: never]
-        #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
-        ttl: Option<Duration>,
-    },
-    /// Remove a key. Fails if it is not there.
-    Rm {
-        #[command(flatten)]
-        map: MapArgs,
-        /// The key.
-        key: String,
-    },
-    /// List all keys and values, one entry per line, with a tab in between.
-    Ls {
-        #[command(flatten)]
-        map: MapArgs,
-    },
-    /// Write all entries, and then every change: `set`, `rm` or `clear`, with tabs in between.
-    ///
-    /// With --timeout, fails once the map has been unavailable for that long. A lack of changes
-    /// does not count as a timeout.
-    Watch {
-        #[command(flatten)]
-        map: MapArgs,
-    },
-    /// Retire a stopped keeper: give up its vote and erase its copy. The other keepers must be running.
-    Leave {
-        #[command(flatten)]
-        map: MapArgs,
-        /// The keeper's data directory.
-        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
-        data_dir: PathBuf,
-    },
-    /// Remove all entries on every node. Running keepers go on with an empty map.
-    Delete {
-        #[command(flatten)]
-        map: MapArgs,
-        /// Act as the stopped keeper with this data directory, and erase the map from it too.
-        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
-        data_dir: Option<PathBuf>,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
-    },
-}
-
-/// The arguments that identify a map.
-#[derive(Debug, Args)]
-pub(crate) struct MapArgs {
-    #[command(flatten)]
-    pub(crate) network: NetworkArgs,
-    #[command(flatten)]
-    pub(crate) timeout: TimeoutArgs,
-    /// The map's name, or its id as 64 hex digits.
-    #[arg(value_parser = names::parse)]
-    pub(crate) store: String,
-    /// Create the map only once this many keepers are present. A majority of all keepers prevents
-    /// the map from being created twice with different content. Must be the same in all commands:
-    /// another value opens another map.
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=5))]
-    pub(crate) min_keepers: u32,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum GroupCommand {
-    /// Show a node's groups: their leaders, unresponsive members and fault tolerance.
-    #[command(after_help = STATUS_HELP)]
-    Status(StatusArgs),
-    /// Copy the data of a node, which may be running, into a new directory.
-    #[command(after_help = BACKUP_HELP)]
-    Backup(BackupArgs),
-    /// Make a new data directory from a backup.
-    #[command(after_help = RESTORE_HELP)]
-    Restore(RestoreArgs),
-    /// Continue a group from one member after a majority of its voters was lost for good.
-    #[command(after_help = RECOVER_HELP, override_usage = "mosaik group recover [OPTIONS] [DIR] <GROUP>")]
-    Recover(RecoverArgs),
-    /// Remove a member that is gone for good, so that it no longer counts towards majorities.
-    #[command(after_help = REMOVE_HELP, override_usage = "mosaik group remove-member [OPTIONS] [DIR] <GROUP> <MEMBER>")]
-    RemoveMember(RemoveArgs),
-}
-
-const STATUS_HELP: &str = "\
-Without DIR, shows every node that you run on this machine and that has joined a group. A stalled
-group is shown with its missing voters and the command that helps.
-
-DIR is the directory that the program gives to `with_data_dir`. If no program uses it, the command
-shows what is stored there. Only the user that the node runs as can ask a running node, and root.";
-
-const BACKUP_HELP: &str = "\
-The backup contains everything that the node had acknowledged when the command started. Groups
-continue to work meanwhile. The backup is complete or the command fails.
-
-A backup is for the loss of a majority of a group, or of all its data. A single member that lost its
-data needs none: started with an empty directory, it gets everything from the others.
-
-The backup also contains the node's identity, unless the program sets the key itself. A node that is
-started from the backup is the same node to all others, so keep the backup as secret as the data
-directory, and never run the node twice.";
-
-const RESTORE_HELP: &str = "\
-Then start the program with the new directory. The node must not run anywhere else. To return a group
-to its backups, stop all of its voters, restore each, and start them: the group continues from the
-most recent backup.
-
-A restored state is never merged with later writes. Readers and watchers reset to it. Members without
-a leader follow it too, and first save their data under `set-aside/` in their data directory. If both
-the restored and the original group have a leader, they stay apart and say so.";
-
-const RECOVER_HELP: &str = "\
-GROUP is the group's id as `mosaik group status` or a log shows it; the first digits are enough.
-
-Commands that only the lost voters had stored are lost. First try to get enough of the voters back.
-Otherwise run this once, on one machine. Members that come back later join the continued group.
-
-Without DIR or --node, the command chooses a voting writer on this machine, preferably one with a data
-directory. That may be a new one which is still waiting to join: it continues from the best copy that
-it can reach, including a reader's. Keep the remaining members running.
-
-The command fails, and changes nothing, while a majority of the voters answers.";
-
-const REMOVE_HELP: &str = "\
-GROUP and MEMBER are ids as `mosaik group status` shows them; the first digits are enough.
-
-Stop the member first. The group needs a majority to remove it; without one, see `mosaik group
-recover`. Removal is not a ban: a member that starts again rejoins.";
-
-/// Filters for the nodes on this machine.
-#[derive(Debug, Args)]
-pub(crate) struct NodeArgs {
-    /// Only nodes in this network: its name, or the beginning of its id.
-    #[arg(short, long, value_name = "NAME", value_parser = names::parse)]
-    pub(crate) network: Option<String>,
-    /// Only the node whose id has this prefix.
-    #[arg(long, value_name = "ID", value_parser = parse_id)]
-    pub(crate) node: Option<String>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct StatusArgs {
-    /// The node's data directory.
-    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
-    pub(crate) directory: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) nodes: NodeArgs,
-    /// Write one line of JSON for each node.
-    #[arg(long)]
-    pub(crate) json: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct BackupArgs {
-    /// The node's data directory.
-    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
-    pub(crate) directory: PathBuf,
-    /// A directory for the backup that does not exist yet, or is empty.
-    #[arg(value_hint = ValueHint::DirPath)]
-    pub(crate) to: PathBuf,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct RestoreArgs {
-    /// The backup.
-    #[arg(value_hint = ValueHint::DirPath)]
-    pub(crate) from: PathBuf,
-    /// The new data directory, which must be empty or not exist yet.
-    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
-    pub(crate) directory: PathBuf,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct RecoverArgs {
-    /// The group's id, optionally after the data directory of the running member to continue from.
-    #[arg(value_name = "GROUP", required = true, value_hint = ValueHint::DirPath)]
-    pub(crate) operands: Vec<PathBuf>,
-    #[command(flatten)]
-    pub(crate) nodes: NodeArgs,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    pub(crate) yes: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct RemoveArgs {
-    /// The ids of the group and of the member, optionally after the data directory of a running member.
-    #[arg(value_name = "ID", required = true, value_hint = ValueHint::DirPath)]
-    pub(crate) operands: Vec<PathBuf>,
-    #[command(flatten)]
-    pub(crate) nodes: NodeArgs,
-}
-
-/// Parses an id prefix and converts it to lower case.
-pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
-    let text = text.trim().to_ascii_lowercase();
-    let is_hex = text.chars().all(|letter| letter.is_ascii_hexdigit());
-    if text.len() < 4 || text.len() > 64 || !is_hex {
-        return Err("an id has 64 hex digits, of which at least 4 are needed");
-    }
-    Ok(text)
 }
 
 impl Command {
@@ -429,129 +146,6 @@ pub(crate) struct TimeoutArgs {
     pub(crate) timeout: Option<Duration>,
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct DemoArgs {
-    /// Number of nodes. One of them streams to the others.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..=64))]
-    pub(crate) nodes: u16,
-    /// How many seconds to stream.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) seconds: u32,
-    /// Items per second; 0 means as many as possible.
-    #[arg(long, default_value_t = 10_000)]
-    pub(crate) rate: u32,
-    /// Print lines even if standard output is a terminal.
-    #[arg(long)]
-    pub(crate) plain: bool,
-}
-
-impl DemoArgs {
-    pub(crate) fn draws(&self) -> bool {
-        let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
-        cfg!(unix) && !self.plain && !is_dumb && std::io::stdout().is_terminal()
-    }
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct PubArgs {
-    #[command(flatten)]
-    pub(crate) network: NetworkArgs,
-    #[command(flatten)]
-    pub(crate) timeout: TimeoutArgs,
-    /// The stream's name, or its id as 64 hex digits.
-    #[arg(value_parser = names::parse)]
-    pub(crate) stream: String,
-    /// Send frames of this many bytes instead of lines.
-    #[arg(
-        long,
-        value_name = "BYTES",
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "65536",
-        value_parser = parse_frame
-    )]
-    pub(crate) frames: Option<usize>,
-    /// Start once there are this many subscribers. With 0, items are lost while nobody subscribes.
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    pub(crate) wait: usize,
-    /// Keep this many items for subscribers that ask for the `last` ones.
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    pub(crate) history: usize,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct SubArgs {
-    #[command(flatten)]
-    pub(crate) network: NetworkArgs,
-    #[command(flatten)]
-    pub(crate) timeout: TimeoutArgs,
-    /// The stream's name, or its id as 64 hex digits.
-    #[arg(value_parser = names::parse)]
-    pub(crate) stream: String,
-    /// Exit after this many items.
-    #[arg(long, value_name = "N")]
-    pub(crate) count: Option<NonZeroU64>,
-    /// Exit once every publisher has finished and all their items have arrived. Fails if a
-    /// publisher died before it finished.
-    #[arg(long)]
-    pub(crate) until_end: bool,
-    /// Receive only the items that this selects; see below.
-    #[arg(long = "where", value_name = "SELECTION", value_parser = parse_criteria)]
-    pub(crate) criteria: Option<Criteria>,
-    /// Write every item as JSON, including text.
-    #[arg(long)]
-    pub(crate) json: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct PeersArgs {
-    #[command(flatten)]
-    pub(crate) network: NetworkArgs,
-    /// How long to listen before listing.
-    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_time)]
-    pub(crate) wait: Duration,
-    /// A name to show instead of the id derived from it, if it is used in this network. Repeatable.
-    /// Not needed for names that `mosaik pub` and `mosaik beacon` use.
-    #[arg(long, value_name = "NAME", value_parser = names::parse)]
-    pub(crate) known: Vec<String>,
-    /// Keep running, and report nodes that join or leave.
-    #[arg(long)]
-    pub(crate) watch: bool,
-    /// Write one JSON object per line.
-    #[arg(long)]
-    pub(crate) json: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct BeaconArgs {
-    #[command(flatten)]
-    pub(crate) network: NetworkArgs,
-    /// A tag of this node. Repeatable.
-    #[arg(
-        short,
-        long = "tags",
-        value_name = "TAG",
-        default_value = "beacon-node",
-        value_parser = names::parse
-    )]
-    pub(crate) tags: Vec<String>,
-    /// Listen on this UDP port, so that others can be configured with it [default: any free port]
-    #[arg(long, conflicts_with = "listen", value_parser = clap::value_parser!(u16).range(1..))]
-    pub(crate) port: Option<u16>,
-    /// Listen only on this address. Repeatable.
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    pub(crate) listen: Vec<SocketAddr>,
-    /// Do not use relays, even if the preset does.
-    #[arg(long, conflicts_with = "relays")]
-    pub(crate) no_relay: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct CompletionsArgs {
-    /// The shell.
-    pub(crate) shell: clap_complete::Shell,
-}
-
 /// A `--peer` argument: a node's id and, optionally, its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
@@ -596,30 +190,9 @@ fn parse_secret(text: &str) -> Result<Secret, &'static str> {
     Ok(Secret(SecretKey::from_bytes(Digest::from(text).as_bytes())))
 }
 
-fn parse_criteria(text: &str) -> Result<Criteria, String> {
-    text.parse().map_err(|error| format!("{error:#}"))
-}
-
-fn parse_frame(text: &str) -> Result<usize, String> {
-    const MAX: usize = 16 << 20;
-    let bytes: NonZeroUsize = text.parse().map_err(|error| format!("{error}"))?;
-    if bytes.get() > MAX {
-        Err(format!("at most {MAX}"))
-    } else {
-        Ok(bytes.get())
-    }
-}
-
 fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
     match parse_time(text)? {
         Duration::ZERO => Err("the timeout must be positive; omit --timeout to wait indefinitely"),
-        time => Ok(time),
-    }
-}
-
-fn parse_ttl(text: &str) -> Result<Duration, &'static str> {
-    match parse_time(text)? {
-        Duration::ZERO => Err("the time to live must be positive"),
         time => Ok(time),
     }
 }

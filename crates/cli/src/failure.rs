@@ -1,7 +1,7 @@
 //! The error type of all commands.
 
 use {
-    super::session::complain,
+    crate::session::complain,
     std::{fmt, io, process::ExitCode},
 };
 

@@ -1,10 +1,11 @@
 //! Code shared by the commands: logging, joining a network, signals and progress messages.
 
 use {
-    super::{
-        args::{NetworkArgs, TimeoutArgs, Peer},
+    crate::{
+        args::{NetworkArgs, Peer, TimeoutArgs},
+        commands::ticket,
         failure::Failure,
-        names, ticket,
+        names,
     },
     core::{
         fmt,

@@ -1,6 +1,6 @@
 //! [`Board`]: what the demo shows, computed from samples of what the nodes did.
 
-use {super::super::units, core::time::Duration, std::collections::VecDeque};
+use {crate::io::units, core::time::Duration, std::collections::VecDeque};
 
 /// The window over which rates are averaged.
 const WINDOW: Duration = Duration::from_secs(1);

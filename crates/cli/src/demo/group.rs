@@ -3,11 +3,11 @@
 
 use {
     super::{
-        super::failure::Failure,
         board::GroupSample,
-        runtime::NodeRuntime,
         nodes::{STEP_TIMEOUT, Tally},
+        runtime::NodeRuntime,
     },
+    crate::failure::Failure,
     core::time::Duration,
     mosaik::{
         Group, GroupKey, Network, Strong, UniqueId, Weak,

@@ -2,11 +2,11 @@
 
 use {
     super::{
-        super::{failure::Failure, units},
         board::MapSample,
-        runtime::NodeRuntime,
         nodes::{STEP_TIMEOUT, Tally},
+        runtime::NodeRuntime,
     },
+    crate::{failure::Failure, io::units},
     core::{convert::Infallible, time::Duration},
     mosaik::{
         Network,
@@ -53,7 +53,9 @@ impl Sharing {
         let others = networks.iter().zip(runtimes).enumerate().skip(1);
         let readers = others.map(|(node, (network, runtime))| {
             let open = || Map::<u64, u64>::reader(network, ID);
-            let reader = runtime.as_ref().map_or_else(open, |runtime| runtime.within(open));
+            let reader = runtime
+                .as_ref()
+                .map_or_else(open, |runtime| runtime.within(open));
             (node, reader)
         });
         Self {

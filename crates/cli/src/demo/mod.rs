@@ -6,15 +6,18 @@
 //! verifies delivery. `board` holds the statistics, `view` draws them with `canvas`, and `screen`
 //! controls the terminal.
 
-#[cfg_attr(not(unix), allow(dead_code, reason = "only `view` reads some statistics"))]
+#[cfg_attr(
+    not(unix),
+    allow(dead_code, reason = "only `view` reads some statistics")
+)]
 mod board;
 #[cfg(unix)]
 mod canvas;
 mod group;
-mod runtime;
 mod map;
 mod nodes;
 mod reading;
+mod runtime;
 #[cfg_attr(not(unix), path = "no_screen.rs")]
 mod screen;
 #[cfg(unix)]
@@ -23,19 +26,18 @@ mod view;
 pub(crate) use screen::restore_terminal;
 
 use {
-    super::{
-        args::DemoArgs,
+    crate::{
         failure::Failure,
-        output,
+        io::{output, units},
         session::{interrupted, say},
-        units,
     },
     board::Board,
+    clap::Args,
     core::time::Duration,
     group::GroupReport,
     nodes::{Nodes, Report},
     screen::Screen,
-    std::io::{self, Write},
+    std::io::{self, IsTerminal, Write},
     tokio::{
         sync::watch,
         time::{MissedTickBehavior, interval, timeout},
@@ -48,6 +50,29 @@ const FRAME_INTERVAL: Duration = Duration::from_millis(100);
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often plain output prints a progress line.
 const LINE_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(crate) struct DemoArgs {
+    /// Number of nodes. One of them streams to the others.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..=64))]
+    pub(crate) nodes: u16,
+    /// How many seconds to stream.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) seconds: u32,
+    /// Items per second; 0 means as many as possible.
+    #[arg(long, default_value_t = 10_000)]
+    pub(crate) rate: u32,
+    /// Print lines even if standard output is a terminal.
+    #[arg(long)]
+    pub(crate) plain: bool,
+}
+
+impl DemoArgs {
+    pub(crate) fn draws(&self) -> bool {
+        let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
+        cfg!(unix) && !self.plain && !is_dumb && std::io::stdout().is_terminal()
+    }
+}
 
 /// Runs the demo. Fails unless all surviving consumers received every item in order, no count was
 /// lost, and all copies of the map agree.
@@ -78,7 +103,11 @@ async fn show(nodes: &Nodes, board: &mut Board, args: &DemoArgs) -> Result<Repor
     let mut work = std::pin::pin!(nodes.stream(board.length, args.rate, stopped));
     let mut interrupt = std::pin::pin!(interrupted());
     let mut unread = std::pin::pin!(output::reader_left());
-    let mut ticks = interval(if screen.is_some() { FRAME_INTERVAL } else { LINE_INTERVAL });
+    let mut ticks = interval(if screen.is_some() {
+        FRAME_INTERVAL
+    } else {
+        LINE_INTERVAL
+    });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         tokio::select! {

@@ -2,13 +2,13 @@
 
 use {
     super::{
-        super::failure::Failure,
         board::{NodeSample, Part, Sample},
         group::{Counting, GroupReport, MEMBERS},
-        runtime::NodeRuntime,
         map::{MapReport, Sharing},
         reading::{Audit, Reading},
+        runtime::NodeRuntime,
     },
+    crate::failure::Failure,
     core::time::Duration,
     futures::SinkExt,
     mosaik::{

@@ -1,7 +1,7 @@
 //! Simulates the crash of a node within one process.
 
 use {
-    super::super::failure::Failure,
+    crate::failure::Failure,
     core::future::Future,
     std::{
         io,

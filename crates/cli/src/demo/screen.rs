@@ -36,7 +36,9 @@ static SAVED_SETTINGS: Mutex<Option<Termios>> = Mutex::new(None);
 
 /// Restores the terminal, if its settings were changed.
 pub(crate) fn restore_terminal() {
-    let mut taken = SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut taken = SAVED_SETTINGS
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
     if let Some(before) = taken.take() {
         let mut out = io::stdout();
         // Errors mean that the terminal is gone, so there is nothing to restore.
@@ -71,7 +73,9 @@ impl Screen {
         drawing.special_codes[SpecialCodeIndex::VSUSP] = 0;
         drawing.special_codes[SpecialCodeIndex::VMIN] = 1;
         drawing.special_codes[SpecialCodeIndex::VTIME] = 0;
-        *SAVED_SETTINGS.lock().unwrap_or_else(PoisonError::into_inner) = Some(before);
+        *SAVED_SETTINGS
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(before);
         let (sender, quit) = mpsc::channel(1);
         let closed = Arc::new(AtomicBool::new(false));
         let screen = Self {

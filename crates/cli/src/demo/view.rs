@@ -1,10 +1,12 @@
 //! Lays out the board for the terminal. Columns and panels that do not fit are omitted, so that
 //! numbers are never truncated.
 
-use super::{
-    super::units,
-    board::{Board, Part, Row},
-    canvas::{Line, Style, curve, framed, wrapped},
+use {
+    super::{
+        board::{Board, Part, Row},
+        canvas::{Line, Style, curve, framed, wrapped},
+    },
+    crate::io::units,
 };
 
 /// Column widths in the discovery matrix: the name column, and each peer column.

@@ -1,11 +1,11 @@
 //! `mosaik call`: one call of a function.
 
 use {
-    super::{
+    crate::{
         args::{NetworkArgs, TimeoutArgs},
+        commands::serve::definition,
         failure::Failure,
         names,
-        serve::definition,
         session::{self, interrupted, meanwhile},
     },
     clap::Args,

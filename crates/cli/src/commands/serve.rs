@@ -1,7 +1,7 @@
 //! `mosaik serve`: serves a function by running a command for each call.
 
 use {
-    super::{
+    crate::{
         args::NetworkArgs,
         failure::Failure,
         names,

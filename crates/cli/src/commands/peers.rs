@@ -1,13 +1,15 @@
 //! `mosaik peers`: lists the nodes in a network and what they offer.
 
 use {
-    super::{
-        args::PeersArgs,
+    crate::{
+        args::{NetworkArgs, parse_time},
         failure::Failure,
-        names::Names,
-        output,
+        io::output,
+        names::{self, Names},
         session::{interrupted, say},
     },
+    clap::Args,
+    core::time::Duration,
     mosaik::{
         Network, UniqueId,
         discovery::{Event, PeerEntry},
@@ -19,6 +21,25 @@ use {
     },
     tokio::sync::broadcast::{Receiver, error::RecvError},
 };
+
+#[derive(Debug, Args)]
+pub(crate) struct PeersArgs {
+    #[command(flatten)]
+    pub(crate) network: NetworkArgs,
+    /// How long to listen before listing.
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_time)]
+    pub(crate) wait: Duration,
+    /// A name to show instead of the id derived from it, if it is used in this network. Repeatable.
+    /// Not needed for names that `mosaik pub` and `mosaik beacon` use.
+    #[arg(long, value_name = "NAME", value_parser = names::parse)]
+    pub(crate) known: Vec<String>,
+    /// Keep running, and report nodes that join or leave.
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// Write one JSON object per line.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
 
 /// Lists the peers found within `--wait`. With `--watch`, then reports changes.
 pub(crate) async fn run(args: PeersArgs) -> Result<(), Failure> {

@@ -1,14 +1,19 @@
 //! `mosaik group`: inspects, backs up and repairs the groups of a node.
 
+mod args;
+mod members;
+
+pub(crate) use args::{GroupCommand, HELP};
+
 use {
-    super::{
-        args::{BackupArgs, GroupCommand, RecoverArgs, RemoveArgs, RestoreArgs, StatusArgs},
+    crate::{
         failure::Failure,
-        members::{self, Member},
+        io::units,
         session::{interrupted, is_interrupted, meanwhile, say},
-        units,
     },
+    args::{BackupArgs, RecoverArgs, RemoveArgs, RestoreArgs, StatusArgs},
     core::{fmt::Write as _, time::Duration},
+    members::Member,
     mosaik::{
         Digest,
         network::control::{self, BackUp, GroupOverview, MemberOverview, NodeOverview, Refused},

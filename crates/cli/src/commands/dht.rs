@@ -1,11 +1,11 @@
 //! `mosaik dht`: lists the nodes published in the DHT under a network's name.
 
 use {
-    super::{
+    crate::{
         args::{NetworkArgs, parse_time},
         failure::Failure,
+        io::output,
         names::Names,
-        output,
         session::{self, interrupted, say},
     },
     clap::{ArgAction, Args},

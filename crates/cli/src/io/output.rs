@@ -1,4 +1,4 @@
-//! Writes to standard output on a dedicated thread, so that a slow pipe does not block the runtime.
+//! Writes to standard output on its own thread, so that a slow pipe cannot block the runtime.
 
 use {
     bytes::Bytes,

@@ -1,19 +1,24 @@
 //! `mosaik pub`: standard input to a stream.
 
 use {
-    super::{
-        args::PubArgs,
+    crate::{
+        args::{NetworkArgs, TimeoutArgs},
         failure::Failure,
-        input::{self, Framing},
-        item::{self, Frame, Line},
-        opaque::Announcer,
-        session::{self, interrupted, say, report_peers},
-        units,
+        io::{
+            input::{self, Framing},
+            item::{self, Frame, Line},
+            opaque::Announcer,
+            units,
+        },
+        names,
+        session::{self, interrupted, report_peers, say},
     },
     bytes::Bytes,
+    clap::Args,
     core::{
         cell::Cell,
         fmt::{self, Display},
+        num::NonZeroUsize,
     },
     futures::SinkExt,
     mosaik::{
@@ -27,6 +32,52 @@ use {
 /// The maximum number of unacknowledged items, subject to the library's byte limit. Other
 /// subscribers can get this far ahead of one that is reconnecting.
 const BUFFER: usize = 100_000;
+
+pub(crate) const HELP: &str = "\
+Everyone who subscribed before the start receives all items from the first one on. Nothing is lost:
+the slowest subscriber sets the pace. At the end of the input, `mosaik pub` waits until every
+subscriber has received everything, and exits.
+
+An item is the text of a line without its line ending. Windows line endings, byte-order marks and
+UTF-16 with a byte-order mark are recognised. --frames sends any input byte for byte. Programs read
+the lines of a stream as `String`.";
+
+#[derive(Debug, Args)]
+pub(crate) struct PubArgs {
+    #[command(flatten)]
+    pub(crate) network: NetworkArgs,
+    #[command(flatten)]
+    pub(crate) timeout: TimeoutArgs,
+    /// The stream's name, or its id as 64 hex digits.
+    #[arg(value_parser = names::parse)]
+    pub(crate) stream: String,
+    /// Send frames of this many bytes instead of lines.
+    #[arg(
+        long,
+        value_name = "BYTES",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "65536",
+        value_parser = parse_frame
+    )]
+    pub(crate) frames: Option<usize>,
+    /// Start once there are this many subscribers. With 0, items are lost while nobody subscribes.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    pub(crate) wait: usize,
+    /// Keep this many items for subscribers that ask for the `last` ones.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) history: usize,
+}
+
+fn parse_frame(text: &str) -> Result<usize, String> {
+    const MAX: usize = 16 << 20;
+    let bytes: NonZeroUsize = text.parse().map_err(|error| format!("{error}"))?;
+    if bytes.get() > MAX {
+        Err(format!("at most {MAX}"))
+    } else {
+        Ok(bytes.get())
+    }
+}
 
 /// Publishes standard input, then waits until all subscribers have received it.
 pub(crate) async fn run(args: PubArgs) -> Result<(), Failure> {

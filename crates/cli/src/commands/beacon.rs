@@ -1,12 +1,13 @@
 //! `mosaik beacon`: a bootstrap node through which others join the network.
 
 use {
-    super::{
-        args::BeaconArgs,
+    crate::{
+        args::NetworkArgs,
         failure::Failure,
         names,
-        session::{self, interrupted, say, report_peers},
+        session::{self, interrupted, report_peers, say},
     },
+    clap::Args,
     mosaik::{
         Network, Tag,
         network::{Preset, RelayMode},
@@ -17,6 +18,35 @@ use {
         net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     },
 };
+
+pub(crate) const HELP: &str = "\
+With --identity and --port, the node has the same id and port each time it starts, so that you can
+configure others with its address:
+  mosaik beacon -n weather --preset lan --identity \"$SECRET\" --port 4433";
+
+#[derive(Debug, Args)]
+pub(crate) struct BeaconArgs {
+    #[command(flatten)]
+    pub(crate) network: NetworkArgs,
+    /// A tag of this node. Repeatable.
+    #[arg(
+        short,
+        long = "tags",
+        value_name = "TAG",
+        default_value = "beacon-node",
+        value_parser = names::parse
+    )]
+    pub(crate) tags: Vec<String>,
+    /// Listen on this UDP port, so that others can be configured with it [default: any free port]
+    #[arg(long, conflicts_with = "listen", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// Listen only on this address. Repeatable.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    pub(crate) listen: Vec<SocketAddr>,
+    /// Do not use relays, even if the preset does.
+    #[arg(long, conflicts_with = "relays")]
+    pub(crate) no_relay: bool,
+}
 
 /// Runs the beacon until interrupted.
 pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {

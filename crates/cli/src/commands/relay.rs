@@ -1,10 +1,10 @@
 //! `mosaik relay`: forwards traffic between nodes that cannot connect directly.
 
 use {
-    super::{
+    crate::{
+        commands::ticket::read,
         failure::Failure,
         session::{interrupted, say},
-        ticket::read,
     },
     clap::{Args, ValueHint},
     core::{
@@ -58,7 +58,7 @@ pub(crate) struct RelayArgs {
     #[arg(long = "url", value_name = "URL")]
     urls: Vec<String>,
     /// A network to serve: its name, or its id as 64 hex digits. Repeatable [default: all]
-    #[arg(short, long = "network", value_name = "NAME", value_parser = super::names::parse)]
+    #[arg(short, long = "network", value_name = "NAME", value_parser = crate::names::parse)]
     networks: Vec<String>,
     /// Serve only peers with a ticket that a key in this file has signed: a key set (JWKS), or a single key. With
     /// --network, tickets need the network as their audience.

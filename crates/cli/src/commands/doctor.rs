@@ -3,10 +3,11 @@
 //! The diagnosis is a pure function of [`Facts`], which are collected from a running node.
 
 use {
-    super::{
+    crate::{
         args::{NetworkArgs, parse_time},
         failure::Failure,
-        names, output,
+        io::output,
+        names,
         session::{self, interrupted},
     },
     clap::Args,

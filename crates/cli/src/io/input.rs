@@ -3,7 +3,7 @@
 //! Items are forwarded as soon as they are read, in batches that share one allocation.
 
 use {
-    super::text::Decoder,
+    crate::io::text::Decoder,
     bytes::{Bytes, BytesMut},
     std::io::{self, Read},
     tokio::sync::mpsc,

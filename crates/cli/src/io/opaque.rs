@@ -4,7 +4,7 @@
 //! [`Ticket`] in its peer entry. The subscriber reads the ticket and prints the warning.
 
 use {
-    super::session::say,
+    crate::session::say,
     bytes::Bytes,
     core::time::Duration,
     mosaik::{

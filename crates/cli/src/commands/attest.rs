@@ -1,7 +1,7 @@
 //! `mosaik attest`: inspects and verifies TDX quotes and predicts measurements, offline.
 
 use {
-    super::failure::Failure,
+    crate::failure::Failure,
     clap::{Args, Subcommand, ValueEnum},
     mosaik::tdx::{
         Claims, Collateral, EventLog, HostProfile, Measurement, Measurements, PageOrder, Quote,

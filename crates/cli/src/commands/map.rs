@@ -1,13 +1,16 @@
 //! `mosaik map`: a shared map of JSON values, for shell scripts.
 
 use {
-    super::{
-        args::{MapArgs, MapCommand, NetworkArgs, TimeoutArgs},
+    crate::{
+        args::{NetworkArgs, TimeoutArgs, parse_time},
+        commands::group::{confirm, unless_interrupted},
         failure::Failure,
-        group::{confirm, unless_interrupted},
-        output,
+        io::output,
+        names,
         session::{interrupted, meanwhile, say, start},
     },
+    clap::{Args, Subcommand, ValueHint},
+    core::time::Duration,
     futures::StreamExt,
     mosaik::{
         Network,
@@ -20,12 +23,132 @@ use {
     std::{
         convert::Infallible,
         io::{self, Write},
-        path::Path,
+        path::{Path, PathBuf},
     },
     tokio::sync::broadcast::error::RecvError,
 };
 
 type JsonMap = Map<String, Value>;
+
+pub(crate) const HELP: &str = "\
+A map lives as long as somebody keeps it. In one terminal, or as a service:
+  mosaik map keep --network shop prices
+Anywhere else:
+  mosaik map set --network shop prices apple 45
+  mosaik map get --network shop prices apple
+Programs open the same map as `Map::<String, serde_json::Value>`.
+
+A new keeper copies the content from the keepers and watchers that it can reach, and never starts an
+empty map beside them. With --data-dir, a keeper also has the content after a restart. Stop keepers
+with Ctrl-C, SIGTERM or SIGHUP, so that they hand the map over.
+
+  1 keeper   The map waits while it is down. Without --data-dir, only watchers still have the content.
+  2 keepers  Either can stop. If the follower crashes, the leader continues. If the leader crashes, the
+             other continues only if the leader had no --data-dir and ran on the same machine.
+  3 keepers  Any one can fail. Use this for failover between machines. Keepers with --data-dir keep
+             their vote while stopped: retire one with `mosaik map leave`.
+
+If the map cannot continue, every command says within 10 s which keepers are missing and what to do.
+
+Keepers that start without seeing each other each found a map, and merge when they meet. With three
+keepers, `--min-keepers 2` in all commands prevents that. Choose it at the start: another value opens
+another map.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MapCommand {
+    /// Keep the map for others, until interrupted.
+    Keep {
+        #[command(flatten)]
+        map: MapArgs,
+        /// Also store the map on disk, in this directory.
+        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+        data_dir: Option<PathBuf>,
+    },
+    /// Write the value of a key to standard output, as JSON.
+    Get {
+        #[command(flatten)]
+        map: MapArgs,
+        /// The key.
+        key: String,
+    },
+    /// Set the value of a key.
+    Set {
+        #[command(flatten)]
+        map: MapArgs,
+        /// The key.
+        key: String,
+        /// The value: JSON, or any other text.
+        #[arg(allow_hyphen_values = true)]
+        value: String,
+        /// Remove the key after this time, unless it is set again: `30`, `500ms`, `2m`
+        /// [default: never]
+        #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
+        ttl: Option<Duration>,
+    },
+    /// Remove a key. Fails if it is not there.
+    Rm {
+        #[command(flatten)]
+        map: MapArgs,
+        /// The key.
+        key: String,
+    },
+    /// List all keys and values, one entry per line, with a tab in between.
+    Ls {
+        #[command(flatten)]
+        map: MapArgs,
+    },
+    /// Write all entries, and then every change: `set`, `rm` or `clear`, with tabs in between.
+    ///
+    /// With --timeout, fails once the map has been unavailable for that long. A lack of changes
+    /// does not count as a timeout.
+    Watch {
+        #[command(flatten)]
+        map: MapArgs,
+    },
+    /// Retire a stopped keeper: give up its vote and erase its copy. The other keepers must be running.
+    Leave {
+        #[command(flatten)]
+        map: MapArgs,
+        /// The keeper's data directory.
+        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+        data_dir: PathBuf,
+    },
+    /// Remove all entries on every node. Running keepers go on with an empty map.
+    Delete {
+        #[command(flatten)]
+        map: MapArgs,
+        /// Act as the stopped keeper with this data directory, and erase the map from it too.
+        #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+        data_dir: Option<PathBuf>,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+/// The arguments that identify a map.
+#[derive(Debug, Args)]
+pub(crate) struct MapArgs {
+    #[command(flatten)]
+    pub(crate) network: NetworkArgs,
+    #[command(flatten)]
+    pub(crate) timeout: TimeoutArgs,
+    /// The map's name, or its id as 64 hex digits.
+    #[arg(value_parser = names::parse)]
+    pub(crate) store: String,
+    /// Create the map only once this many keepers are present. A majority of all keepers prevents
+    /// the map from being created twice with different content. Must be the same in all commands:
+    /// another value opens another map.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=5))]
+    pub(crate) min_keepers: u32,
+}
+
+fn parse_ttl(text: &str) -> Result<Duration, &'static str> {
+    match parse_time(text)? {
+        Duration::ZERO => Err("the time to live must be positive"),
+        time => Ok(time),
+    }
+}
 
 /// Starts a node, opens the map and runs the subcommand.
 pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
@@ -230,7 +353,11 @@ async fn unavailable(map: &JsonMap, timeout: &TimeoutArgs) -> Failure {
     }
 }
 
-async fn execute(command: &MapCommand, map: &JsonMap, timeout: &TimeoutArgs) -> Result<(), Failure> {
+async fn execute(
+    command: &MapCommand,
+    map: &JsonMap,
+    timeout: &TimeoutArgs,
+) -> Result<(), Failure> {
     // `leave` waits too, so that it erases a copy only while a working map has the content.
     if !matches!(command, MapCommand::Keep { .. }) {
         online(map, timeout).await?;

@@ -1,24 +1,29 @@
 //! `mosaik sub`: a stream to standard output.
 
 use {
-    super::{
-        args::SubArgs,
+    crate::{
+        args::{NetworkArgs, TimeoutArgs},
         failure::Failure,
-        opaque::Listener,
-        output::{self, Output},
-        session::{self, interrupted, say, report_peers},
-        shown::Shown,
-        units,
+        io::{
+            opaque::Listener,
+            output::{self, Output},
+            shown::Shown,
+            units,
+        },
+        names,
+        session::{self, interrupted, report_peers, say},
     },
     bytes::Bytes,
+    clap::Args,
     core::time::Duration,
     mosaik::{
-        Network, StreamId,
+        Criteria, Network, StreamId,
         streams::{
             Consumer,
             consumer::{Source, SourceState},
         },
     },
+    std::num::NonZeroU64,
     tokio::time::sleep,
 };
 
@@ -26,6 +31,47 @@ use {
 const BATCH_BYTES: usize = 256 << 10;
 /// How long to keep flushing the output after a signal.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) const HELP: &str = "\
+Published lines are written as lines, and frames byte for byte. If a program publishes the stream,
+text items are written as lines, byte items unchanged, and all other items as one line of JSON each.
+
+Selection, for lines that are JSON:
+  --where 'celsius > 30 and site in [\"oslo\", \"rome\"]'
+  --where 'position.altitude >= 1_000 or not (tags has \"test\")'
+  --where 'level == \"error\" sample 1/10 last 20'
+Comparisons: == != < <= > >= in has; and, or, not, parentheses; `.` is the whole item.
+`sample 1/10` selects one item in ten. `last 20` starts with the last 20 matching items that were
+published before. The publisher evaluates the selection, so items that are not selected are not
+sent.";
+
+#[derive(Debug, Args)]
+pub(crate) struct SubArgs {
+    #[command(flatten)]
+    pub(crate) network: NetworkArgs,
+    #[command(flatten)]
+    pub(crate) timeout: TimeoutArgs,
+    /// The stream's name, or its id as 64 hex digits.
+    #[arg(value_parser = names::parse)]
+    pub(crate) stream: String,
+    /// Exit after this many items.
+    #[arg(long, value_name = "N")]
+    pub(crate) count: Option<NonZeroU64>,
+    /// Exit once every publisher has finished and all their items have arrived. Fails if a
+    /// publisher died before it finished.
+    #[arg(long)]
+    pub(crate) until_end: bool,
+    /// Receive only the items that this selects; see below.
+    #[arg(long = "where", value_name = "SELECTION", value_parser = parse_criteria)]
+    pub(crate) criteria: Option<Criteria>,
+    /// Write every item as JSON, including text.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+fn parse_criteria(text: &str) -> Result<Criteria, String> {
+    text.parse().map_err(|error| format!("{error:#}"))
+}
 
 /// Prints items until `--count` or `--until-end` is met, a signal arrives or the output is closed.
 pub(crate) async fn run(args: SubArgs) -> Result<(), Failure> {

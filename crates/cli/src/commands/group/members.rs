@@ -1,11 +1,8 @@
 //! Finds the nodes and the group that a `mosaik group` command is meant for.
 
 use {
-    super::{
-        args::{NodeArgs, parse_id},
-        failure::Failure,
-        session::say,
-    },
+    super::args::{NodeArgs, parse_id},
+    crate::{failure::Failure, session::say},
     mosaik::{
         Digest,
         network::control::{self, GroupOverview, NodeOverview, Target},

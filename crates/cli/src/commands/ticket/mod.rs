@@ -7,7 +7,7 @@ mod args;
 pub(crate) use args::TicketCommand;
 
 use {
-    super::{failure::Failure, text::Decoder},
+    crate::{failure::Failure, io::text::Decoder},
     args::{InspectArgs, IssueArgs, KeyArgs, Lifetime, VerifyArgs},
     mosaik::{
         Digest,

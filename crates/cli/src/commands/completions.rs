@@ -1,0 +1,25 @@
+//! `mosaik completions`: generates shell completion scripts.
+
+use {
+    crate::{args::Cli, failure::Failure},
+    clap::{Args, CommandFactory},
+    std::io::{self, Write},
+};
+
+pub(crate) const HELP: &str = "\
+  bash  mosaik completions bash > ~/.local/share/bash-completion/completions/mosaik
+  zsh   mosaik completions zsh > ~/.zfunc/_mosaik    (a directory of your $fpath)
+  fish  mosaik completions fish > ~/.config/fish/completions/mosaik.fish";
+
+#[derive(Debug, Args)]
+pub(crate) struct CompletionsArgs {
+    /// The shell.
+    pub(crate) shell: clap_complete::Shell,
+}
+
+/// Writes the completion script to standard output.
+pub(crate) fn run(args: &CompletionsArgs) -> Result<(), Failure> {
+    let mut script = Vec::new();
+    clap_complete::generate(args.shell, &mut Cli::command(), "mosaik", &mut script);
+    Ok(io::stdout().write_all(&script)?)
+}

@@ -1,0 +1,9 @@
+//! Converts between standard input or output and stream items, and formats values for display.
+
+pub(crate) mod input;
+pub(crate) mod item;
+pub(crate) mod opaque;
+pub(crate) mod output;
+pub(crate) mod shown;
+pub(crate) mod text;
+pub(crate) mod units;
