@@ -1,4 +1,4 @@
-//! Many runs on all cores.
+//! Runs many simulations in parallel.
 //!
 //! A run that panics counts as failed: assertions in the core are invariants too.
 
@@ -30,17 +30,17 @@ pub fn guarded<T>(run: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure
     })
 }
 
-/// What became of `count` runs.
+/// The results of a batch of runs.
 #[derive(Debug)]
 pub struct Outcome {
     /// Runs without a violation.
     pub passed: u64,
-    /// Runs with one, by number, in ascending order.
+    /// The failed runs, sorted by number.
     pub failed: Vec<(u64, Failure)>,
 }
 
-/// Runs `run` for every number from `first` on, `count` of them, on `jobs` threads, and stops
-/// handing out numbers when `enough` runs have failed.
+/// Calls `run` for `count` numbers starting at `first`, on `jobs` threads. Stops early once
+/// `enough` runs have failed.
 pub fn run_all(
     first: u64,
     count: u64,

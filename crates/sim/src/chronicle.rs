@@ -1,5 +1,5 @@
-//! What really happened: the committed log of every lineage, put together from what members
-//! applied. Invariants compare members with it, not with each other.
+//! The ground truth for the invariants: the committed log of every lineage, assembled from the
+//! entries that members applied.
 
 use {
     crate::{disk::Image, machine::Command},
@@ -9,7 +9,7 @@ use {
     std::{borrow::Cow, collections::BTreeMap},
 };
 
-/// One lineage's committed past.
+/// One lineage's committed log.
 #[derive(Clone, Debug, Default)]
 pub struct Line {
     /// Every committed entry, from index 1.
@@ -50,28 +50,28 @@ impl Line {
     }
 }
 
-/// Everything that was committed in a run, and what only the dead knew.
+/// The global record of a run: committed entries, votes, leaders and lost disks.
 #[derive(Clone, Debug, Default)]
 pub struct Chronicle {
     /// Every lineage in which anything was committed.
     pub lineages: BTreeMap<Lineage, Line>,
-    /// What each lineage goes on from that began with the past of another.
+    /// Maps each continued lineage to the lineage whose log it inherited.
     pub parents: BTreeMap<Lineage, Lineage>,
-    /// Disks of members that lost them, as they were: their promises were kept while they lived.
+    /// The last disk content of former members, whose votes and acknowledgements still count.
     pub graves: BTreeMap<Member, Image>,
-    /// Votes that were stored, ever.
+    /// Every vote that was ever persisted, keyed by voter, lineage and term.
     pub votes: BTreeMap<(Member, Lineage, Term), Member>,
-    /// Leaders seen.
+    /// The leader of each term.
     pub leaders: BTreeMap<(Lineage, Term), Member>,
 }
 
 impl Chronicle {
-    /// The committed past of a lineage, empty when nothing was committed.
+    /// Returns the committed log of `lineage`, if one was recorded.
     pub fn line(&self, lineage: Lineage) -> Option<&Line> {
         self.lineages.get(&lineage)
     }
 
-    /// A member goes on from what it has applied in a lineage of its own: that is the past there.
+    /// Records that the new lineage `into` continues `from`, inheriting its log up to `applied`.
     pub fn go_on(&mut self, from: Lineage, into: Lineage, applied: LogIndex) {
         let mut line = Line::default();
         for entry in self.line(from).into_iter().flat_map(|line| &line.entries) {
@@ -83,7 +83,7 @@ impl Chronicle {
         self.parents.insert(into, from);
     }
 
-    /// Notes that `into` begins like `from`, up to `applied`. Returns whether that can be so.
+    /// Records that `into` shares the log of `from` up to `applied`. Returns `false` on a conflict.
     pub fn inherit(&mut self, from: Lineage, into: Lineage, applied: LogIndex) -> bool {
         let entries = self.line(from).into_iter().flat_map(|line| &line.entries);
         let entries: Vec<_> = entries.take(applied.0 as usize).cloned().collect();
@@ -94,13 +94,13 @@ impl Chronicle {
             .is_some_and(|line| line.entries.starts_with(&entries))
     }
 
-    /// Whether a lineage is `past`, or goes on from it.
+    /// Returns whether `lineage` is `past` or a descendant of it.
     pub fn goes_on_from(&self, lineage: Lineage, past: Lineage) -> bool {
         core::iter::successors(Some(lineage), |at| self.parents.get(at).copied())
             .any(|at| at == past)
     }
 
-    /// Takes note of an entry that a member applied in `term`, when it is the next of its lineage.
+    /// Records an entry that a member applied in `term`, if it extends the lineage's log.
     pub fn note(&mut self, lineage: Lineage, applied: &CommittedEntry, term: Term) {
         let line = self.lineages.entry(lineage).or_default();
         if applied.entry.index == line.commit().next() {
@@ -109,7 +109,7 @@ impl Chronicle {
     }
 }
 
-/// The membership that an entry puts in force, if it does.
+/// Returns the membership that `entry` establishes, if any.
 pub fn membership_of(entry: &Entry) -> Option<Membership> {
     match entry.decode() {
         Ok(EntryBody::Membership(membership)) => Some(membership),
@@ -121,8 +121,8 @@ pub fn membership_of(entry: &Entry) -> Option<Membership> {
     }
 }
 
-/// The latest membership that a log holds. A snapshot that covers it was taken of what is committed, and
-/// who has it knows that a replacement in it is settled.
+/// Returns the latest membership on a disk. One that a snapshot covers is known to be committed, so
+/// any member replacement in it counts as settled.
 pub fn latest_membership(image: &Image) -> Option<Cow<'_, Membership>> {
     let snapshot = image.snapshot.as_ref().map(|snapshot| &snapshot.meta);
     match image.memberships.iter().next_back() {

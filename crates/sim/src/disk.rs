@@ -1,8 +1,7 @@
-//! A disk that a crash can hurt: what was synced stays, what was not may be lost or torn.
+//! A simulated disk on which a crash may lose unsynced writes.
 //!
-//! Writes keep their order, and a crash keeps a prefix of those that were not synced, cut between
-//! any two of them: this is what the core's contract asks of a store. What happens inside one torn
-//! write is the business of the storage crate's own tests.
+//! A crash keeps a prefix of the unsynced writes, as the core's storage contract requires. Each
+//! write is atomic here; the storage crate's tests cover partial writes.
 
 use {
     crate::{chronicle::membership_of, machine::Machine, nemesis::Unsynced, rng::Rng},
@@ -14,27 +13,27 @@ use {
     std::collections::VecDeque,
 };
 
-/// A snapshot as it is stored: what the core needs and the machine's state.
+/// A stored snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// The lineage it belongs to.
     pub lineage: Lineage,
-    /// What the core needs.
+    /// The consensus metadata.
     pub meta: SnapshotMeta,
     /// The machine after [`SnapshotMeta::last`].
     pub machine: Machine,
 }
 
-/// What a member's part of a disk holds.
+/// The content of a member's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
     /// The hard state as the core encoded it.
     pub hard_state: Option<Bytes>,
     /// The same, decoded; the default before the first is written.
     pub hard: HardState,
-    /// What the first entry follows.
+    /// The position just before the first entry.
     pub base: Position,
-    /// The entries behind the base.
+    /// The entries after `base`.
     pub entries: VecDeque<Entry>,
     /// The latest snapshot.
     pub snapshot: Option<Box<Snapshot>>,
@@ -54,7 +53,7 @@ impl Image {
         self.entries.back().map_or(self.base, Entry::position)
     }
 
-    /// Up to where the log, or a snapshot of its lineage, leads.
+    /// Returns the highest index covered by the log or by a snapshot of the same lineage.
     pub fn covers(&self) -> LogIndex {
         let snapshot = self
             .snapshot
@@ -78,8 +77,7 @@ impl Image {
             Record::Core(Write::HardState(bytes)) => {
                 let before = core::mem::take(&mut self.hard);
                 self.hard = HardState::decode(bytes.clone()).expect("the core reads what it wrote");
-                // From one lineage straight into another: it starts where this log ends, and
-                // shares its past.
+                // A direct switch to another lineage inherits the log, so the snapshot stays valid.
                 if !self.hard.lineage.is_none()
                     && let Some(snapshot) = &mut self.snapshot
                     && snapshot.lineage == before.lineage
@@ -131,10 +129,10 @@ impl Image {
     }
 }
 
-/// One step that a crash cannot divide.
+/// An atomic write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// A step the core asked for.
+    /// A write that the core requested.
     Core(Write),
     /// A snapshot that the driver stores.
     Snapshot(Box<Snapshot>),
@@ -151,8 +149,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// A disk that holds what another one held once. That was a member's, and says nothing of what
-    /// this member has stored since: it is nobody's until somebody writes to it.
+    /// Creates a disk from an old copy. The decoded member id is cleared until the next hard state
+    /// is written, so that invariants do not mistake the copy for that member's current disk.
     pub fn put_back(mut copy: Image) -> Self {
         copy.hard.member = Member::default();
         Self {
@@ -162,18 +160,17 @@ impl Disk {
         }
     }
 
-    /// What survives any crash from here on.
+    /// Returns the synced content, which survives a crash.
     pub fn durable(&self) -> &Image {
         &self.durable
     }
 
-    /// What the process that wrote it reads.
+    /// Returns the content including unsynced writes, as the running process sees it.
     pub fn written(&self) -> &Image {
         &self.written
     }
 
-    /// Writes a record, which survives crashes only once [`Disk::sync`] was told the number
-    /// that this returns, or a later one.
+    /// Writes a record and returns its number. Pass that to [`Disk::sync`] to make it durable.
     pub fn write(&mut self, record: Record) -> u64 {
         self.written.apply(record.clone());
         self.unsynced.push_back(record);
@@ -181,7 +178,7 @@ impl Disk {
         self.count
     }
 
-    /// Makes every record up to number `upto` survive.
+    /// Makes all records up to number `upto` durable.
     pub fn sync(&mut self, upto: u64) {
         let unsynced = self.unsynced.len() as u64;
         let synced = self.count - unsynced;
@@ -193,7 +190,7 @@ impl Disk {
         }
     }
 
-    /// What a crash leaves.
+    /// Simulates a crash, keeping the unsynced records that `unsynced` selects.
     pub fn crash(&mut self, unsynced: Unsynced, rng: &mut Rng) {
         let keep = match unsynced {
             Unsynced::Lost => 0,

@@ -5,14 +5,14 @@ use {
     core::fmt,
 };
 
-/// What a run found, and when.
+/// A violation found during a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// Virtual time.
     pub at: Nanos,
     /// The invariant or expectation that does not hold.
     pub what: &'static str,
-    /// The facts that show it.
+    /// The details of the violation.
     pub facts: String,
 }
 

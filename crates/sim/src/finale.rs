@@ -1,5 +1,5 @@
-//! The end of every story: everything is mended, the group must come together and answer at every
-//! node, and every acknowledged command is looked for.
+//! The last phase of a run: heals all faults, then checks that the group converges, serves requests
+//! at every node, and has kept every acknowledged command.
 
 use {
     crate::{
@@ -15,16 +15,16 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Virtual time within which a mended world must make progress.
+/// The virtual time within which the group must make progress after healing.
 pub const RECOVERY: Nanos = 60 * SECOND;
 
 const PROGRESS: &str = "progress after the faults";
 
-/// Mends a world and requires of it what is promised. Says whether it came together: where a
-/// majority is lost, it does not have to.
+/// Heals all faults and runs the final checks. Returns `Ok(false)` if the group did not converge
+/// but had lost a majority, which is not a violation.
 pub fn play(world: &mut World, policy: MergePolicy) -> Result<bool, Failure> {
     world.mend()?;
-    match come_together(world, policy) {
+    match converge(world, policy) {
         Err(failure) if failure.what == PROGRESS && world.lost_a_majority() => {
             world.linearizable(linearizability::check_history)?;
             Ok(false)
@@ -33,7 +33,7 @@ pub fn play(world: &mut World, policy: MergePolicy) -> Result<bool, Failure> {
     }
 }
 
-fn come_together(world: &mut World, policy: MergePolicy) -> Result<(), Failure> {
+fn converge(world: &mut World, policy: MergePolicy) -> Result<(), Failure> {
     let until = world.now() + RECOVERY;
     let apart = policy == MergePolicy::Refuse;
     let agrees = |world: &World| world.agreement(&members(world), apart);
@@ -45,7 +45,7 @@ fn come_together(world: &mut World, policy: MergePolicy) -> Result<(), Failure> 
     look_back(world, policy)
 }
 
-/// Nodes that are here to stay.
+/// Returns the nodes that are up and not leaving.
 pub fn members(world: &World) -> Vec<usize> {
     let stay = |node: &&Node| node.is_up() && !node.leaving;
     world
@@ -56,14 +56,14 @@ pub fn members(world: &World) -> Vec<usize> {
         .collect()
 }
 
-/// Lets a world go on for some time, whatever happens in it.
+/// Runs the simulation for `time`, ignoring alarms.
 pub fn pass(world: &mut World, time: Nanos) -> Result<(), Failure> {
     let until = world.now() + time;
     while world.go_on(until)? != Halt::Time {}
     Ok(())
 }
 
-/// Lets a world go on until a condition holds, at most `until`.
+/// Runs the simulation until `holds` succeeds. Fails at the deadline `until`.
 pub fn until_holds(
     world: &mut World,
     until: Nanos,
@@ -81,8 +81,8 @@ pub fn until_holds(
     }
 }
 
-/// A write and a read at a node succeed before `until`. They are repeated when they are refused
-/// or end unknown: the group may still be electing.
+/// Requires a write and a read at `node` to succeed before `until`. Retries failures, because an
+/// election may still be in progress.
 fn ask(world: &mut World, node: usize, until: Nanos) -> Result<(), Failure> {
     for read in [false, true] {
         loop {
@@ -92,7 +92,7 @@ fn ask(world: &mut World, node: usize, until: Nanos) -> Result<(), Failure> {
             let operation = if read {
                 world.read(node, 0, None)?
             } else {
-                // Values of their own, so that the checker can tell them apart.
+                // Use unique values, so that the checker can distinguish the writes.
                 let value = 1_000_000 + world.number();
                 world.propose(node, &[(0, Call::Swap(value))], None)?[0]
             };
@@ -120,7 +120,7 @@ fn ask(world: &mut World, node: usize, until: Nanos) -> Result<(), Failure> {
     Ok(())
 }
 
-/// No acknowledged command is missing, and clients could not tell the group from one machine.
+/// Checks that no acknowledged command is missing and that the history is linearizable.
 pub fn look_back(world: &World, policy: MergePolicy) -> Result<(), Failure> {
     let survivors: BTreeSet<Lineage> = members(world)
         .into_iter()
@@ -136,7 +136,7 @@ pub fn look_back(world: &World, policy: MergePolicy) -> Result<(), Failure> {
         Err(world.failure("no acknowledged command missing", facts))
     };
     if policy == MergePolicy::Resubmit && world.dropped == 0 {
-        // Who was asked to leave may be the last that has something, and stays until it may go.
+        // Include leaving nodes: one may hold the last copy of a command until it is handed over.
         let up = world.nodes.iter().filter(|node| node.is_up());
         held(&up.map(|node| node.lineage).collect(), &|_| true)?;
     }

@@ -7,23 +7,23 @@ use {
     std::collections::{BTreeMap, HashMap},
 };
 
-/// What a client asks of one key.
+/// A client's request for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Sets the value and answers the one before.
+    /// Sets the value and returns the previous one.
     Swap(u64),
-    /// Sets the value when it is the expected one, and answers whether it was.
+    /// Sets the value if it equals `expected`, and returns whether it did.
     CompareAndSet {
         /// The value that must be there.
         expected: u64,
         /// The value to put there.
         new: u64,
     },
-    /// Answers the value.
+    /// Returns the value.
     Read,
 }
 
-/// What a client got back.
+/// The response to a [`Call`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
     /// The value read, or the one that a swap replaced.
@@ -37,28 +37,26 @@ pub enum Reply {
 pub struct Operation {
     /// Which key it touched.
     pub key: u8,
-    /// What was asked.
+    /// The request.
     pub call: Call,
-    /// When it was asked.
+    /// The time of the request.
     pub invoked: Nanos,
-    /// When and what was answered; `None` when it ended unknown and may take effect at any time
+    /// The time and content of the response. If `None`, the operation may take effect at any time
     /// after `invoked`, or never.
     pub answered: Option<(Nanos, Reply)>,
-    /// Where it seems to stand among the others, where that is known: a hint for the checker,
-    /// which believes it only after having tested it.
+    /// The presumed position in the linearization. The checker verifies this hint.
     pub place: Option<Place>,
 }
 
-/// A place in an order of operations: the command's number, or the number of commands before a
-/// read.
+/// A position in the linearization: `(n, false)` is command `n`, and `(n, true)` a read after it.
 pub type Place = (u64, bool);
 
-/// A register a key; every key starts at zero.
+/// The sequential model of one key: a register that starts at zero.
 #[derive(Clone, Copy, Debug)]
 pub struct Register;
 
 impl Register {
-    /// What `call` does to a register that holds `value`: the value after it, and the answer.
+    /// Applies `call` to `value` and returns the new value and the reply.
     pub fn apply(value: u64, call: Call) -> (u64, Reply) {
         match call {
             Call::Swap(new) => (new, Reply::Value(value)),
@@ -95,7 +93,7 @@ pub struct History {
 pub struct OperationId(usize);
 
 impl History {
-    /// Records that a client asked.
+    /// Records the start of an operation.
     pub fn invoke(&mut self, at: Nanos, key: u8, call: Call) -> OperationId {
         self.operations.push(Operation {
             key,
@@ -119,7 +117,7 @@ impl History {
         self.operations[id.0].place = Some((commands, true));
     }
 
-    /// Forgets an operation that surely did not happen.
+    /// Marks an operation as definitely not applied.
     pub fn refuse(&mut self, id: OperationId) {
         // A read without an answer constrains nothing.
         self.operations[id.0].call = Call::Read;
@@ -131,10 +129,10 @@ impl History {
         &self.operations
     }
 
-    /// The part that concerns one lineage: with answers where `answered` says so, and without
-    /// where the operation is only known to be `held` by its log.
+    /// Returns one lineage's history. Operations for which `answered` is true keep their replies.
+    /// Others in `held`, the lineage's log, are included without a reply.
     ///
-    /// An operation that no log holds had no effect, so that leaving it out loses nothing.
+    /// The remaining operations had no effect on this lineage and are omitted.
     #[must_use]
     pub fn restricted(
         &self,

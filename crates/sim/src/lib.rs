@@ -1,8 +1,7 @@
-//! A deterministic world for the consensus core.
+//! A deterministic simulator for the consensus core.
 //!
-//! Everything that is uncertain in a real network (time, delivery, disks, crashes, who sees whom)
-//! is drawn from one seed here, so that a run can be repeated exactly, and what must never happen
-//! is checked after every step.
+//! Timing, message delivery, disk behaviour, crashes and partitions all derive from one seed, so
+//! every run can be replayed exactly. Invariants are checked after every step.
 
 pub mod campaign;
 pub mod chronicle;

@@ -1,4 +1,4 @@
-//! The replicated state machine of the simulation: registers, and a memory of who wrote what.
+//! The simulation's replicated state machine: registers, and a hash of the commands applied.
 
 use {
     crate::history::{Call, Register, Reply},
@@ -6,15 +6,14 @@ use {
     std::collections::BTreeMap,
 };
 
-/// A command as clients propose it. The tag is unique in a run, so that a command applied twice
-/// shows wherever it happens.
+/// A client's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Unique in a run.
+    /// An id that is unique within a run, which reveals commands that are applied twice.
     pub tag: u64,
     /// The register.
     pub key: u8,
-    /// What to do with it.
+    /// The operation on the register.
     pub call: Call,
 }
 
@@ -39,7 +38,7 @@ impl Command {
         buf.freeze()
     }
 
-    /// Reads what [`Command::encode`] wrote; commands reach the machine unchanged or not at all.
+    /// Decodes the output of [`Command::encode`]. The simulation never corrupts commands.
     pub fn decode(mut bytes: Bytes) -> Self {
         let tag = bytes.get_u64_le();
         let key = bytes.get_u8();
@@ -67,7 +66,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Applies a command and answers it.
+    /// Applies a command and returns its reply.
     pub fn apply(&mut self, command: &Command) -> Reply {
         let value = self.registers.entry(command.key).or_default();
         let (after, reply) = Register::apply(*value, command.call);

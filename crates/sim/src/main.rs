@@ -19,12 +19,12 @@ use {
 const HELP: &str = "\
 mosaik-sim: runs the consensus core in a hostile deterministic world
 
-  --seed S          replay one run and print its story
+  --seed S          replay one run and print its trace
   --seeds N         run N seeds on all cores
-  --lifecycle S     replay one lifecycle with default settings and print its story
+  --lifecycle S     replay one lifecycle with default settings and print its trace
   --lifecycles N    run N lifecycles on all cores
   --scenarios       run every scenario script
-  --scenario NAME   run one scenario script and print its story
+  --scenario NAME   run one scenario script and print its trace
   --determinism     run a few seeds twice and compare their traces
   --mutants         plant every known fault and require that each is found
                     (needs the feature `mutants`)
@@ -97,7 +97,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let ran: Vec<bool> = carry_out(&arguments);
+    let ran: Vec<bool> = execute(&arguments);
     if ran.is_empty() {
         print!("{HELP}");
     }
@@ -108,7 +108,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn carry_out(arguments: &Arguments) -> Vec<bool> {
+fn execute(arguments: &Arguments) -> Vec<bool> {
     let mut ran = Vec::new();
     if let Some(seed) = arguments.seed {
         ran.push(replay(seed, &arguments.options));

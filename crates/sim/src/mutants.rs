@@ -1,4 +1,4 @@
-//! Planted faults: is the simulator good enough to notice?
+//! Mutation testing: checks that the simulator detects deliberate bugs in the core.
 //!
 //! The faults themselves live in the core and exist only in builds with the feature `mutants`.
 
@@ -13,10 +13,10 @@ use {
     mosaik_protocol::consensus::mutants::MUTANTS,
 };
 
-/// Seeds that a hunt tries before and after the scenarios.
+/// [`hunt`] tries the seeds below the first bound, then the scenarios, then those below the second.
 const SEEDS: [u64; 2] = [24, 600];
 
-/// Whether this build can plant anything.
+/// Whether this build includes mutants.
 pub const AVAILABLE: bool = cfg!(feature = "mutants");
 
 /// The names of all faults, none when the core was built without them.
@@ -28,7 +28,7 @@ pub fn names() -> Vec<&'static str> {
     }
 }
 
-/// The fault of that name.
+/// Looks up a mutant by name.
 pub fn named(name: &str) -> Result<&'static str, String> {
     names()
         .into_iter()
@@ -36,7 +36,7 @@ pub fn named(name: &str) -> Result<&'static str, String> {
         .ok_or_else(|| format!("no mutant is called {name} in this build"))
 }
 
-/// Runs `body` with a fault planted.
+/// Runs `body` with `mutant` enabled.
 pub fn with<T>(mutant: Option<&'static str>, body: impl FnOnce() -> T) -> T {
     #[cfg(feature = "mutants")]
     mosaik_protocol::consensus::mutants::plant(mutant);
@@ -45,7 +45,7 @@ pub fn with<T>(mutant: Option<&'static str>, body: impl FnOnce() -> T) -> T {
     body()
 }
 
-/// Looks for a run that notices the fault; how it was noticed.
+/// Searches for a run that detects the mutant, and returns a description of its failure.
 pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
     let sound = Options {
         mutant: None,
@@ -58,7 +58,7 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
 
     let seed_notices = |seed: u64| {
         let ran = campaign::guarded(|| run::run(seed, &options, Trace::hashed()).map(drop));
-        // A run that fails without the fault as well has not noticed it.
+        // The failure counts only if the same run passes without the mutant.
         let noticed = ran.err().filter(|_| {
             campaign::guarded(|| run::run(seed, &sound, Trace::hashed()).map(drop)).is_ok()
         });

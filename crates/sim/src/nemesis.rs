@@ -1,8 +1,8 @@
-//! What goes wrong, and when.
+//! Chooses which faults to inject, and when.
 //!
-//! Each seed draws a temper: which kinds of faults it uses and how often. A run with few kinds
-//! reaches states that a run with all kinds drowns. A hunting temper aims at whoever just acted
-//! as a leader, which is where the deep faults of consensus protocols are.
+//! Each seed selects a profile: a subset of the fault kinds, and their frequency. Runs with few
+//! kinds reach states that runs with all kinds rarely do. A "hunting" profile targets a leader
+//! right after it acts, which is when subtle consensus bugs tend to show.
 //!
 //! The nemesis only proposes. The world refuses what would destroy more than the group promises
 //! to survive (such as wiping a majority of voters).
@@ -18,13 +18,13 @@ use crate::{
 pub enum Unsynced {
     /// None of them.
     Lost,
-    /// Some first few of them, in order.
+    /// A random prefix.
     Torn,
     /// All of them.
     Kept,
 }
 
-/// Ways to divide a network.
+/// The shape of a network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Division {
     /// One node on its own.
@@ -35,24 +35,24 @@ pub enum Division {
     MajorityWith(usize),
     /// Each node sees two neighbours only.
     Ring,
-    /// Nothing leaves the node, all reaches it.
+    /// The node can receive but not send.
     Mute(usize),
-    /// Nothing reaches the node, all leaves it.
+    /// The node can send but not receive.
     Deaf(usize),
-    /// One path between two nodes, one way.
+    /// Messages from the first node to the second are lost.
     OneWay(usize, usize),
     /// Both halves see the given node and not each other.
     Bridge(usize),
 }
 
-/// One thing that goes wrong (or right again).
+/// A fault, or the repair of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The network divides.
+    /// The network is partitioned.
     Divide(Division),
     /// All paths work again.
     Heal,
-    /// The network behaves otherwise.
+    /// Message loss, duplication and delay change.
     Weather(Weather),
     /// A node's process ends at once.
     Crash(usize, Unsynced),
@@ -62,27 +62,27 @@ pub enum Fault {
     Pause(usize, Nanos),
     /// A node loses its disk and starts over as a new member.
     Wipe(usize),
-    /// Somebody makes a copy of a node's disk.
+    /// A node's disk is backed up.
     Copy(usize),
-    /// A node's process ends, and a copy of its disk is put in place of what it has; which one,
-    /// counted from any number.
+    /// A node crashes and its disk is replaced by a backup. The second field selects the backup,
+    /// modulo their number.
     PutBack(usize, usize),
-    /// A copy of a node's disk is started beside it, with the same key: the present one, or one that
-    /// was made before, counted from any number.
+    /// A second process starts with a node's key and a copy of its disk. The second field selects
+    /// the current content or a backup, modulo their number.
     Duplicate(usize, usize),
-    /// A node that reached one of two processes with the same key reaches the other one now.
+    /// A node's link switches between the original process and its duplicate.
     Mislead(usize),
     /// The duplicate ends for good.
     EndDuplicate,
-    /// A node's clock runs at so many thousandths of the true rate.
+    /// A node's clock rate changes, in thousandths of the true rate.
     Rate(usize, u32),
     /// A node's clock jumps forward.
     Jump(usize, Nanos),
     /// A node drops the log that it has applied, after taking a snapshot.
     Compact(usize),
-    /// A node leaves for good, in good order.
+    /// A node leaves the group gracefully.
     Leave(usize),
-    /// A node that is not there yet comes.
+    /// An absent node starts.
     Join(usize),
     /// A node is asked to hand leadership over.
     Transfer(usize),
@@ -92,25 +92,25 @@ pub enum Fault {
     DiskError(usize),
 }
 
-/// Copies that are kept of a node's disk.
+/// The maximum number of backups per node.
 pub const COPIES: usize = 4;
 
-/// What the nemesis may look at.
+/// The cluster state from which the nemesis chooses its targets.
 #[derive(Clone, Debug)]
 pub struct View {
     /// Nodes whose process runs.
     pub running: Vec<usize>,
     /// Nodes whose process ended and may start again.
     pub down: Vec<usize>,
-    /// Nodes that never were there, or left.
+    /// Nodes that have never started or have left.
     pub absent: Vec<usize>,
-    /// Whoever last acted as a leader.
+    /// A node that considers itself leader.
     pub leader: Option<usize>,
     /// Whether two processes have the same key.
     pub duplicate: bool,
 }
 
-/// Kinds of faults that a temper switches on or off.
+/// The fault kinds that a profile can enable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Divide,
@@ -127,7 +127,7 @@ enum Kind {
     Disk,
 }
 
-/// Those that are drawn one by one; duplicates are for some of the seeds.
+/// The kinds that share one probability of being enabled. `Duplicate` is drawn separately.
 const KINDS: [Kind; 11] = [
     Kind::Divide,
     Kind::Weather,
@@ -156,7 +156,7 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Draws the temper of a seed. Odd seeds hunt.
+    /// Derives the fault profile from `seed`. Odd seeds target the leader.
     pub fn new(seed: u64) -> Self {
         let mut rng = Rng::split(seed, "nemesis");
         let share = rng.between(300, 1000) as u32;
@@ -178,7 +178,7 @@ impl Nemesis {
         }
     }
 
-    /// A one-line description of the temper.
+    /// Returns a one-line description of the fault profile.
     pub fn temper(&self) -> String {
         format!(
             "{} every {:.0} ms on average with {:?}",
@@ -192,7 +192,7 @@ impl Nemesis {
         )
     }
 
-    /// How long until the next fault that nobody's action causes.
+    /// Returns the delay until the next scheduled fault.
     pub fn gap(&mut self) -> Nanos {
         if self.flapping.is_some() {
             return self.rng.between(20 * MILLI, 400 * MILLI);
@@ -200,7 +200,7 @@ impl Nemesis {
         self.rng.between(self.mean_gap / 4, self.mean_gap * 2)
     }
 
-    /// The next fault that nobody's action causes.
+    /// Chooses the next scheduled fault.
     pub fn strike(&mut self, view: &View) -> Option<Fault> {
         if let Some((division, rounds)) = self.flapping.take() {
             if rounds > 0 {
@@ -220,7 +220,7 @@ impl Nemesis {
         self.fault(kind, victim, view)
     }
 
-    /// The fault, if any, that answers to `node` having just acted as a leader.
+    /// May choose a fault for `node`, which has just acted as leader.
     pub fn provoked(&mut self, now: Nanos, node: usize, view: &View) -> Option<Fault> {
         if !self.hunting || now < self.quiet_until || !self.rng.chance(self.hunt_chance) {
             return None;
@@ -238,7 +238,7 @@ impl Nemesis {
 
     fn fault(&mut self, kind: Kind, victim: usize, view: &View) -> Option<Fault> {
         let rng = &mut self.rng;
-        // A node that is down comes back sooner or later, whatever the temper.
+        // Crashed nodes restart eventually under every profile.
         if !view.down.is_empty() && rng.chance(400) {
             return rng.pick(&view.down).map(|node| Fault::Restart(*node));
         }
@@ -302,7 +302,7 @@ impl Nemesis {
     }
 }
 
-/// Divides `network` as told; `members` are the nodes that count for majorities.
+/// Partitions `network`. Only `members` count towards a majority or minority.
 pub fn divide(
     network: &mut crate::network::Network,
     division: Division,
@@ -312,7 +312,7 @@ pub fn divide(
     let len = network.len();
     let others = |node: usize| {
         let mut others: Vec<usize> = (0..len).filter(|other| *other != node).collect();
-        // Members first, so that "minority" and "majority" mean what they say.
+        // Sort members before non-members.
         others.sort_by_key(|other| !members.contains(other));
         others
     };

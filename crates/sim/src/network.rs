@@ -9,7 +9,7 @@ use crate::{
     rng::Rng,
 };
 
-/// How every path behaves while it is not cut.
+/// The loss, duplication and delay on all paths that are not cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weather {
     /// Messages lost, per mille.
@@ -18,13 +18,13 @@ pub struct Weather {
     pub doubled: u32,
     /// Messages that overtake those sent before them, per mille.
     pub reordered: u32,
-    /// Least time on the way.
+    /// The minimum latency.
     pub least_delay: Nanos,
-    /// Most time on the way for a message that is not held up.
+    /// The maximum normal latency.
     pub most_delay: Nanos,
-    /// Messages held up on the way, per mille.
+    /// Messages that get an extra delay, per mille.
     pub held_up: u32,
-    /// Most time on the way for a message that is held up.
+    /// The maximum extra delay.
     pub longest_hold: Nanos,
 }
 
@@ -40,7 +40,7 @@ impl Weather {
         longest_hold: 0,
     };
 
-    /// Weather of some random badness.
+    /// Returns randomly degraded conditions.
     pub fn bad(rng: &mut Rng) -> Self {
         let least_delay = rng.between(MILLI / 10, 5 * MILLI);
         Self {
@@ -84,7 +84,7 @@ impl Network {
         self.cut.is_empty()
     }
 
-    /// One more node, which every path leads to.
+    /// Adds a node that is connected to all others.
     pub fn grow(&mut self) {
         for row in &mut self.cut {
             row.push(false);
@@ -142,7 +142,7 @@ impl Network {
         self.passes(one, other) && self.passes(other, one)
     }
 
-    /// When a message sent `now` arrives: never, once or twice.
+    /// Returns the arrival times of a message sent `now`: none if lost, two if duplicated.
     pub fn route(
         &mut self,
         rng: &mut Rng,

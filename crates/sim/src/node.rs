@@ -1,4 +1,4 @@
-//! One simulated node: a process that may run, its clock, its disk, its machine.
+//! A simulated node: its process, clock, disk and state machine.
 
 use {
     crate::{
@@ -34,7 +34,7 @@ impl Clock {
         }
     }
 
-    /// What it shows at a true time.
+    /// Returns the clock's reading at the true time `at`.
     pub fn shown(&self, at: Nanos) -> Instant {
         let passed = u128::from(at.saturating_sub(self.true_at)) * u128::from(self.per_mille);
         Instant::from_nanos(self.shown_at + (passed / 1_000) as Nanos)
@@ -70,59 +70,59 @@ pub enum Process {
     Down,
     /// Running.
     Running,
-    /// Running, but getting no time from its machine until resumed.
+    /// Suspended until resumed.
     Paused,
 }
 
-/// What a core says of itself.
+/// The status that a node's core reports.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     /// Its lineage.
     pub lineage: Lineage,
     /// Its term.
     pub term: Term,
-    /// Up to where it knows its log to be committed.
+    /// Its commit index.
     pub commit: LogIndex,
-    /// Whether it believes to lead.
+    /// Whether it considers itself leader.
     pub leading: bool,
     /// The leader that it follows.
     pub leader: Option<Member>,
-    /// The membership that it takes to be in force.
+    /// Its current membership.
     pub membership: Membership,
 }
 
 /// A command that a client waits for.
 #[derive(Clone, Copy, Debug)]
 pub struct Waiting {
-    /// In the history.
+    /// The operation's id in the history.
     pub operation: OperationId,
     /// The command's tag.
     pub tag: u64,
     /// The answer, once the machine has applied it.
     pub reply: Option<Reply>,
-    /// Which client asked, if one is to be told.
+    /// The client to notify, if any.
     pub client: Option<usize>,
 }
 
 /// A strong read that a client waits for.
 #[derive(Clone, Copy, Debug)]
 pub struct WaitingRead {
-    /// In the history.
+    /// The operation's id in the history.
     pub operation: OperationId,
     /// The register read.
     pub key: u8,
-    /// What had been acknowledged, and in which lineage, when it began.
+    /// The lineage and its commit index when the read began. The read must not see an older state.
     pub floor: (Lineage, LogIndex),
-    /// Which client asked, if one is to be told.
+    /// The client to notify, if any.
     pub client: Option<usize>,
 }
 
-/// A sync under way, and what to tell the core when it ends.
+/// A disk sync in progress.
 #[derive(Clone, Debug)]
 pub struct Sync {
     /// The last record that it covers.
     pub record: u64,
-    /// What it confirms.
+    /// The notification for the core when the sync completes.
     pub confirms: Confirms,
 }
 
@@ -131,7 +131,7 @@ pub struct Sync {
 pub enum Confirms {
     /// Writes of the core.
     Writes(Token),
-    /// A snapshot of this member's own machine, and up to where the log may be cut.
+    /// A local snapshot, and the index up to which the log may be compacted.
     Taken(Box<SnapshotMeta>, LogIndex),
     /// A snapshot that came from another member.
     Installed(Box<Snapshot>),
@@ -148,11 +148,11 @@ pub struct Node {
     pub durable: bool,
     /// What its process is doing.
     pub process: Process,
-    /// What the core said of itself after its last step.
+    /// The core's status after its last step.
     pub view: View,
     /// The core, while the process runs.
     pub core: Option<Core>,
-    /// Which start of the process this is.
+    /// The number of process starts. Events scheduled by an earlier process are ignored.
     pub life: u32,
     /// The member it is, or was when it last ran.
     pub member: Member,
@@ -160,15 +160,15 @@ pub struct Node {
     pub clock: Clock,
     /// Its disk.
     pub disk: Disk,
-    /// The place that its disk is in: another one for each copy that was put there.
+    /// Identifies the disk's location. Changes when the disk is replaced by a copy.
     pub place: u64,
     /// Names the latest explicit restore of its disk, or 0.
     pub backup: u64,
     /// The machine that it runs on. Nodes see whether processes on their own machine have ended.
     pub host: usize,
-    /// Copies of what it had stored at some time.
+    /// Backups of its disk.
     pub copies: Vec<Image>,
-    /// Its machine.
+    /// Its state machine.
     pub machine: Machine,
     /// Index of the last entry that the machine has applied.
     pub applied: LogIndex,
@@ -182,15 +182,15 @@ pub struct Node {
     pub disk_failed: bool,
     /// How long its disk takes to sync; `None` while it stalls.
     pub sync_time: Option<Nanos>,
-    /// When the sync under way ends, and when the one after it will have.
+    /// The completion times of the current sync and of the next one.
     pub sync_ends: (Nanos, Nanos),
     /// Syncs under way, in order: they end in the order in which they began.
     pub syncing: VecDeque<Sync>,
-    /// How many of them would have ended, had the disk not stalled or the process paused.
+    /// The number of syncs delayed by a stalled disk or a paused process.
     pub overdue: usize,
     /// True time of the wake-up that is scheduled.
     pub wake_at: Option<Nanos>,
-    /// The millisecond of the last deadlines that had passed when they were set, and how many.
+    /// Detects busy loops: a millisecond, and how many already expired deadlines were set in it.
     pub haste: (Nanos, u32),
     /// Inputs that came while paused.
     pub backlog: Vec<Input>,
@@ -242,7 +242,7 @@ impl Node {
         }
     }
 
-    /// Key of node number `id`: its letter, so that stories can name it. Ascending with `id`.
+    /// Returns the key of node `id`. Keys encode the node's letter for traces, and sort by `id`.
     pub fn key(id: usize) -> PeerKey {
         let mut bytes = [0; 32];
         bytes[..5].fill(b'a' + u8::try_from(id).expect("worlds are small"));
@@ -254,13 +254,13 @@ impl Node {
         usize::from(key.0[0] - b'a')
     }
 
-    /// Whether it has the key of another one.
+    /// Returns whether this process uses another node's key.
     pub fn is_duplicate(&self) -> bool {
         Self::of_key(self.config.peer) != self.id
     }
 
-    /// When what is written now is synced, by a sync that takes so long: the next after the one
-    /// under way, which all share that wait (group commit).
+    /// Returns when a write made `now` becomes durable, if a sync lasts `takes`. All writes made
+    /// during one sync share the next (group commit).
     pub fn next_sync(&mut self, now: Nanos, takes: Nanos) -> Nanos {
         let (running, next) = self.sync_ends;
         self.sync_ends = if now >= next {
@@ -278,12 +278,12 @@ impl Node {
         matches!(self.process, Process::Running | Process::Paused)
     }
 
-    /// Whether it believes to lead.
+    /// Returns whether the node is up and considers itself leader.
     pub fn leads(&self) -> bool {
         self.is_up() && self.view.leading
     }
 
-    /// Looks at what the core says of itself, or the disk where no process runs.
+    /// Refreshes `view` from the core, or from the disk if the process is down.
     pub fn look(&mut self) {
         let Some(core) = &self.core else {
             let hard = &self.disk.durable().hard;
@@ -308,7 +308,7 @@ impl Node {
         };
     }
 
-    /// How invariants see it.
+    /// Returns the state that invariants may inspect.
     pub fn subject(&self) -> Subject<'_> {
         Subject {
             node: self.id,

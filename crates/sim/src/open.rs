@@ -1,4 +1,4 @@
-//! What is known not to be noticed.
+//! Known gaps in mutation coverage.
 
-/// Planted faults that no simulated run notices, and why.
+/// The mutants that no simulation detects, each with the reason.
 pub const UNNOTICED: &[(&str, &str)] = &[];

@@ -1,4 +1,4 @@
-//! Virtual time: what happens next, and when.
+//! The event queue, which advances virtual time.
 //!
 //! Events at one instant come out in the order in which they were scheduled, so that a run does
 //! not depend on how a heap breaks ties.
@@ -64,7 +64,7 @@ impl<E> Queue<E> {
         self.now
     }
 
-    /// Adds an event; one for the past happens now.
+    /// Schedules an event. A time in the past is treated as now.
     pub fn schedule(&mut self, at: Nanos, event: E) {
         self.scheduled += 1;
         let at = at.max(self.now);

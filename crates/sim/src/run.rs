@@ -1,5 +1,4 @@
-//! One seed: faults with safety checked at every step, then everything mended and progress
-//! required, then every acknowledged command looked for.
+//! A randomized run: injects faults under client load, then heals them and runs the final checks.
 
 use {
     crate::{
@@ -19,7 +18,7 @@ use {
     mosaik_protocol::consensus::MergePolicy,
 };
 
-/// What a run is told besides its seed.
+/// The parameters of a run, other than its seed.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// Nodes that are there from the start.
@@ -40,12 +39,12 @@ impl Default for Options {
     }
 }
 
-/// What a run that found nothing did.
+/// The statistics of a successful run.
 #[derive(Debug)]
 pub struct Report {
     /// The record of the run.
     pub trace: Trace,
-    /// Whether the group came together at the end; it may stay apart where a majority is lost.
+    /// Whether the group converged at the end, which is not required if it lost a majority.
     pub together: bool,
     /// Commands acknowledged.
     pub acknowledged: usize,
@@ -55,7 +54,7 @@ pub struct Report {
     pub leaders: usize,
     /// Lineages that committed anything.
     pub lineages: usize,
-    /// Faults that struck.
+    /// Faults injected.
     pub faults: u64,
 }
 
@@ -81,12 +80,12 @@ impl fmt::Display for Report {
     }
 }
 
-/// Alarm of the nemesis; clients have the numbers from 1 on.
+/// The alarm number of the nemesis. Clients use the numbers from 1.
 const NEMESIS: u64 = 0;
 /// Clients of a run.
 const CLIENTS: u64 = 4;
-/// How long a client waits before it turns to something else.
-const PATIENCE: Nanos = 2 * SECOND;
+/// How long a client waits for a reply before it picks a node again.
+const CLIENT_TIMEOUT: Nanos = 2 * SECOND;
 
 struct Client {
     home: usize,
@@ -141,7 +140,7 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<Report, Failure
 
 impl Run {
     fn begin(&mut self, options: &Options) {
-        // Some groups are born into a divided network: genesis races.
+        // Start some runs partitioned, so that several sides bootstrap concurrently.
         if self.rng.chance(300) {
             let victim = self.rng.below(options.members as u64) as usize;
             let division = match self.rng.below(4) {
@@ -229,7 +228,7 @@ impl Run {
         }
     }
 
-    /// Lets a client ask for something, unless it still waits.
+    /// Issues the client's next request, unless one is still pending.
     fn client(&mut self, client: usize) -> Result<(), Failure> {
         for (_, told, ended) in core::mem::take(&mut self.world.ended) {
             if let Some(told) = told {
@@ -243,7 +242,7 @@ impl Run {
         }
         let now = self.world.now();
         let state = &mut self.clients[client];
-        if state.open > 0 && now < state.since + PATIENCE {
+        if state.open > 0 && now < state.since + CLIENT_TIMEOUT {
             return Ok(());
         }
         if state.open > 0 {

@@ -1,4 +1,4 @@
-//! What a seed makes of a world: how many nodes, how configured, how their drivers behave.
+//! Derives the nodes, their configuration and the drivers' behaviour from a seed.
 
 use {
     crate::{
@@ -87,7 +87,7 @@ fn habits(rng: &mut Rng) -> Habits {
     }
 }
 
-/// The world of a seed, and what its lineages do when they meet.
+/// Returns the world for `seed` and its merge policy.
 pub fn world(seed: u64, options: &Options, trace: Trace) -> (World, MergePolicy) {
     let mut rng = Rng::split(seed, "setup");
     let spares = rng.below(3) as usize;
@@ -98,7 +98,7 @@ pub fn world(seed: u64, options: &Options, trace: Trace) -> (World, MergePolicy)
     } else {
         0
     };
-    // Enough are there from the start that may found.
+    // Leave enough initial voters to bootstrap the group.
     let observers = observers.min(options.members.saturating_sub(config.min_voters as usize));
     let durable = rng.chance(800);
     let sync_time: Nanos = rng.between(MILLI / 10, 8 * MILLI);
@@ -106,7 +106,7 @@ pub fn world(seed: u64, options: &Options, trace: Trace) -> (World, MergePolicy)
         .map(|id| {
             let mut config = config.clone();
             config.peer = Node::key(id);
-            // Observers come last among those that are there from the start.
+            // The last of the initial members are the observers.
             if id < options.members && id + observers >= options.members {
                 config.preference = Preference::Observer;
             } else if rng.chance(80) {

@@ -1,4 +1,4 @@
-//! Messages in words: what traces print and what scenarios filter by.
+//! Describes messages for traces and scenario filters.
 
 use mosaik_protocol::consensus::{Body, Message};
 
@@ -37,7 +37,7 @@ pub fn kind(body: &Body) -> &'static str {
     }
 }
 
-/// A message in a line.
+/// Returns a one-line summary of `message`.
 pub fn tell(message: &Message) -> String {
     let what = match &message.body {
         Body::Append {

@@ -1,7 +1,7 @@
-//! What happened in a run: always its hash, and its text when somebody reads it.
+//! Records a run as a hash and, optionally, as text.
 //!
-//! The hash covers the same bytes as the text and more (whole messages, not their summaries), so
-//! two runs with one hash did the same.
+//! The hash covers every event and the full content of every message, so equal hashes indicate
+//! identical runs.
 
 use crate::queue::Nanos;
 
@@ -62,8 +62,8 @@ impl Trace {
         }
     }
 
-    /// Records an event. `key` must differ between events that differ; `text` is made only when
-    /// somebody reads it.
+    /// Records an event. Different events must have different keys. `text` is called only if the
+    /// trace is printed or kept.
     pub fn event(&mut self, at: Nanos, key: u64, text: impl FnOnce() -> String) {
         self.mix(at);
         self.mix(key);
@@ -80,7 +80,7 @@ impl Trace {
         }
     }
 
-    /// Whether somebody reads the text.
+    /// Returns whether the text is printed or kept.
     pub fn is_read(&self) -> bool {
         self.echo || self.lines.is_some()
     }

@@ -6,8 +6,7 @@ use {
     std::collections::{BTreeSet, HashSet},
 };
 
-/// The acknowledged commands, by tag, that none of the surviving lineages holds. There is one,
-/// unless lineages stay apart.
+/// Returns the tags of the acknowledged commands that no surviving lineage contains.
 pub fn missing(
     chronicle: &Chronicle,
     survivors: &BTreeSet<Lineage>,

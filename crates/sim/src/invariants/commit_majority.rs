@@ -1,8 +1,7 @@
 //! An entry is committed only when a majority of the voters that the log names have it on disk.
 //!
-//! A leader is judged by the membership in force where it stands, as soon as anything that it
-//! does shows that it takes more for committed; members that hear of it later may not know that
-//! membership yet.
+//! A leader is checked against its own membership as soon as its commit index advances, because
+//! members that learn of the commit later may not know that membership yet.
 
 use {
     super::{Fact, Invariant, Scene, Subject},
@@ -26,7 +25,7 @@ fn holds(image: &Image, lineage: Lineage, position: Position) -> bool {
     image.hard.lineage == lineage && held
 }
 
-fn judge<'m>(
+fn check_quorum<'m>(
     subject: &Subject<'_>,
     position: Position,
     memberships: impl Iterator<Item = &'m Membership>,
@@ -76,10 +75,11 @@ impl Invariant for CommitMajority {
             };
             *shown = subject.commit;
             let position = Position::new(term, subject.commit);
-            // In one step it may commit and then change the membership, which it has not written.
+            // One step can commit and then change the membership, so accept the last written one
+            // too.
             let written = memberships(subject.written, LogIndex(u64::MAX));
             let known = core::iter::once(subject.membership).chain(written.first().copied());
-            return judge(subject, position, known, scene);
+            return check_quorum(subject, position, known, scene);
         }
         let Fact::Applies(applied) = fact else {
             return Ok(());
@@ -91,6 +91,6 @@ impl Invariant for CommitMajority {
         *shown = position.index;
         let logged = memberships(subject.written, position.index);
         let known = core::iter::once(subject.membership).chain(logged);
-        judge(subject, position, known, scene)
+        check_quorum(subject, position, known, scene)
     }
 }

@@ -1,4 +1,4 @@
-//! What a member holds of the committed past it keeps, across restarts too.
+//! A member never truncates or changes a committed entry, even across restarts.
 
 use {
     super::{Fact, Invariant, Scene, Subject},
@@ -28,8 +28,8 @@ impl Invariant for CommittedStays {
                 write: Write::Truncate(from),
             } if *lineage == subject.lineage && subject.written.hard.lineage == subject.lineage => {
                 let entry = subject.written.entry(*from);
-                // A member that is behind may follow a leader that was deposed before the entry was
-                // committed, by others: it was not counted.
+                // A lagging member may still follow a leader from before the entry was committed.
+                // It was not part of the commit quorum, so it may truncate the entry.
                 let counted = line
                     .known_in(*from)
                     .is_some_and(|term| term <= subject.term);

@@ -1,4 +1,4 @@
-//! Votes and entries are on disk before a message that rests on them leaves.
+//! Votes and entries are durable before any message that depends on them is sent.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

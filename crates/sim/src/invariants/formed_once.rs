@@ -1,7 +1,7 @@
-//! Where founding takes more than half of all nodes, one lineage only is ever founded and led.
+//! If bootstrap requires a majority of all nodes, only one bootstrapped lineage ever has a leader.
 //!
-//! That is promised as long as no node forgets, and as long as the group has so many members:
-//! who was removed is free to found again. Lineages that go on from another one are not founded.
+//! This holds only while no node loses its disk and the group keeps `min_voters` voters, because
+//! removed nodes may bootstrap again. Continued lineages are exempt.
 
 use {
     super::{Fact, Invariant, Scene, Subject},
@@ -16,7 +16,7 @@ pub(super) struct FormedOnce {
     continued: BTreeSet<Lineage>,
 }
 
-/// Whether at most one lineage can have a majority of those that may found.
+/// Returns whether `min_voters` is a majority of the non-observers and no disk has been lost.
 fn is_promised(subject: &Subject<'_>, scene: &Scene<'_>) -> bool {
     let founders = scene.nodes.iter();
     let founders = founders.filter(|node| node.config.preference != Preference::Observer);
@@ -24,7 +24,7 @@ fn is_promised(subject: &Subject<'_>, scene: &Scene<'_>) -> bool {
     2 * needed > founders.count() && scene.chronicle.graves.is_empty()
 }
 
-/// Members that a lineage has at least, as far as anybody's log knows.
+/// Returns the smallest number of voters in any logged membership of `lineage`.
 fn members(lineage: Lineage, scene: &Scene<'_>) -> usize {
     let images = scene.nodes.iter().map(|node| node.disk.written());
     let images = images.filter(|image| image.hard.lineage == lineage);

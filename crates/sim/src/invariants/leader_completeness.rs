@@ -1,6 +1,5 @@
-//! Leader completeness (Raft, figure 3): a leader's log holds everything that was committed in
-//! earlier terms. One that was elected long ago and learns of it late lacks what later leaders
-//! committed, entries of older terms among it.
+//! Leader completeness (Raft, figure 3): a leader's log contains all entries committed in earlier
+//! terms. Entries committed in later terms are exempt, because votes can reach a candidate late.
 
 use super::{Fact, Invariant, Scene, Subject};
 

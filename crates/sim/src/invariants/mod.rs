@@ -1,7 +1,7 @@
-//! What must never happen, one file each.
+//! The safety invariants, one per file.
 //!
-//! An invariant sees facts in the order in which they happen and judges them against the disks
-//! of all nodes and the [`Chronicle`]; it asks no core what it believes beyond what it does.
+//! An invariant receives each [`Fact`] in order and checks it against the disks of all nodes and
+//! the [`Chronicle`].
 
 mod acknowledged;
 mod applied_prefix;
@@ -32,35 +32,35 @@ use {
 
 pub use acknowledged::missing;
 
-/// What an invariant may know of a node.
+/// The state of the node that a fact is about.
 #[derive(Clone, Debug)]
 pub struct Subject<'n> {
     /// Which node.
     pub node: usize,
     /// The member it is.
     pub member: Member,
-    /// What it wants to be.
+    /// Its leadership preference.
     pub preference: Preference,
     /// Its lineage.
     pub lineage: Lineage,
     /// Its term.
     pub term: Term,
-    /// Whether it believes to lead.
+    /// Whether it considers itself leader.
     pub leading: bool,
-    /// Up to where it knows its log to be committed.
+    /// Its commit index.
     pub commit: LogIndex,
-    /// The membership that it takes to be in force, which a leader may not have written yet.
+    /// Its current membership, which a leader may not have written yet.
     pub membership: &'n Membership,
-    /// What its process has written.
+    /// Its disk, including unsynced writes.
     pub written: &'n Image,
-    /// What would survive a crash.
+    /// Its disk, without unsynced writes.
     pub durable: &'n Image,
 }
 
 /// Something that a node did.
 #[derive(Clone, Copy, Debug)]
 pub enum Fact<'f> {
-    /// It is about to write this; the disk is as it was before.
+    /// The node is about to write. The disk does not reflect the write yet.
     Writes {
         /// The lineage in which the write is made.
         lineage: Lineage,
@@ -77,15 +77,15 @@ pub enum Fact<'f> {
     Installs(LogIndex),
     /// It started, with what its disk holds.
     Starts,
-    /// Its disk holds what it held before, and nothing shows it.
+    /// The node's disk was rolled back without any sign that the node could detect.
     Reverts,
     /// Its state machine starts anew: it has left its lineage, or entered another one.
     Begins,
-    /// It goes on from its log in a lineage of its own.
+    /// The node carries its state into a descendant lineage.
     Continues {
-        /// The one it leaves.
+        /// The previous lineage.
         from: Lineage,
-        /// Up to where it has applied that one's log.
+        /// The last index applied in the previous lineage.
         applied: LogIndex,
     },
     /// It became the leader of its term.
@@ -94,7 +94,7 @@ pub enum Fact<'f> {
     Reads {
         /// The lineage and index that had been acknowledged when the read began.
         floor: (Lineage, LogIndex),
-        /// Where the answer was read.
+        /// The index at which the read was served.
         index: LogIndex,
     },
     /// It promised that this command will never be applied.
@@ -104,7 +104,7 @@ pub enum Fact<'f> {
     },
 }
 
-/// What is known besides the acting node.
+/// The global state that invariants may inspect.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene<'s> {
     /// The committed past.
@@ -114,8 +114,8 @@ pub struct Scene<'s> {
 }
 
 impl Scene<'_> {
-    /// Every member alive or down, with what it has stored. What a disk holds belongs to the
-    /// member that it names: its process may be another one already, and not have stored that.
+    /// Returns each durable disk image with the member that it names. The running process may
+    /// already have a new member id that it has not persisted.
     pub fn images(&self) -> impl Iterator<Item = (Member, &Image)> {
         let images = self.nodes.iter().map(|node| node.disk.durable());
         images
@@ -137,7 +137,7 @@ pub trait Invariant {
     /// Its name in reports.
     fn name(&self) -> &'static str;
 
-    /// Looks at a fact; the error says what does not hold.
+    /// Checks a fact. The error describes the violation.
     fn see(
         &mut self,
         subject: &Subject<'_>,
@@ -179,7 +179,7 @@ impl Default for Invariants {
 }
 
 impl Invariants {
-    /// Shows a fact to every invariant.
+    /// Checks a fact against every invariant.
     pub fn see(
         &mut self,
         subject: &Subject<'_>,
@@ -196,7 +196,7 @@ impl Invariants {
     }
 }
 
-/// Names a node in stories: `a`, `b`, ….
+/// Returns the node's letter in traces and scenarios: `a`, `b`, ….
 pub fn node_name(node: usize) -> char {
     char::from(b'a' + u8::try_from(node).expect("worlds are small"))
 }
@@ -209,8 +209,8 @@ mod tests {
         mosaik_protocol::consensus::{Config, GroupKeyId, HardState},
     };
 
-    /// A process that has left its lineage is another member before its disk says so. Until then,
-    /// and when a crash comes before, what is stored is what the former member stored.
+    /// A process gets a new member id when it leaves its lineage. Until that id is durable, the
+    /// disk belongs to the former member.
     #[test]
     fn what_is_stored_belongs_to_the_member_that_stored_it() {
         let key = Node::key(0);

@@ -1,4 +1,4 @@
-//! Observers are counted for nothing: they neither lead nor vote nor stand nor are made voters.
+//! Observers never lead, vote, campaign, become voters or resubmit commands.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

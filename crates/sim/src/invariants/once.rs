@@ -1,5 +1,5 @@
-//! An operation is applied once, and in the order in which its origin numbered it: by its id within a lineage, and by the command itself even when
-//! it came over from a lineage that gave way.
+//! Each lineage applies an operation at most once, in its origin's sequence order. Command tags are
+//! checked too, to catch duplicates that a merge resubmits.
 
 use {
     super::{Fact, Invariant, Scene, Subject},
@@ -16,7 +16,7 @@ pub(super) struct Once {
 }
 
 impl Once {
-    /// The past of `from`, up to `applied`, is that of `into` too.
+    /// Copies the records of `from`, up to `applied`, to its descendant `into`.
     fn share(&mut self, from: Lineage, into: Lineage, applied: LogIndex) {
         let shared = |(lineage, index): (Lineage, LogIndex)| lineage == from && index <= applied;
         let operations = self.operations.iter();

@@ -1,4 +1,4 @@
-//! Election safety (Raft, figure 3): one leader a term and lineage.
+//! Election safety (Raft, figure 3): at most one leader per term and lineage.
 
 use super::{Fact, Invariant, Scene, Subject};
 

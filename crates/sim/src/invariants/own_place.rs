@@ -1,5 +1,4 @@
-//! A leader does not give its own place to another life of its node: it lives, so that one is a
-//! duplicate.
+//! A leader never admits another incarnation of its own node, which can only be a duplicate.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

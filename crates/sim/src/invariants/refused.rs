@@ -1,4 +1,4 @@
-//! A command that was refused as surely not done is never applied, before or after.
+//! A command that is reported as definitely not applied is never applied.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

@@ -1,5 +1,5 @@
-//! Leadership is handed to a member that has stored all that its leader has (dissertation,
-//! section 3.10): one that lags would lead without what is committed, or lose the election.
+//! Leadership is transferred only to a member that has stored the leader's whole log (Raft
+//! dissertation, section 3.10).
 
 use {
     super::{Fact, Invariant, Scene, Subject},

@@ -1,4 +1,4 @@
-//! Seeded lifecycles with default settings, judged by what their users see.
+//! Randomized node lifecycles with default settings, checked against user-visible guarantees.
 //!
 //! One to five writers and readers, durable or not, on one machine or several, start, stop, are
 //! killed, paused, partitioned and restored, while scripts come and go. Unlike in [`crate::run`],
@@ -30,7 +30,7 @@ const ROUNDS: usize = 8;
 /// Long enough for the slowest merge.
 const SETTLE: Nanos = 60 * SECOND;
 /// How long the real driver gives a member to stop.
-const DEPARTURE: Nanos = 2 * SECOND;
+const STOP_TIMEOUT: Nanos = 2 * SECOND;
 
 struct History {
     world: World,
@@ -55,7 +55,7 @@ impl History {
         let mut rng = Rng::split(seed, "lifecycle");
         let count = 1 + rng.below(5) as usize;
         let (spread, disks) = (rng.chance(400), 500 * rng.below(3) as u32);
-        // The last node runs the scripts.
+        // The last node plays short-lived scripts, which start, write once and exit.
         let nodes = (0..=count).map(|id| {
             let mut config = Config::new(GROUP, Node::key(id), 0, 0);
             if id < count && rng.chance(300) {
@@ -113,7 +113,7 @@ impl History {
     }
 
     fn stop(&mut self, node: usize) -> Result<(), Failure> {
-        let until = self.world.now() + DEPARTURE;
+        let until = self.world.now() + STOP_TIMEOUT;
         self.world.stop(node)?;
         while self.world.nodes[node].is_up() && self.world.now() < until {
             self.pass(10 * MILLI)?;
@@ -220,7 +220,7 @@ impl History {
         Ok(())
     }
 
-    /// Everything runs again, and an operator follows the advice of stalled writers.
+    /// Heals all faults, recovers stalled writers as an operator would, and checks convergence.
     fn finish(&mut self) -> Result<(), Failure> {
         self.world.start(self.world.nodes.len() - 1)?;
         self.world.mend()?;

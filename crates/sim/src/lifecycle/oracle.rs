@@ -18,7 +18,7 @@ type Writes = BTreeSet<u64>;
 
 #[derive(Clone, Default)]
 struct User {
-    /// The start of the process that the rest describes.
+    /// The value of `Node::life` when the node was last observed.
     life: u32,
     /// The acknowledged writes that the node held when the world last settled.
     held: Writes,
@@ -26,7 +26,7 @@ struct User {
     was_reset: bool,
     /// The acknowledged writes that the node's backup lacks, until it continues or joins.
     taken_back: Option<Writes>,
-    /// Since when the node has had neither a leader nor an explanation.
+    /// Since when the node has had no leader without reporting a stall.
     silent_since: Option<Nanos>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Oracle {
     together: BTreeMap<(usize, usize), Nanos>,
     /// For each acknowledged write, the acknowledged writes that it was applied on top of.
     pasts: BTreeMap<u64, Writes>,
-    /// For each lineage, the writes that nodes beside its first leader held when it began.
+    /// For each lineage, the writes that its first leader's reachable peers held when it began.
     owed: BTreeMap<Lineage, Writes>,
     /// Continuations that were announced as having lost nothing.
     complete: BTreeSet<Lineage>,
@@ -182,7 +182,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// The writes of the nodes that have been beside `node` for a while, in `lineage` or in any.
+    /// Returns the writes held by peers connected to `node` for over 500 ms, optionally only by
+    /// those in `lineage`.
     fn beside(&self, world: &World, node: usize, lineage: Option<Lineage>) -> Writes {
         let others = world.nodes.iter().filter(|other| {
             let since = self.together.get(&(node, other.id));
@@ -261,10 +262,10 @@ impl Oracle {
         Ok(())
     }
 
-    /// H2, once nothing has happened for a while.
+    /// Checks guarantee H2 after a quiet period.
     pub(super) fn settled(&mut self, world: &World) -> Result<(), Failure> {
         let chronicle = &world.chronicle;
-        // Generations order the lineages of one founding only.
+        // Generations are comparable only among lineages that descend from the same bootstrap.
         let founded_once = chronicle
             .lineages
             .keys()
@@ -324,7 +325,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// In the end all nodes hold the same, or keep being told that they stay apart.
+    /// Checks that all nodes have the same state, unless a split was reported recently.
     pub(super) fn converged(&self, world: &World) -> Result<(), Failure> {
         if self
             .apart_at

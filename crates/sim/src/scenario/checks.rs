@@ -1,4 +1,4 @@
-//! What a scenario can require: sentences that are true or not.
+//! The assertions that scenarios can use.
 
 use {
     super::{pattern::Holes, stage::Stage},
@@ -6,7 +6,7 @@ use {
     mosaik_protocol::consensus::{LogIndex, Membership},
 };
 
-/// A sentence that is true or not, and how to find out.
+/// A sentence pattern and the function that checks it.
 pub(super) type Check = (&'static str, fn(&Stage, &Holes) -> Result<(), String>);
 
 fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
@@ -106,7 +106,7 @@ pub(super) const CHECKS: &[Check] = &[
             .iter()
             .any(|node| node.is_up() && node.view.lineage.is_none());
         let wanted = holes.numbers[0];
-        // One lineage for all means that nobody is left outside.
+        // Without partitions or filters, "one lineage" also requires that every node has joined.
         let settled = wanted != 1 || !fresh || !stage.world.filters.is_empty();
         require(
             lineages.len() as u64 == wanted && (settled || stage.divided),

@@ -1,9 +1,9 @@
-//! Scenario scripts: small stories in prose, each about one trap.
+//! Scripted scenarios, each of which tests one edge case.
 //!
-//! A script is a text file under `scenarios/`. Lines that start with `#` say what it is about;
-//! the rest is sentences, each of which `stage` knows. `Soon …` waits for something to become
-//! true; without it, it must be true now. At the end everything is mended and the group must
-//! come together, unless the script says that nothing more is expected.
+//! A script is a text file under `scenarios/`. Lines that start with `#` are comments. All other
+//! sentences must match a pattern in `stage` or `checks`. An assertion must hold immediately, or
+//! eventually if it starts with `Soon`. At the end, all faults are healed and the group must
+//! converge, unless the script says "Nothing more is expected".
 
 mod checks;
 mod pattern;

@@ -1,20 +1,20 @@
-//! Sentences against patterns: how a scenario's prose becomes words with a meaning.
+//! Matches scenario sentences against patterns.
 //!
 //! A pattern is a sentence with holes: `{nodes}`, `{node}`, `{number}`, `{time}`, `{key}`, and
 //! words with alternatives (`crash|crashes`). Matching is by whole words; commas are ignored.
 
 use crate::queue::{MILLI, Nanos, SECOND};
 
-/// What filled the holes of a pattern, in order.
+/// The values captured by a pattern's placeholders, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Holes {
-    /// Filled `{node}` and `{nodes}`.
+    /// Captures of `{node}` and `{nodes}`.
     pub(super) nodes: Vec<Vec<usize>>,
-    /// Filled `{number}` and `{time}`.
+    /// Captures of `{number}` and `{time}`.
     pub(super) numbers: Vec<u64>,
-    /// Filled `{key}`.
+    /// Captures of `{key}`.
     pub(super) keys: Vec<u8>,
-    /// Filled `{word}`.
+    /// Captures of `{word}`.
     pub(super) words: Vec<String>,
 }
 
@@ -82,7 +82,7 @@ pub(super) fn words(sentence: &str) -> Vec<String> {
         .collect()
 }
 
-/// Matches a whole sentence; `everybody` is the number of nodes that this word means.
+/// Matches a whole sentence. `everybody` is the total number of nodes.
 pub(super) fn matches(pattern: &str, sentence: &[&str], everybody: usize) -> Option<Holes> {
     let mut holes = Holes::default();
     let mut rest = sentence;

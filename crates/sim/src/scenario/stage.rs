@@ -1,4 +1,4 @@
-//! Plays a scenario: what its sentences do.
+//! Executes the sentences of a scenario.
 
 use {
     super::{
@@ -27,7 +27,7 @@ use {
 /// How long `Soon` waits, virtual time.
 const SOON: Nanos = 30 * SECOND;
 
-/// A world with what a scenario remembers.
+/// The state of a running scenario.
 pub(super) struct Stage {
     pub(super) world: World,
     /// The operation that "the write" and "the read" mean.
@@ -35,7 +35,7 @@ pub(super) struct Stage {
     pub(super) ended: Vec<(OperationId, Ended)>,
     pub(super) remembered: u64,
     pub(super) divided: bool,
-    /// The members that nodes were when one began to run twice.
+    /// Each node's member id at the time when a duplicate was started.
     pub(super) lives: Vec<Member>,
     policy: MergePolicy,
     end_here: bool,
@@ -43,7 +43,7 @@ pub(super) struct Stage {
 
 type Action = (&'static str, fn(&mut Stage, &Holes) -> Result<(), Failure>);
 
-/// Sentences about the world before it starts.
+/// A sentence that configures the world before its nodes start.
 type Premise = (&'static str, fn(&mut World, &Holes));
 
 const PREMISES: &[Premise] = &[
@@ -291,7 +291,7 @@ const ACTIONS: &[Action] = &[
         },
     ),
     ("{nodes} stand|stands for election", |stage, holes| {
-        // Its clock shows that the leader has been silent for long.
+        // Advance the node's clock past its election timeout.
         each(stage, holes, |world, node| {
             world.suffer(Fault::Jump(node, SECOND)).map(drop)
         })
@@ -351,7 +351,7 @@ const ACTIONS: &[Action] = &[
         finale::pass(&mut stage.world, 5 * MILLI)
     }),
     ("held messages arrive in reverse", |stage, _| {
-        // They are kept, so that they may arrive once more.
+        // Keep the messages, so that a later sentence can deliver them again.
         let held: Vec<_> = stage.world.held.iter().rev().cloned().collect();
         stage.world.release(held);
         finale::pass(&mut stage.world, 5 * MILLI)
@@ -381,7 +381,7 @@ const ACTIONS: &[Action] = &[
     }),
     ("{node} writes {number} to {key}", |stage, holes| {
         let call = Call::Swap(holes.numbers[0]);
-        stage.insist(|stage| {
+        stage.retry(|stage| {
             let asked = stage
                 .world
                 .propose(holes.node(0), &[(holes.keys[0], call)], None)?;
@@ -390,7 +390,7 @@ const ACTIONS: &[Action] = &[
         Ok(())
     }),
     ("{node} reads {number} from {key}", |stage, holes| {
-        let ended = stage.insist(|stage| stage.world.read(holes.node(0), holes.keys[0], None))?;
+        let ended = stage.retry(|stage| stage.world.read(holes.node(0), holes.keys[0], None))?;
         let wanted = Ended::Answered(Some(Reply::Value(holes.numbers[0])));
         if ended == wanted {
             return Ok(());
@@ -467,8 +467,8 @@ impl Stage {
             .extend(ended.map(|(operation, _, ended)| (operation, ended)));
     }
 
-    /// Asks until there is an answer.
-    fn insist(
+    /// Retries a request until it succeeds or `SOON` has passed.
+    fn retry(
         &mut self,
         ask: impl Fn(&mut Self) -> Result<OperationId, Failure>,
     ) -> Result<Ended, Failure> {

@@ -1,4 +1,4 @@
-//! Whether members have come together, and whether clients could tell.
+//! Convergence and linearizability checks.
 
 use {
     super::World,
@@ -14,9 +14,10 @@ use {
 };
 
 impl World {
-    /// Whether the given nodes are of one lineage (or, where lineages stay apart, each of some;
-    /// those that have all cut their logs do),
-    /// have one leader a lineage, and have applied the same.
+    /// Checks that `nodes` share one lineage, one leader and the same applied state.
+    ///
+    /// If `apart` is set or all lineages have compacted their logs, several lineages are allowed
+    /// and each is checked separately.
     pub fn agreement(&self, nodes: &[usize], apart: bool) -> Result<(), String> {
         let mut lineages: BTreeMap<Lineage, BTreeSet<(u64, u64)>> = BTreeMap::new();
         let mut leaders: BTreeMap<Lineage, Vec<char>> = BTreeMap::new();
@@ -34,7 +35,7 @@ impl World {
                 leaders.entry(node.view.lineage).or_default().push(name);
             }
         }
-        let stuck = lineages.keys().all(|lineage| self.is_cut(*lineage));
+        let stuck = lineages.keys().all(|lineage| self.is_compacted(*lineage));
         if lineages.len() > 1 && !apart && !stuck {
             return Err(format!("lineages {:?}", lineages.keys()));
         }
@@ -52,15 +53,15 @@ impl World {
         Ok(())
     }
 
-    /// Whether a lineage's leader has cut its log.
-    fn is_cut(&self, lineage: Lineage) -> bool {
+    /// Returns whether the lineage's leader has compacted commands out of its log.
+    fn is_compacted(&self, lineage: Lineage) -> bool {
         let leads = |node: &&Node| node.view.leading && node.view.lineage == lineage;
         let leader = self.nodes.iter().find(leads);
-        leader.is_some_and(|node| self.has_cut(node))
+        leader.is_some_and(|node| self.has_compacted(node))
     }
 
-    /// Whether a node has cut commands off its log: it cannot hand them over.
-    pub(crate) fn has_cut(&self, node: &Node) -> bool {
+    /// Returns whether the node has compacted commands, which it then cannot resubmit in a merge.
+    pub(crate) fn has_compacted(&self, node: &Node) -> bool {
         let line = self.chronicle.line(node.view.lineage);
         let base = node.core.as_ref().map(|core| core.status().base);
         base.and_then(|base| line?.entry(base))

@@ -1,4 +1,4 @@
-//! What clients ask of nodes, and how that ends.
+//! Client requests and their outcomes.
 
 use {
     super::World,
@@ -17,16 +17,16 @@ use {
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// With an answer; none when the machine got the command's effect with a snapshot.
+    /// Succeeded. There is no reply if the node received the command's effect in a snapshot.
     Answered(Option<Reply>),
-    /// Surely not done.
+    /// Definitely not applied.
     Refused,
-    /// Nobody knows.
+    /// May or may not have been applied.
     Unknown,
 }
 
 impl World {
-    /// Proposes commands at a node, all or none; the operations.
+    /// Proposes commands at `node` as one atomic batch and returns their operation ids.
     pub fn propose(
         &mut self,
         node: usize,
@@ -209,7 +209,7 @@ impl World {
         Ok(())
     }
 
-    /// A process ended: nobody will answer those who wait there.
+    /// Ends the pending requests of a terminated process as [`Ended::Unknown`].
     pub(crate) fn abandon_clients(&mut self, node: usize) {
         let waiting: Vec<Waiting> = core::mem::take(&mut self.nodes[node].waiting)
             .into_values()
@@ -222,8 +222,7 @@ impl World {
         }
     }
 
-    /// The histories to be checked, one a lineage: what it answered, and what it may have done
-    /// without answering.
+    /// Returns one history per lineage, with the operations that it answered or committed.
     pub fn histories(&self) -> Vec<(Lineage, crate::history::History)> {
         let lineages: std::collections::BTreeSet<Lineage> =
             self.answered_in.values().copied().collect();

@@ -1,4 +1,4 @@
-//! The driver of a member: hands inputs to its core and carries out what it asks for.
+//! The simulated driver: feeds inputs to a member's core and executes its outputs.
 
 use {
     super::{World, events::Event},
@@ -19,7 +19,7 @@ use {
     },
 };
 
-/// Inputs that a paused process lets pile up.
+/// The maximum number of inputs queued for a paused process.
 const BACKLOG: usize = 20_000;
 
 impl World {
@@ -43,14 +43,14 @@ impl World {
         let mut outputs = core::mem::take(&mut self.outputs);
         core.handle(now, input, &mut outputs);
         state.look();
-        self.carry_out(node, &mut outputs)?;
+        self.execute(node, &mut outputs)?;
         outputs.clear();
         self.outputs = outputs;
         self.after_step(node)
     }
 
-    /// Carries out what a core asked for, in order.
-    pub(crate) fn carry_out(
+    /// Executes a core's outputs in order.
+    pub(crate) fn execute(
         &mut self,
         node: usize,
         outputs: &mut Vec<Output>,
@@ -98,7 +98,7 @@ impl World {
         Ok(())
     }
 
-    /// What follows from any step: a new deadline, a new leader, a snapshot that is due.
+    /// Records a new leader, takes a snapshot if one is due, and schedules the next tick.
     pub(crate) fn after_step(&mut self, node: usize) -> Result<(), Failure> {
         let state = &self.nodes[node];
         let member = state.member;
@@ -124,10 +124,10 @@ impl World {
         self.schedule_wake(node)
     }
 
-    /// Sees to it that the core gets its tick. A deadline that has passed already is due at the
-    /// next instant; a core that sets nothing but such deadlines keeps its driver spinning.
+    /// Schedules the core's next tick. Fails if the core keeps setting expired deadlines, which
+    /// would make a real driver spin.
     pub(crate) fn schedule_wake(&mut self, node: usize) -> Result<(), Failure> {
-        const HASTE: u32 = 500;
+        const MAX_EXPIRED_DEADLINES: u32 = 500;
         let now = self.queue.now();
         let state = &mut self.nodes[node];
         let Some(core) = &state.core else {
@@ -143,7 +143,7 @@ impl World {
             let millisecond = now / MILLI;
             let (at, times) = state.haste;
             state.haste = (millisecond, if at == millisecond { times + 1 } else { 0 });
-            if times > HASTE {
+            if times > MAX_EXPIRED_DEADLINES {
                 let role = core.role();
                 let facts = format!(
                     "{} as {role:?} is due at once all the time",
@@ -163,7 +163,7 @@ impl World {
         self.fact(node, &Fact::Sends(message))?;
         let to = crate::node::Node::of_key(message.to.peer);
         if to == self.key_of(node) && self.had_twins() {
-            // What it says to its duplicate: no link leads from a key to itself.
+            // Drop messages to the node's own duplicate: processes with the same key have no link.
             return Ok(());
         }
         if to >= self.nodes.len() || to == node {
@@ -224,7 +224,7 @@ impl World {
         )
     }
 
-    /// Asks the disk to make writes durable; a memory-only member's are so at once.
+    /// Schedules a disk sync. An in-memory member's writes count as durable immediately.
     fn sync_later(&mut self, node: usize, sync: Sync) -> Result<(), Failure> {
         if !self.nodes[node].durable {
             self.make_durable(node, sync.record)?;
@@ -252,8 +252,8 @@ impl World {
         let disk = &self.nodes[node].disk;
         let (old, new) = (disk.durable().hard.member, disk.written().hard.member);
         if old != new {
-            // The node goes on as another member; what the old one promised it had kept.
-            self.bury(disk.durable().clone());
+            // The member id changes. Keep the old member's disk, since its votes still count.
+            self.archive_disk(disk.durable().clone());
         }
         self.nodes[node].disk.sync(record);
         self.fact(node, &Fact::Synced)?;
@@ -271,7 +271,7 @@ impl World {
     }
 
     fn apply(&mut self, node: usize, entries: Vec<CommittedEntry>) -> Result<(), Failure> {
-        // The step may have led the core out of the lineage that these entries are of.
+        // Attribute the entries to the machine's lineage, which the core may just have left.
         let lineage = self.nodes[node].lineage;
         let after = core::mem::replace(&mut self.nodes[node].view.lineage, lineage);
         let mut last = self.nodes[node].applied;
@@ -313,7 +313,7 @@ impl World {
         }
     }
 
-    /// The machine starts anew: its lineage has changed.
+    /// Resets the state machine after a change of lineage.
     fn new_machine(&mut self, node: usize, lineage: Lineage) -> Result<(), Failure> {
         let state = &mut self.nodes[node];
         state.machine = Machine::default();
@@ -338,7 +338,7 @@ impl World {
             entries.push(entry.clone());
             index = index.next();
         }
-        // A disk that stalls answers late, with what was there when it was asked.
+        // A stalled read completes late, with the entries as they were at the time of the request.
         let slowest = if self.rng.chance(self.habits.stalled_reads) {
             3_000 * MILLI
         } else {
@@ -388,7 +388,7 @@ impl World {
             .expect("a snapshot changes nothing that an invariant looks at");
     }
 
-    /// The data of a snapshot comes from `source`, or whoever has it and can be reached.
+    /// Fetches a snapshot from `source`, or else from any reachable node that has it.
     pub(crate) fn snapshot_arrives(
         &mut self,
         node: usize,
@@ -429,8 +429,7 @@ impl World {
         )
     }
 
-    /// A snapshot of another member is stored: it is the machine's state now, unless the log has
-    /// led beyond it meanwhile.
+    /// Installs a fetched snapshot once it is durable, unless the core no longer needs it.
     pub(crate) fn installed(&mut self, node: usize, snapshot: Snapshot) -> Result<(), Failure> {
         let last = snapshot.meta.last;
         let lineage = self.nodes[node].subject().lineage;
@@ -485,7 +484,7 @@ impl World {
             News::Lineage(lineage) if self.nodes[node].lineage == *lineage => {}
             News::Lineage(lineage) => self.new_machine(node, *lineage)?,
             News::Merged { dropped, .. } => {
-                // Readers drop their copies, and the writers still have to bring the commands.
+                // Commands that an observer drops are not lost: writers must still resubmit them.
                 if self.nodes[node].config.preference != Preference::Observer {
                     self.dropped += dropped;
                 }
@@ -494,7 +493,7 @@ impl World {
             News::Left => {
                 self.end_process(node, Process::Absent);
                 self.crash_disk(node, Unsynced::Kept);
-                // Some drivers delete what is stored, some forget to.
+                // Cover both drivers that delete their data after leaving and drivers that keep it.
                 if self.rng.chance(500) {
                     self.lose_disk(node);
                 }

@@ -1,4 +1,4 @@
-//! What happens next: events, and what each does.
+//! Simulation events and the loop that dispatches them.
 
 use {
     super::World,
@@ -11,7 +11,7 @@ use {
     mosaik_protocol::consensus::{Input, LogIndex, Member, Message, SnapshotMeta},
 };
 
-/// Something that is going to happen.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A message arrives.
@@ -27,45 +27,45 @@ pub enum Event {
     Wake {
         /// The node.
         node: usize,
-        /// The start of its process that asked.
+        /// The node's start count when the event was scheduled.
         life: u32,
     },
     /// A sync ends.
     Synced {
         /// The node.
         node: usize,
-        /// The start of its process that asked.
+        /// The node's start count when the event was scheduled.
         life: u32,
     },
-    /// The driver has something for the core.
+    /// A delayed input reaches the core.
     Tell {
         /// The node.
         node: usize,
-        /// The start of its process.
+        /// The node's start count when the event was scheduled.
         life: u32,
-        /// What.
+        /// The input.
         input: Box<Input>,
     },
-    /// A snapshot's data arrives, or does not.
+    /// A snapshot transfer completes or fails.
     SnapshotArrives {
         /// The node that asked.
         node: usize,
-        /// The start of its process that asked.
+        /// The node's start count when the event was scheduled.
         life: u32,
-        /// What it asked for.
+        /// The requested snapshot.
         meta: Box<SnapshotMeta>,
-        /// From whom, first of all.
+        /// The preferred source.
         source: Member,
     },
     /// A node learns that a link is up or lost.
     Link {
-        /// Who learns it.
+        /// The node to notify.
         node: usize,
-        /// About whom.
+        /// The other end of the link.
         peer: usize,
-        /// Up, or lost.
+        /// Whether the link is up.
         up: bool,
-        /// Outdated by any later change.
+        /// A sequence number. The event is ignored if the link has changed again since.
         serial: u64,
     },
     /// Discovery shows a node its peers.
@@ -77,7 +77,7 @@ pub enum Event {
     Resume {
         /// The node.
         node: usize,
-        /// The start of its process.
+        /// The node's start count when the event was scheduled.
         life: u32,
     },
     /// A node starts.
@@ -85,23 +85,23 @@ pub enum Event {
         /// The node.
         node: usize,
     },
-    /// An alarm of whoever drives the world.
+    /// A timer that returns control to the caller of [`World::go_on`].
     Alarm(u64),
 }
 
-/// Why the world stopped going on.
+/// The reason why [`World::go_on`] returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Halt {
-    /// The time has come.
+    /// The deadline was reached.
     Time,
-    /// An alarm that was set.
+    /// An alarm fired.
     Alarm(u64),
-    /// A node acted as a leader, and somebody watches for that.
+    /// A node acted as leader while `watch_leaders` was set.
     Acted(usize),
 }
 
 impl World {
-    /// Lets the world go on until something concerns whoever drives it, or until `until`.
+    /// Processes events until the time `until`, or until another [`Halt`] condition occurs.
     pub fn go_on(&mut self, until: Nanos) -> Result<Halt, Failure> {
         loop {
             if let Some(node) = self.acted.pop() {
@@ -171,7 +171,7 @@ impl World {
         self.input(to, Input::Receive(message))
     }
 
-    /// A sync of a stalled disk waits; otherwise what it covers is durable now.
+    /// Completes the oldest sync, or defers it while the disk is stalled or the process paused.
     fn synced(&mut self, node: usize, life: u32) -> Result<(), Failure> {
         let state = &mut self.nodes[node];
         if state.life != life || !state.is_up() {
@@ -198,7 +198,7 @@ impl World {
         }
     }
 
-    /// Schedules a core's inputs that come a little later.
+    /// Schedules `input` for the node's core after a delay.
     pub(crate) fn tell_later(&mut self, node: usize, after: Nanos, input: Input) {
         let life = self.nodes[node].life;
         let at = self.now() + after;
@@ -212,7 +212,7 @@ impl World {
         );
     }
 
-    /// Ends a pause and hands over what has piled up.
+    /// Resumes a paused node and delivers its queued inputs.
     pub fn resume(&mut self, node: usize) -> Result<(), Failure> {
         if self.nodes[node].process != Process::Paused {
             return Ok(());
@@ -229,7 +229,7 @@ impl World {
         self.input(node, Input::Tick)
     }
 
-    /// The applied index, told to the core with the lag that applying takes.
+    /// Reports the applied index to the core after a random delay.
     pub(crate) fn applied_later(&mut self, node: usize, index: LogIndex) {
         let lag = self.habits.apply_lag;
         let after = if lag == 0 { 0 } else { self.rng.below(lag) };

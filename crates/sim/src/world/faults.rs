@@ -1,4 +1,4 @@
-//! Starting, ending, hurting and mending nodes.
+//! Starts and stops nodes, and injects and heals faults.
 
 use {
     super::World,
@@ -20,7 +20,7 @@ use {
     },
 };
 
-/// What a clock that is far ahead adds to the number of a life. No run has so many starts.
+/// Added to the incarnation number when a clock is far ahead. Exceeds every normal number.
 const AHEAD: u64 = 1 << 32;
 
 impl World {
@@ -31,10 +31,10 @@ impl World {
         }
         self.starts += 1;
         let starts = self.starts * 100;
-        // Far apart, like times: a member that leaves its lineage takes the next number itself, and a
-        // copy one of the next thousand.
+        // Leave gaps between incarnation numbers, as timestamps do: a member that leaves its
+        // lineage takes the next number, and a copy takes one of the next thousand.
         let begun = self.starts * 10_000;
-        // What a clock shows that has not been set yet, or was set wrong.
+        // Simulate a wall clock that is unset or far ahead.
         let slow = self.rng.chance(self.habits.slow_clocks);
         let fast = self.habits.fast_clocks > 0 && self.rng.chance(self.habits.fast_clocks);
         let time = match (slow, fast) {
@@ -57,7 +57,7 @@ impl World {
         state.sync_time.get_or_insert(MILLI);
         state.haste = (0, 0);
         state.sync_ends = (now, now);
-        // What a process asked for with its last breath is not confirmed to the next one.
+        // Do not confirm the previous process's pending syncs to the new one.
         state.syncing.clear();
         state.overdue = 0;
         let image = state.disk.durable();
@@ -98,7 +98,7 @@ impl World {
         let core = core.map_err(|error| self.failure("members start", error.to_string()))?;
         self.nodes[node].core = Some(core);
         self.nodes[node].look();
-        self.carry_out(node, &mut outputs)?;
+        self.execute(node, &mut outputs)?;
         self.outputs = outputs;
         self.after_step(node)?;
         let epoch = match (slow, fast) {
@@ -111,7 +111,7 @@ impl World {
         self.reconnect(node)
     }
 
-    /// Ends a process without asking it; clients that wait there learn nothing.
+    /// Terminates a process. Its pending requests end with an unknown outcome.
     pub(crate) fn end_process(&mut self, node: usize, process: Process) {
         let state = &mut self.nodes[node];
         state.process = process;
@@ -126,7 +126,7 @@ impl World {
         self.refresh_links();
     }
 
-    /// Ends a process at once. What its disk had not synced is treated as told.
+    /// Crashes a process. `unsynced` determines which unsynced writes survive.
     pub fn crash(&mut self, node: usize, unsynced: Unsynced) {
         if !self.nodes[node].is_up() {
             return;
@@ -142,21 +142,21 @@ impl World {
         }
     }
 
-    /// Leaves on a node's disk what a crash does, and keeps what the member stored that it held
-    /// before, should it hold another one now.
+    /// Applies a crash to the node's disk. If the member id was about to change, archives the old
+    /// member's image.
     pub(crate) fn crash_disk(&mut self, node: usize, unsynced: Unsynced) {
         let disk = &mut self.nodes[node].disk;
         let (old, new) = (disk.durable().hard.member, disk.written().hard.member);
         let before = (old != new).then(|| disk.durable().clone());
         disk.crash(unsynced, &mut self.disk_rng);
         if let Some(before) = before {
-            self.bury(before);
+            self.archive_disk(before);
         }
         self.note_vote(node);
     }
 
-    /// Keeps what a member had stored that is gone from its disk.
-    pub(crate) fn bury(&mut self, image: Image) {
+    /// Archives a former member's disk image for the invariants.
+    pub(crate) fn archive_disk(&mut self, image: Image) {
         let member = image.hard.member;
         if member != Member::default() {
             self.chronicle.graves.insert(member, image);
@@ -183,7 +183,7 @@ impl World {
                 .iter()
                 .filter(|member| **member != Member::default()),
         );
-        self.bury(disk.durable().clone());
+        self.archive_disk(disk.durable().clone());
     }
 
     /// Makes a copy of what a node has stored.
@@ -194,14 +194,14 @@ impl World {
         }
         let state = &mut self.nodes[node];
         if state.copies.len() >= COPIES {
-            // Some stay for long.
+            // Evict at random, so that some very old copies survive.
             let replaced = self.disk_rng.below(COPIES as u64) as usize;
             state.copies.swap_remove(replaced);
         }
         state.copies.push(image);
     }
 
-    /// Ends a process and puts a copy of its disk in place of what it had stored.
+    /// Crashes a process and replaces its disk with an earlier copy.
     pub fn put_back(&mut self, node: usize, which: usize) {
         let copies = &self.nodes[node].copies;
         let Some(copy) = copies.get(which % copies.len().max(1)).cloned() else {
@@ -229,7 +229,7 @@ impl World {
         self.input(node, Input::Stop)
     }
 
-    /// Puts the latest copy back, with nothing that shows it.
+    /// Rolls the disk back to the latest copy without the node being able to detect it.
     pub fn turn_back(&mut self, node: usize) -> Result<(), Failure> {
         let Some(copy) = self.nodes[node].copies.last().cloned() else {
             return Ok(());
@@ -243,7 +243,7 @@ impl World {
     /// Whether everything acknowledged survives the loss of this node's disk.
     pub fn may_lose(&self, node: usize) -> bool {
         let member = self.nodes[node].member;
-        // A duplicate ends before long.
+        // Do not count on a duplicate, which is only temporary.
         let stays = |other: &Node| {
             other.process != Process::Absent && !other.leaving && !self.is_twin(other.id)
         };
@@ -251,7 +251,7 @@ impl World {
             let mut nodes = self.nodes.iter();
             *voter != member && nodes.any(|other| other.member == *voter && stays(other))
         };
-        // Two lineages may hold acknowledged commands that have not moved yet.
+        // With several lineages, some acknowledged commands may not have been merged yet.
         let mut lineages = self
             .nodes
             .iter()
@@ -272,10 +272,11 @@ impl World {
         })
     }
 
-    /// Whether some member's log asks for a majority that cannot be had any more: because disks
-    /// were lost (a wiped voter was dispensable when it was wiped; a leader that did not know
-    /// took another one out), or because others are not in the lineage while this member stays,
-    /// since it has cut its log or was told to.
+    /// Returns whether some member's latest membership can never reach a quorum again.
+    ///
+    /// This happens if a voter is wiped and a leader, unaware of that, removes another. It also
+    /// happens if voters leave a lineage in which this member must stay, because it has compacted
+    /// its log or refuses merges.
     pub fn lost_a_majority(&self) -> bool {
         self.nodes.iter().any(|node| {
             let written = node.disk.written();
@@ -286,14 +287,14 @@ impl World {
                 nodes.any(|n| n.member == *voter && n.disk.written().hard.lineage == lineage)
             };
             let kept = |voter: &Member| !self.wiped.contains(voter);
-            let insists = self.has_cut(node) || node.config.merge == MergePolicy::Refuse;
+            let insists = self.has_compacted(node) || node.config.merge == MergePolicy::Refuse;
             members.first().is_some_and(|members| {
                 !members.is_quorum(kept) || insists && !members.is_quorum(stays)
             })
         })
     }
 
-    /// Whether enough nodes that may vote stay when this one leaves for a group to form at all.
+    /// Returns whether enough potential voters would remain to form a group without `node`.
     fn may_spare(&self, node: usize) -> bool {
         let stays = |other: &&Node| {
             other.id != node
@@ -333,8 +334,7 @@ impl World {
         }
     }
 
-    /// Does what a fault says, unless that would destroy more than the group promises to
-    /// survive. Says whether it was done.
+    /// Injects `fault` unless it exceeds the group's fault tolerance. Returns whether it did.
     pub fn suffer(&mut self, fault: Fault) -> Result<bool, Failure> {
         let now = self.queue.now();
         let up = |world: &Self, node: usize| world.nodes[node].is_up();
@@ -413,7 +413,7 @@ impl World {
                 self.nodes[node].disk_failed = true;
                 self.input(node, Input::StorageFailed)?;
                 self.crash(node, Unsynced::Torn);
-                // The driver ended the process when the core stopped; the disk is cut all the same.
+                // `crash` does nothing if the process has already stopped, so tear the writes here.
                 if self.nodes[node].durable {
                     self.crash_disk(node, Unsynced::Torn);
                 }
@@ -426,7 +426,7 @@ impl World {
         Ok(true)
     }
 
-    /// Takes every fault back: nodes run, paths work, clocks and disks are normal.
+    /// Heals all faults: restarts nodes and restores paths, clock rates and disks.
     pub fn mend(&mut self) -> Result<(), Failure> {
         let now = self.queue.now();
         self.network.heal();

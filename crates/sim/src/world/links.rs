@@ -1,4 +1,4 @@
-//! Links as nodes see them, filters of scenarios, and how messages set out.
+//! Link state, message filters and message transmission.
 
 use {
     super::{World, events::Event},
@@ -12,7 +12,7 @@ use {
     mosaik_protocol::consensus::{Input, Preference},
 };
 
-/// What happens to messages of some kind on some paths, by order of a scenario.
+/// A scenario's rule that drops or holds matching messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter {
     /// Senders.
@@ -21,16 +21,16 @@ pub struct Filter {
     pub to: Vec<usize>,
     /// The kind, as [`crate::story::kind`] names it; every kind when `None`.
     pub kind: Option<String>,
-    /// Held, to be released later; lost when false.
+    /// Whether to hold the messages for later release instead of dropping them.
     pub hold: bool,
 }
 
-/// Which links are there, and which links each node believes in.
+/// The actual state of each link, and the state last reported to each node.
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
-    /// What is so, by pair.
+    /// Whether the link is actually up, indexed by node and peer.
     there: Vec<Vec<bool>>,
-    /// What each node was told of each peer.
+    /// Whether the link was last reported as up, indexed by node and peer.
     told: Vec<Vec<bool>>,
     serial: u64,
     latest: Vec<Vec<u64>>,
@@ -47,7 +47,7 @@ impl Links {
         }
     }
 
-    /// One more process, without links.
+    /// Adds a process without links.
     pub(crate) fn grow(&mut self) {
         let len = self.there.len() + 1;
         for rows in [&mut self.there, &mut self.told] {
@@ -62,12 +62,12 @@ impl Links {
         }
     }
 
-    /// Whether `node` believes to have a link to `peer`.
+    /// Returns whether `node` considers its link to `peer` up.
     pub(crate) fn is_up(&self, node: usize, peer: usize) -> bool {
         self.told[node][peer]
     }
 
-    /// A node's process has ended: it believes nothing.
+    /// Clears the link state of a terminated process.
     pub(crate) fn forget(&mut self, node: usize) {
         self.told[node].fill(false);
         for peer in 0..self.there.len() {
@@ -78,7 +78,7 @@ impl Links {
 }
 
 impl World {
-    /// Brings what nodes will be told into line with what is so.
+    /// Recomputes all links and schedules delayed notifications for those that changed.
     pub fn refresh_links(&mut self) {
         for node in 0..self.nodes.len() {
             if !self.nodes[node].is_up() {
@@ -201,7 +201,7 @@ impl World {
         self.input(node, Input::Discovered(peers))
     }
 
-    /// Puts an encoded message on its way, unless a filter has other plans for it.
+    /// Sends an encoded message, unless a filter drops or holds it.
     pub(crate) fn transmit(&mut self, from: usize, to: usize, kind: &str, bytes: Bytes) {
         let filter = self.filters.iter().find(|filter| {
             filter.from.contains(&from)

@@ -1,7 +1,6 @@
-//! The world: nodes, time, network and disks, with every fact shown to the invariants.
+//! The simulated world: nodes, time, network and disks, monitored by the invariants.
 //!
-//! What is here knows nothing of plans: seeds ([`crate::run`]) and scripts ([`crate::scenario`])
-//! drive it.
+//! Randomized runs ([`crate::run`]) and scripts ([`crate::scenario`]) decide what happens in it.
 
 mod agreement;
 mod clients;
@@ -43,19 +42,19 @@ pub struct Habits {
     pub snapshot_every: Option<u64>,
     /// Entries that stay in the log behind a snapshot.
     pub keep_entries: u64,
-    /// Longest time between an apply and the core's hearing of it.
+    /// The maximum delay before an applied entry is reported to the core.
     pub apply_lag: Nanos,
     /// Whether a link that is cut one way only is reported as up for ever.
     pub one_way_unseen: bool,
     /// Longest time until a lost link is reported.
     pub link_loss: Nanos,
-    /// Reads in a thousand whose answer comes late.
+    /// Disk reads that stall, per mille.
     pub stalled_reads: u32,
-    /// Of a thousand processes, how many start while their clock shows a time long past.
+    /// Processes that start with a wall clock far in the past, per mille.
     pub slow_clocks: u32,
-    /// Of a thousand processes, how many start while their clock shows a time far ahead.
+    /// Processes that start with a wall clock far in the future, per mille.
     pub fast_clocks: u32,
-    /// Observers have no links with each other, which would be too many where there are hundreds.
+    /// Whether observers omit links to each other, as they must to scale to hundreds.
     pub aloof_observers: bool,
     /// Whether the links of a paused process time out.
     pub pauses_lose_links: bool,
@@ -88,27 +87,27 @@ pub struct World {
     pub nodes: Vec<Node>,
     /// How drivers behave.
     pub habits: Habits,
-    /// What happened, for readers.
+    /// The event trace.
     pub trace: Trace,
-    /// What happened, for invariants.
+    /// The ground truth for the invariants.
     pub chronicle: Chronicle,
     /// What clients saw.
     pub history: History,
     /// The lineage in which an operation was answered.
     pub answered_in: BTreeMap<OperationId, Lineage>,
-    /// Commands acknowledged, by tag, with the lineage that did.
+    /// Maps each acknowledged command's tag to the lineage that acknowledged it.
     pub acknowledged: BTreeMap<u64, Lineage>,
-    /// Command tags by operation.
+    /// Maps each command tag to its operation.
     pub tags: BTreeMap<u64, OperationId>,
-    /// Operations that ended since somebody looked, with the client to tell.
+    /// Completed operations with the client to notify. The caller drains this list.
     pub ended: Vec<(OperationId, Option<usize>, Ended)>,
-    /// Nodes that just acted as leaders, for the hunter.
+    /// Nodes that have just acted as leader, for the nemesis to target.
     pub acted: Vec<usize>,
     /// Whether to halt when a node acts as a leader.
     pub watch_leaders: bool,
-    /// Commands that merges could not move, as their members said.
+    /// The number of commands that writers reported as dropped in merges.
     pub dropped: u64,
-    /// The events that nodes have reported since somebody looked.
+    /// The events that nodes have reported. The caller drains this list.
     pub told: Vec<(usize, mosaik_protocol::consensus::Event)>,
     /// Members whose disks were lost.
     pub wiped: BTreeSet<Member>,
@@ -175,7 +174,7 @@ impl World {
         self.trace.event(self.queue.now(), key, text);
     }
 
-    /// Shows a fact about a node to every invariant.
+    /// Checks a fact about `node` against every invariant.
     pub(crate) fn fact(&mut self, node: usize, fact: &Fact<'_>) -> Result<(), Failure> {
         let scene = Scene {
             chronicle: &self.chronicle,
@@ -190,7 +189,7 @@ impl World {
             })
     }
 
-    /// A failure at this time.
+    /// Creates a failure stamped with the current time.
     pub fn failure(&self, what: &'static str, facts: impl Into<String>) -> Failure {
         Failure {
             at: self.now(),

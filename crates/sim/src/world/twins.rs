@@ -1,9 +1,8 @@
 //! Duplicates: a copy of a node's disk that runs beside the original, with the same key.
 //!
-//! Nodes know each other by key and have one link to each, so every node reaches one of the two
-//! processes at a time, and may reach the other one any time later. Both reach every node. How the
-//! driver finds out about duplicates, and ends them, is not simulated: this is what cores see until
-//! then.
+//! A node has one link per key, so it reaches only one of the two processes at a time and may
+//! switch at any moment. Both processes can send to every node. The real driver's duplicate
+//! detection is not simulated: this models the period before it takes effect.
 
 use {
     super::World,
@@ -22,11 +21,11 @@ use {
 /// A process that runs with the key of another one.
 #[derive(Clone, Debug)]
 pub(crate) struct Twin {
-    /// Its number.
+    /// The duplicate's index in `World::nodes`.
     process: usize,
     /// The node that it is a copy of.
     of: usize,
-    /// Whether each node reaches it, and not the original.
+    /// For each node, whether its link leads to the duplicate instead of the original.
     reached_by: Vec<bool>,
 }
 
@@ -44,19 +43,19 @@ impl World {
         }
     }
 
-    /// Whether `peer` is the number of a key, and not a node's own.
+    /// Returns whether `peer` is an original node whose key differs from that of `node`.
     pub(crate) fn is_peer(&self, node: usize, peer: usize) -> bool {
         peer != self.key_of(node) && !self.nodes[peer].is_duplicate()
     }
 
-    /// Whether this is a duplicate, and there at the moment.
+    /// Returns whether `process` is the current duplicate.
     pub(crate) fn is_twin(&self, process: usize) -> bool {
         self.twin
             .as_ref()
             .is_some_and(|twin| twin.process == process)
     }
 
-    /// Whether two processes have the key of this one.
+    /// Returns whether `process` is the current duplicate or its original.
     pub(crate) fn runs_twice(&self, process: usize) -> bool {
         let twin = self.twin.as_ref();
         twin.is_some_and(|twin| [twin.process, twin.of].contains(&process))
@@ -72,8 +71,10 @@ impl World {
         self.nodes.iter().any(Node::is_duplicate)
     }
 
-    /// Starts a copy of a node's disk beside it: of what it has stored now, or an earlier copy. Those
-    /// nodes reach it that are named, or any. Says whether that could be.
+    /// Starts a duplicate of `node` from its current disk or an earlier copy.
+    ///
+    /// The nodes in `reached_by`, or a random subset if `None`, connect to the duplicate. Returns
+    /// `false` if the node cannot be duplicated now.
     pub fn duplicate(
         &mut self,
         node: usize,
@@ -94,7 +95,7 @@ impl World {
         let mut twin = Node::new(process, config, self.rng.below(1 << 40));
         twin.disk = Disk::put_back(copy);
         twin.sync_time = Some(MILLI);
-        // Another one than any disk is in, or was.
+        // Choose a location that no other disk has ever had.
         twin.place = (1 << 32) + (self.starts << 16);
         if known.is_some() {
             twin.life = self.nodes[process].life;
@@ -127,8 +128,8 @@ impl World {
         Ok(true)
     }
 
-    /// Lets a node reach the other one of two processes that have the same key. Says whether there
-    /// are any.
+    /// Switches the link of `node` between the original and the duplicate. Returns `false` if there
+    /// is no duplicate, or if `node` is one of the two.
     pub fn mislead(&mut self, node: usize) -> Result<bool, Failure> {
         if self.runs_twice(node) {
             return Ok(false);
@@ -143,7 +144,7 @@ impl World {
         Ok(true)
     }
 
-    /// Whether too few of the voters that a log names are left in its lineage for a majority.
+    /// Returns whether too few of the image's voters remain in its lineage to form a quorum.
     fn has_lost_majority_of(&self, image: &Image) -> bool {
         let stays = |voter: &Member| {
             let mut held = self.nodes.iter().map(|node| &node.disk.written().hard);
@@ -154,8 +155,8 @@ impl World {
         members.is_some_and(|members| !members.is_quorum(stays))
     }
 
-    /// Ends a duplicate for good, or the original, where the group needs what the duplicate has: then
-    /// that one goes on in its place. Says whether there was one.
+    /// Removes the duplicate, and returns whether there was one. If the group needs the duplicate's
+    /// data but not the original's, the duplicate replaces the original instead.
     pub fn end_duplicate(&mut self) -> Result<bool, Failure> {
         let Some(twin) = self.twin.clone() else {
             return Ok(false);
@@ -181,7 +182,8 @@ impl World {
         let image = self.nodes[ends].disk.written().clone();
         self.lose_disk(ends);
         if ends == process && is_needed && self.has_lost_majority_of(&image) {
-            // As a rule it had founded a group of its own.
+            // Typically the duplicate had bootstrapped its own group, whose writes are lost with
+            // it.
             let (chronicle, nodes) = (&self.chronicle, &self.nodes);
             let goes_on = |by: &Lineage| {
                 let mut left = nodes.iter().map(|node| node.disk.written().hard.lineage);
