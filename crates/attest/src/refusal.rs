@@ -49,7 +49,9 @@ pub enum Refusal {
     ProvidedKey,
 
     /// There is no collateral for this processor family, so its security status is unknown.
-    #[error("there is no collateral for processors of the family {0}; add it to the collateral store")]
+    #[error(
+        "there is no collateral for processors of the family {0}; add it to the collateral store"
+    )]
     NoCollateral(String),
     /// The collateral has expired and must be refreshed.
     #[error("the collateral expired at {0}; fetch newer collateral")]

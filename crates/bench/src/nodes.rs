@@ -169,8 +169,8 @@ async fn subscribe(
 
 /// Resident memory of this process in kibibytes.
 pub(crate) fn resident_kib() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status")
-        .expect("measuring memory requires /proc");
+    let status =
+        std::fs::read_to_string("/proc/self/status").expect("measuring memory requires /proc");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse().ok())
         .expect("/proc reports VmRSS in kB")

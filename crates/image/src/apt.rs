@@ -58,7 +58,8 @@ impl Apt {
             ]);
             let updated = index.join("updated");
             let when = fs::metadata(&updated).and_then(|found| found.modified());
-            let is_fresh = when.is_ok_and(|when| when.elapsed().is_ok_and(|age| age < INDEX_MAX_AGE));
+            let is_fresh =
+                when.is_ok_and(|when| when.elapsed().is_ok_and(|age| age < INDEX_MAX_AGE));
             if !is_fresh {
                 apt.run("apt-get", &["update", "--error-on=any"])?;
                 fs::write(&updated, "").map_err(Error::file(&updated))?;

@@ -129,8 +129,9 @@ impl Script {
             ([(_, only)], _) | (_, Some((_, only))) => Ok(only.into()),
             _ => {
                 let (package, count) = (&self.package, programs.len());
-                let why =
-                    format!("{package} has {count} binaries, none named after it; use with_program");
+                let why = format!(
+                    "{package} has {count} binaries, none named after it; use with_program"
+                );
                 Err(Error::NoProgram(why))
             }
         }

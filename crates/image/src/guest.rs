@@ -58,7 +58,8 @@ fn run(call: &Call) -> Result<String, Error> {
                 expected: "the name of a variable: letters, digits and underscores",
             });
         }
-        writeln!(script, "export {name}={}", quoted(value)).expect("writing to a String cannot fail");
+        writeln!(script, "export {name}={}", quoted(value))
+            .expect("writing to a String cannot fail");
     }
     write!(script, "exec /{}", program::PATH).expect("writing to a String cannot fail");
     for argument in &call.arguments {

@@ -54,9 +54,7 @@ impl<'a> Compact<'a> {
         let (Some(header), Some(claims), Some(signature), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
-            return Err(Refusal::malformed(
-                "expected three dot-separated parts",
-            ));
+            return Err(Refusal::malformed("expected three dot-separated parts"));
         };
         let mut fields = object("header", header)?;
         let signature = decode("signature", signature)?;

@@ -142,7 +142,9 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
     let (mut keys, mut others, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (nth, key) in (1..).zip(all) {
         let Value::Object(fields) = key else {
-            return Err(KeySetError::Malformed(format!("key {nth} is not an object")));
+            return Err(KeySetError::Malformed(format!(
+                "key {nth} is not an object"
+            )));
         };
         let id = fields.get("kid").and_then(Value::as_str);
         if let Some(id) = id
@@ -199,7 +201,9 @@ pub(crate) fn one(fields: &Map<String, Value>) -> Result<VerifyingKey, Unusable>
     if let Some(Value::Array(operations)) = fields.get("key_ops")
         && !operations.iter().any(|operation| operation == "verify")
     {
-        return Err(Unusable::Other("a key without `verify` in `key_ops`".into()));
+        return Err(Unusable::Other(
+            "a key without `verify` in `key_ops`".into(),
+        ));
     }
     let kind = text("kty").ok_or(Unusable::Wrong("missing key type (`kty`)"))?;
     if kind != "oct" && fields.contains_key("d") {
@@ -241,9 +245,9 @@ pub(crate) fn one(fields: &Map<String, Value>) -> Result<VerifyingKey, Unusable>
     // RFC 9864 defines the algorithm name `Ed25519` for EdDSA on this curve.
     let is_its_own = |named| named == name || (name == "EdDSA" && named == "Ed25519");
     match algorithm {
-        Some(named) if !is_its_own(named) => Err(Unusable::Wrong(
-            "the algorithm does not match the key type",
-        )),
+        Some(named) if !is_its_own(named) => {
+            Err(Unusable::Wrong("the algorithm does not match the key type"))
+        }
         _ => Ok(key),
     }
 }

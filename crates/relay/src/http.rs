@@ -4,7 +4,7 @@ use {
     crate::{
         access::Access,
         handshake::{HandshakeError, Version, handshake},
-        server::{SharedPermit, Shared},
+        server::{Shared, SharedPermit},
         session::{self, Client, MESSAGE_BYTES, Socket},
         tickets,
     },
@@ -155,7 +155,11 @@ fn renew_ticket(headers: &HeaderMap, shared: &Shared) -> Result<(), (StatusCode,
 }
 
 /// Accepts a WebSocket upgrade and spawns a task to serve the client.
-fn upgrade(request: Request<Incoming>, shared: &Arc<Shared>, permit: &SharedPermit) -> Response<Body> {
+fn upgrade(
+    request: Request<Incoming>,
+    shared: &Arc<Shared>,
+    permit: &SharedPermit,
+) -> Response<Body> {
     let asked = match UpgradeRequest::read(request.headers(), !shared.urls.is_empty()) {
         Ok(asked) => asked,
         Err((status, why)) => return with(text(status, "text/plain"), why),

@@ -50,7 +50,9 @@ pub(crate) async fn serve(endpoint: Endpoint, shared: Arc<Shared>) {
             continue;
         };
         let used = shared.limits.connections - permits.available_permits();
-        if used > shared.limits.connections / UNVALIDATED_DIVISOR && !incoming.remote_address_validated() {
+        if used > shared.limits.connections / UNVALIDATED_DIVISOR
+            && !incoming.remote_address_validated()
+        {
             // `retry` fails only if the address is already validated.
             let _ = incoming.retry();
             continue;

@@ -101,7 +101,9 @@ impl Registry {
         };
         let len = message.len();
         let queued = mailbox.bytes.fetch_add(len, Ordering::Relaxed);
-        if queued + len > MAX_QUEUED_BYTES || mailbox.sender.try_send(Outgoing::Message(message)).is_err() {
+        if queued + len > MAX_QUEUED_BYTES
+            || mailbox.sender.try_send(Outgoing::Message(message)).is_err()
+        {
             mailbox.bytes.fetch_sub(len, Ordering::Relaxed);
             metrics.overflowed_total.add(1);
         } else {
@@ -201,7 +203,10 @@ mod tests {
         let mut registrations: Vec<_> = (0..10).map(|_| registry.enter(name("a", 1))).collect();
         let (old, new) = registrations.split_at_mut(10 - MAX_CONNECTIONS_PER_CLIENT);
         for registration in old {
-            assert!(matches!(registration.next().await, Some(Outgoing::Active(false))));
+            assert!(matches!(
+                registration.next().await,
+                Some(Outgoing::Active(false))
+            ));
             assert!(registration.next().await.is_none(), "it is told to end");
         }
         assert!(new[0].try_next().is_some() && new[0].try_next().is_none());

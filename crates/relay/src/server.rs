@@ -202,7 +202,11 @@ pub(crate) struct ConnectionPermit {
 
 impl ConnectionPermit {
     /// Acquires a permit, or returns `None` if `from` has reached its connection limit.
-    fn take(from: IpAddr, shared: &Arc<Shared>, permit: OwnedSemaphorePermit) -> Option<SharedPermit> {
+    fn take(
+        from: IpAddr,
+        shared: &Arc<Shared>,
+        permit: OwnedSemaphorePermit,
+    ) -> Option<SharedPermit> {
         let from = origin(from);
         let mut per_address = shared.per_address.lock();
         let held = per_address.entry(from).or_default();
@@ -277,7 +281,12 @@ async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, shared: Arc<Sha
     }
 }
 
-async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, shared: Arc<Shared>, permit: SharedPermit) {
+async fn serve(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    shared: Arc<Shared>,
+    permit: SharedPermit,
+) {
     // `TCP_NODELAY` is best effort.
     let _ = stream.set_nodelay(true);
     match tls {

@@ -6,7 +6,7 @@ use {
         handshake::Version,
         metrics::Counted,
         rate::TokenBucket,
-        registry::{Registration, Outgoing, Registry},
+        registry::{Outgoing, Registration, Registry},
         server::Shared,
         share::{QuotaPermit, Verdict},
     },
@@ -233,7 +233,9 @@ impl Session<'_> {
                     socket.feed(Message::binary(message)).await.ok()?;
                 }
                 count += 1;
-                next = (count < BATCH).then(|| self.registration.try_next()).flatten();
+                next = (count < BATCH)
+                    .then(|| self.registration.try_next())
+                    .flatten();
             }
             socket.flush().await.ok()
         };

@@ -131,7 +131,10 @@ impl FailureLog {
     fn add(&mut self, why: &Failure) {
         meter::ineffective();
         self.count += 1;
-        if self.reported.is_none_or(|reported| reported.elapsed() >= LOG_INTERVAL) {
+        if self
+            .reported
+            .is_none_or(|reported| reported.elapsed() >= LOG_INTERVAL)
+        {
             eprintln!("{} messages failed so far; last error: {why}", self.count);
             self.reported = Some(Instant::now());
         }

@@ -106,7 +106,8 @@ impl List {
         if !content.is_signed_by(root, &RSA_PSS_2048_8192_SHA384) {
             return Err(Refusal::CollateralSignature("revocations of authorities"));
         }
-        let without_end = || Refusal::Malformed("the revocation list has no expiry time".to_owned());
+        let without_end =
+            || Refusal::Malformed("the revocation list has no expiry time".to_owned());
         let list = Self {
             starts: content.starts(),
             ends: content.ends().ok_or_else(without_end)?,
@@ -127,7 +128,11 @@ impl List {
         Ok(())
     }
 
-    fn validate(&self, authority: &Certificate, now: DateTime<Utc>) -> Result<DateTime<Utc>, Refusal> {
+    fn validate(
+        &self,
+        authority: &Certificate,
+        now: DateTime<Utc>,
+    ) -> Result<DateTime<Utc>, Refusal> {
         self.check_time(now)?;
         if self.content.revokes(authority) {
             return Err(Refusal::AuthorityRevoked);

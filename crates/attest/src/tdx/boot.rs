@@ -84,8 +84,8 @@ fn program_digest(file: &[u8]) -> Result<Measurement, Refusal> {
     let pieces = (file.len() <= MAX_KERNEL)
         .then(|| measured_pieces(file))
         .flatten();
-    let pieces = pieces
-        .ok_or_else(|| Refusal::Malformed("the kernel is not an EFI executable".into()))?;
+    let pieces =
+        pieces.ok_or_else(|| Refusal::Malformed("the kernel is not an EFI executable".into()))?;
     let mut hash = Context::new(&SHA384);
     for piece in pieces {
         hash.update(piece);

@@ -73,8 +73,9 @@ impl Collateral {
         source.pck_certificate_chain = None;
         let tcb_info: TcbInfo = serde_json::from_str(&source.tcb_info)
             .map_err(|why| malformed(format!("invalid TCB info in the collateral: {why}")))?;
-        let identity: QeIdentity = serde_json::from_str(&source.qe_identity)
-            .map_err(|why| malformed(format!("invalid enclave identity in the collateral: {why}")))?;
+        let identity: QeIdentity = serde_json::from_str(&source.qe_identity).map_err(|why| {
+            malformed(format!("invalid enclave identity in the collateral: {why}"))
+        })?;
         let list = |der: &[u8]| {
             RevocationList::read(der).ok_or_else(|| malformed("a revocation list cannot be read"))
         };

@@ -113,7 +113,8 @@ impl EventLog {
             }
             // Index 0 is MRTD, which events cannot extend.
             let register = register.checked_sub(1).filter(|register| *register < 4);
-            let register = register.ok_or_else(|| malformed("an event has an invalid register index"))?;
+            let register =
+                register.ok_or_else(|| malformed("an event has an invalid register index"))?;
             events.push(Event {
                 register: register as u8,
                 kind,

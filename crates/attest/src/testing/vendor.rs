@@ -103,7 +103,10 @@ pub(super) fn sign(key: &KeyPair, message: &[u8]) -> [u8; 64] {
     let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
     let key = EcdsaKeyPair::from_pkcs8(algorithm, key.serialized_der(), &random).expect(WORKS);
     let signature = key.sign(&random, message).expect(WORKS);
-    signature.as_ref().try_into().expect("a P-256 signature has 64 bytes")
+    signature
+        .as_ref()
+        .try_into()
+        .expect("a P-256 signature has 64 bytes")
 }
 
 impl Default for Vendor {

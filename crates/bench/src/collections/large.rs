@@ -84,7 +84,11 @@ pub(super) async fn late(window: Duration) -> (f64, Outcome) {
     let reader = maps.reader();
     within(reader.when().online()).await;
     let took = started.elapsed().as_secs_f64();
-    assert_eq!(reader.len() as u64, MANY, "an online reader has all entries");
+    assert_eq!(
+        reader.len() as u64,
+        MANY,
+        "an online reader has all entries"
+    );
     let meanwhile = (writing.counter.get() - written) as f64 / took;
     writing.stop().await;
     drop(reader);
@@ -130,7 +134,11 @@ pub(super) async fn here(what: &str) -> f64 {
         maps.fill(0..count).await;
         let reader = maps.reader();
         within(reader.when().online()).await;
-        assert_eq!(reader.len() as u64, count, "an online reader has all entries");
+        assert_eq!(
+            reader.len() as u64,
+            count,
+            "an online reader has all entries"
+        );
         return started.elapsed().as_secs_f64() * 1e3;
     }
     const REPLICAS: usize = 3;

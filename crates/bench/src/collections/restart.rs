@@ -29,7 +29,11 @@ pub(super) async fn restarting() -> f64 {
         .expect("the child process starts");
     let stdout = keeper.stdout.take().expect("stdout is piped");
     let said = BufReader::new(stdout).read_line(&mut String::new()).await;
-    assert_ne!(said.expect("the child's stdout is readable"), 0, "the nodes have ended");
+    assert_ne!(
+        said.expect("the child's stdout is readable"),
+        0,
+        "the nodes have ended"
+    );
     keeper.kill().await.expect("killed");
     let started = Instant::now();
     let maps = Maps::open(WRITERS, 0, Some(&directory)).await;

@@ -89,7 +89,11 @@ pub(super) async fn killed() -> f64 {
         .expect("the child process starts");
     let stdout = leader.stdout.take().expect("stdout is piped");
     let leads = BufReader::new(stdout).read_line(&mut String::new()).await;
-    assert_ne!(leads.expect("the child's stdout is readable"), 0, "the leader has ended");
+    assert_ne!(
+        leads.expect("the child's stdout is readable"),
+        0,
+        "the leader has ended"
+    );
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),
         nodes,

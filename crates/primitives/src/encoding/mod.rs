@@ -204,7 +204,9 @@ where
     let read = catch_unwind(AssertUnwindSafe(|| read::<T>(Form::Named, bytes)));
     match read {
         Ok(read) => read.map(drop).map_err(Refused::Read),
-        Err(_) => Err(Refused::Read(Unreadable::new("decoding the value panicked"))),
+        Err(_) => Err(Refused::Read(Unreadable::new(
+            "decoding the value panicked",
+        ))),
     }
 }
 

@@ -143,8 +143,7 @@ impl<'de> Input<'de> {
                 self.rest = rest;
                 Ok((*byte).into())
             }
-            _ => u64::try_from(self.wide()?)
-                .map_err(|_| Unreadable::new("varint overflow")),
+            _ => u64::try_from(self.wide()?).map_err(|_| Unreadable::new("varint overflow")),
         }
     }
 
@@ -484,9 +483,7 @@ fn shaped<'de>(input: &mut Input<'de>, shape: &'de Shape, id: Id) -> Result<Head
             0 => Head::None,
             1 => Head::Some(form(*of)),
             _ => {
-                return Err(Unreadable::new(
-                    "invalid option tag",
-                ));
+                return Err(Unreadable::new("invalid option tag"));
             }
         },
         Node::Seq(of) if is_octet(*of) => Head::Octets(input.bytes()?),

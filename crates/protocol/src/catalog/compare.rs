@@ -7,7 +7,7 @@ use {
         message::{AgeWindow, Gossip, Item, Message, Range, RangeContent},
         pulls::Claim,
         scope::Scope,
-        sync::{SYNC_TIMEOUT, LOWEST},
+        sync::{LOWEST, SYNC_TIMEOUT},
         types::{Authority, NodeKey, Topic, Version},
     },
     mosaik_primitives::time::Instant,

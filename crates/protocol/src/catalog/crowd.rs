@@ -656,10 +656,14 @@ impl<A: Authority> Catalog<A> {
         };
         let (topics, prefix) = (&slot.record.topics, slot.prefix());
         let topic_peers = self.store.up().values();
-        let topic_peers = topic_peers.filter(|slot| slot.record.peer != peer && share(&slot.record.topics, topics));
+        let topic_peers = topic_peers
+            .filter(|slot| slot.record.peer != peer && share(&slot.record.topics, topics));
         let topic_peers: Vec<_> = topic_peers.collect();
         // Offer one randomly chosen page of entries each time.
-        let first = self.prng.below(topic_peers.len().div_ceil(MAX_LEGACY_OFFERS).max(1)) * MAX_LEGACY_OFFERS;
+        let first = self
+            .prng
+            .below(topic_peers.len().div_ceil(MAX_LEGACY_OFFERS).max(1))
+            * MAX_LEGACY_OFFERS;
         let part = topic_peers.into_iter().skip(first).take(MAX_LEGACY_OFFERS);
         let (items, fresh): (Vec<_>, Vec<_>) =
             part.map(|slot| (slot.item(), slot.compact())).unzip();
@@ -674,11 +678,7 @@ impl<A: Authority> Catalog<A> {
 
     /// Drops an unreachable peer from the sample, so that another can replace it.
     pub(super) fn sample_unreachable(&mut self, peer: &NodeKey, out: &mut Outputs) {
-        let is_sampled = self
-            .crowd
-            .sample
-            .values()
-            .any(|sampled| sampled == peer);
+        let is_sampled = self.crowd.sample.values().any(|sampled| sampled == peer);
         if self.crowd.is_on && is_sampled && !self.belongs_on_rings(peer) {
             self.forget(peer, out);
         }

@@ -6,7 +6,7 @@ use {
         machine::Catalog,
         message::{Carried, Dated, Gossip, Message, Request},
         pulls::Claim,
-        store::{Latest, Merged, EntryStatus, Slot},
+        store::{EntryStatus, Latest, Merged, Slot},
         types::{Announcement, Authority, Farewell, NodeKey, Record, Suspicion, Version},
         unproven::Kept,
     },
@@ -211,7 +211,11 @@ impl<A: Authority> Catalog<A> {
         }
         let merged = merged?;
         self.merged(now, &peer, merged, route, out);
-        if has_new_topic && merged != Merged::Refreshed && self.crowd.is_on && self.belongs_on_rings(&peer) {
+        if has_new_topic
+            && merged != Merged::Refreshed
+            && self.crowd.is_on
+            && self.belongs_on_rings(&peer)
+        {
             self.answer_call(now, peer, out);
         }
         Ok((peer, merged))

@@ -438,7 +438,11 @@ impl Store {
     }
 
     /// Checks that a leave message is timely and not superseded. Ignores the signature.
-    pub(super) fn check_farewell(&self, wall: UnixMillis, farewell: &Farewell) -> Result<(), Refusal> {
+    pub(super) fn check_farewell(
+        &self,
+        wall: UnixMillis,
+        farewell: &Farewell,
+    ) -> Result<(), Refusal> {
         self.check_time(wall, farewell.issued)?;
         let newer_entry = |slot: &Slot| slot.record.version > farewell.version;
         let peer = &farewell.peer;

@@ -288,7 +288,11 @@ impl<A: Authority> Catalog<A> {
 
     /// Picks a topic peer or a sampled peer with equal probability. Prefers topic peers while new
     /// entries keep arriving.
-    fn choose_in_crowd(&mut self, topic_peers: BTreeSet<NodeKey>, growing: bool) -> Option<NodeKey> {
+    fn choose_in_crowd(
+        &mut self,
+        topic_peers: BTreeSet<NodeKey>,
+        growing: bool,
+    ) -> Option<NodeKey> {
         let mut others = self.sample_partners();
         if others.is_empty() {
             others.clone_from(&self.links);

@@ -9,7 +9,7 @@ use {
         receive::Route,
         scope::Scope,
         store::Merged,
-        sync::{SYNC_TIMEOUT, LOWEST, WINDOW},
+        sync::{LOWEST, SYNC_TIMEOUT, WINDOW},
         types::{Announcement, Authority, NodeKey},
     },
     mosaik_primitives::time::{Instant, UnixMillis},

@@ -67,12 +67,16 @@ impl Unproven {
         let first = (suspicion.reporter, NodeKey([0; 32]));
         let last = (suspicion.reporter, NodeKey([0xff; 32]));
         let replaces = self.0.contains_key(&key);
-        if !replaces && (self.0.len() >= MAX_REPORTS || self.0.range(first..=last).count() >= PER_REPORTER)
+        if !replaces
+            && (self.0.len() >= MAX_REPORTS || self.0.range(first..=last).count() >= PER_REPORTER)
         {
             return Kept::Full;
         }
         // Keep the original deadline, so that a reporter cannot extend it by naming newer states.
-        let until = self.0.get(&key).map_or(now + PROOF_TIMEOUT, |waiting| waiting.until);
+        let until = self
+            .0
+            .get(&key)
+            .map_or(now + PROOF_TIMEOUT, |waiting| waiting.until);
         let waiting = Waiting {
             suspicion: *suspicion,
             route,
@@ -171,7 +175,10 @@ mod tests {
             unproven.keep(now, route, &report(1, 2, step));
         }
         assert_eq!(unproven.next_deadline(), Instant::ZERO + PROOF_TIMEOUT);
-        assert_eq!(unproven.expired(Instant::ZERO + PROOF_TIMEOUT), [Some(key(1))]);
+        assert_eq!(
+            unproven.expired(Instant::ZERO + PROOF_TIMEOUT),
+            [Some(key(1))]
+        );
         assert_eq!(unproven.next_deadline(), Instant::FAR_FUTURE);
     }
 }

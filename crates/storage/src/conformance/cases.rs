@@ -35,10 +35,7 @@ pub fn cases<F: Fixture>() -> Vec<Case<F>> {
             snapshots,
         ),
         ("a foreign snapshot empties the log", foreign_snapshot),
-        (
-            "a recreated group inherits no data",
-            removal,
-        ),
+        ("a recreated group inherits no data", removal),
         (
             "completions come in order, once, and wake the waker",
             completions,

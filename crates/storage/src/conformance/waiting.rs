@@ -43,10 +43,7 @@ pub(super) fn wait_for(store: &mut impl LogStore, last: Token) -> Vec<Completion
             return completions;
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        assert!(
-            !left.is_zero(),
-            "timed out waiting for a batch to complete"
-        );
+        assert!(!left.is_zero(), "timed out waiting for a batch to complete");
         thread::park_timeout(left);
     }
 }

@@ -217,14 +217,19 @@ impl Database {
         for &group in &groups {
             read::load(self, group, true)?;
         }
-        let db = self.db.as_mut().expect("the database is open until dropped");
+        let db = self
+            .db
+            .as_mut()
+            .expect("the database is open until dropped");
         let checked = db.check_integrity();
         checked.map_err(|error| self.watched.error(&self.file, error.into()))?;
         Ok(groups)
     }
 
     fn db(&self) -> &redb::Database {
-        self.db.as_ref().expect("the database is open until dropped")
+        self.db
+            .as_ref()
+            .expect("the database is open until dropped")
     }
 
     /// Reads the origin record, which exists only in backups and restored stores.

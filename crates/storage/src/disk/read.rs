@@ -20,9 +20,11 @@ pub(super) fn groups(database: &Database) -> Result<Vec<GroupId>, StoreError> {
     for row in rows {
         let (key, _) = row.map_err(|error| database.error(error.into()))?;
         let group = record::group_of_key(key.value());
-        groups.push(group.ok_or_else(|| {
-            database.corrupt("table meta", "a group key has the wrong length")
-        })?);
+        groups.push(
+            group.ok_or_else(|| {
+                database.corrupt("table meta", "a group key has the wrong length")
+            })?,
+        );
     }
     Ok(groups)
 }

@@ -8,7 +8,7 @@ use {
         database::Database,
         frame::StoreId,
         journal::Journal,
-        lock::{DirectoryLock, OpenError, failed, open_files_read_only, open_files, set_aside},
+        lock::{DirectoryLock, OpenError, failed, open_files, open_files_read_only, set_aside},
         medium::{Media, SyncObserver},
         pipeline::Pipeline,
         place,

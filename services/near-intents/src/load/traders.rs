@@ -70,7 +70,8 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let mut times = Vec::new();
     let mut looked = begun;
     // Quoted intents match only when their window closes, so wait that much longer to resend.
-    let resend = RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market::rules().window_ms);
+    let resend =
+        RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market::rules().window_ms);
     while times.len() < published.len() {
         // How long until the next intent is due.
         let mut pause = resend;
