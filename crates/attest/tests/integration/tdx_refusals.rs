@@ -135,7 +135,7 @@ fn only_the_vendors_quoting_enclave_counts() {
     let (signer, version) = Device::genuine_enclave();
     let other = World::with_device(|device| device.with_enclave([1; 32], version));
     let refused = other.refused(|_| ());
-    assert_eq!(refused, Refusal::QuotingEnclave("it has another signer"));
+    assert_eq!(refused, Refusal::QuotingEnclave("signer mismatch"));
     let old = World::with_device(|device| device.with_enclave(signer, version - 1));
     assert_eq!(
         old.refused(|_| ()),

@@ -179,7 +179,7 @@ fn a_publisher_that_dies_or_is_interrupted_is_no_end_that_everything_came_before
         let said = subscriber.said();
         let last = said.last().expect("a reason");
         assert!(
-            last.contains(&dead) && last.contains("before it had ended"),
+            last.contains(&dead) && last.contains("before the end of its stream"),
             "{signal}: {said:#?}"
         );
     }

@@ -134,7 +134,7 @@ fn a_selection_finds_the_same_lines_however_they_were_saved() {
         let said = subscriber.said();
         let counted = said
             .iter()
-            .any(|line| line.contains(": 2 lines were no JSON"));
+            .any(|line| line.contains(": 2 lines were not JSON"));
         assert!(counted, "{form}: {said:#?}");
     }
 }

@@ -86,7 +86,7 @@ fn a_ticket_is_issued_shown_and_checked() {
     let secret = secret.split("\"d\":\"").nth(1).expect("it is secret")[..43].to_owned();
     refused(
         &["ticket", "issue", "--key", &keys, "--peer", PEER],
-        "it is a key set",
+        "found a key set",
     );
     let (_, said) = run(&place, &["ticket", "verify", "--keys", &key, &ticket]);
     assert!(

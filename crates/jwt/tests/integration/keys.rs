@@ -65,14 +65,14 @@ fn what_is_no_key_is_refused_without_a_word_of_it() {
     let mixed = own.replace(&x(&own), &x(&other));
     let encrypted = PEM.replace("PRIVATE", "ENCRYPTED PRIVATE");
     for (text, why) in [
-        ("", "neither"),
-        ("secretsecret", "neither"),
-        ("{\"kty\": \"secret\", ", "no JSON"),
-        ("{\"d\": \"secret\"}", "no type"),
+        ("", "expected a JWK"),
+        ("secretsecret", "expected a JWK"),
+        ("{\"kty\": \"secret\", ", "not a JSON object"),
+        ("{\"d\": \"secret\"}", "missing key type"),
         (&other, "public key"),
         (PUBLIC_PEM, "public key"),
         (&encrypted, "encrypted"),
-        (&mixed, "belong together"),
+        (&mixed, "parts do not match"),
         (&own.replace("\"d\":\"", "\"d\":\"??"), "base64url"),
     ] {
         let refused = SigningKey::from_text(text).expect_err(text).to_string();

@@ -232,13 +232,13 @@ fn key_sets_are_taken_as_they_are_saved_or_refused_by_what_is_wrong() {
     let why = |keys: &[Value]| read(keys).expect_err("refused").to_string();
     assert!(why(std::slice::from_ref(&rsa)).contains("RSA"));
     assert!(why(&[with(json!({ "d": "AA" }))]).contains("private"));
-    assert!(why(&[with(json!({ "alg": "ES256" }))]).contains("do not go together"));
+    assert!(why(&[with(json!({ "alg": "ES256" }))]).contains("does not match the key type"));
     assert!(why(&[with(json!({ "x": "AA" }))]).contains("length"));
     assert!(why(&[json!({ "kty": "oct", "alg": "HS256", "k": "AAAA" })]).contains("too short"));
     assert!(why(&[json!({ "kty": "oct", "k": "AAAA" })]).contains("algorithm"));
     let origin = "A".repeat(43);
     let nowhere = json!({ "kty": "EC", "crv": "P-256", "x": origin, "y": origin });
-    assert!(why(&[nowhere]).contains("no point"));
+    assert!(why(&[nowhere]).contains("not on the curve"));
     assert_eq!(
         read(&[key.clone(), key.clone()]).err(),
         Some(KeySetError::Twice("a".into()))
