@@ -27,7 +27,7 @@ pub struct Stall {
     pub restarted: usize,
     /// Set if no voters are missing, but the group runs both from a restored backup and from the
     /// data that the backup was to replace. Holds the leaders of the two sides, in that order.
-    pub restore_conflict: Option<(PeerId, PeerId)>,
+    pub restore_conflict: Option<Box<(PeerId, PeerId)>>,
 }
 
 impl fmt::Display for Stall {
@@ -35,7 +35,7 @@ impl fmt::Display for Stall {
         f.write_str("the group cannot continue: ")?;
         // Groups in different networks can have the same id.
         let (group, network) = (self.group.short(), self.network.short());
-        if let Some((restored, earlier)) = self.restore_conflict {
+        if let Some((restored, earlier)) = self.restore_conflict.as_deref() {
             let (restored, earlier) = (restored.fmt_short(), earlier.fmt_short());
             return write!(
                 f,

@@ -24,7 +24,8 @@ impl Member {
             restarted: stall.restarted,
             restore_conflict: stall
                 .generations
-                .and_then(|sides| peer_id(&sides.restored).zip(peer_id(&sides.earlier))),
+                .and_then(|sides| peer_id(&sides.restored).zip(peer_id(&sides.earlier)))
+                .map(Box::new),
         });
         self.shared.status.lock().stall.clone_from(&stall);
         let Some(stall) = stall else {
