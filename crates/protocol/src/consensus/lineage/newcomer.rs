@@ -73,11 +73,14 @@ impl Core {
             .holders()
             .map(|report| report.hello.voters as usize)
             .max();
+        let generations = self.rivals_in_reach();
+        let is_stuck = !is_led && waited >= self.config.stall_timeout() * 2;
         match voters {
-            Some(voters) if !is_led && waited >= self.config.stall_timeout() * 2 => {
+            Some(voters) if is_stuck || generations.is_some() => {
                 self.set_stall(
                     Some(Stall {
                         voters,
+                        generations,
                         ..Stall::default()
                     }),
                     out,

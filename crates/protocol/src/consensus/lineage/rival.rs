@@ -70,6 +70,30 @@ impl Core {
         }
     }
 
+    /// Whether `joiner` is a newcomer that must stay outside until only one generation is left.
+    pub(crate) fn must_wait_for_rival(&self, joiner: &Member) -> bool {
+        let report = self.survey.reports.get(&joiner.peer);
+        self.rival.is_some() && report.is_none_or(|report| report.lineage.is_none())
+    }
+
+    /// As a newcomer: the generations in reach that block each other.
+    pub(crate) fn rivals_in_reach(&self) -> Option<Generations> {
+        let sides = || {
+            self.in_reach().filter_map(|report| {
+                let ancestry = &report.trusted()?.ancestry;
+                Some((
+                    ancestry.generation,
+                    ancestry.root_of(report.lineage),
+                    report.hello.leader?,
+                ))
+            })
+        };
+        let (newest, root, restored) = sides().max()?;
+        let (.., earlier) =
+            sides().find(|(generation, other, _)| *generation < newest && *other == root)?;
+        Some(Generations { restored, earlier })
+    }
+
     /// Updates the stall of a member that has a leader.
     pub(crate) fn report_rival(&mut self, own: Member, out: &mut Outputs) {
         let Some(rival) = &self.rival else {

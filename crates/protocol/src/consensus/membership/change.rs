@@ -269,6 +269,9 @@ impl Core {
         preference: Preference,
         out: &mut Outputs,
     ) {
+        if self.must_wait_for_rival(&member) {
+            return;
+        }
         if self.is_taken(&member) {
             // Resume heartbeats to learn whether the other incarnation still responds. The joiner
             // will retry.
