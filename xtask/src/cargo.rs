@@ -1,8 +1,8 @@
-//! Asking cargo.
+//! Runs Cargo.
 
 use std::{path::Path, process::Command};
 
-/// What `cargo` prints for these arguments in `root`.
+/// Runs Cargo in `root` and returns its standard output.
 pub(crate) fn run(root: &Path, args: &[&str]) -> Result<String, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
@@ -17,10 +17,13 @@ pub(crate) fn run(root: &Path, args: &[&str]) -> Result<String, String> {
     String::from_utf8(output.stdout).map_err(|error| error.to_string())
 }
 
-/// A command `cargo` that builds as one does that a shell starts: what cargo says to this program
-/// of its package would have dependencies built anew whose build scripts look at that.
+/// Returns a Cargo command that builds as if a shell had started it.
 pub(crate) fn fresh() -> Command {
-    let mut command = Command::new("cargo");
+    without_package(Command::new("cargo"))
+}
+
+/// Removes the variables that describe the `xtask` package. Some build scripts would rerun for them.
+pub(crate) fn without_package(mut command: Command) -> Command {
     let told = |name: &str| {
         let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_"];
         prefixes.iter().any(|prefix| name.starts_with(prefix))

@@ -1,6 +1,6 @@
 //! Project checks that the compiler and clippy do not cover.
 //!
-//! CI runs `tidy`, `outside` and the programs that `examples` lists. `release` and `image` run
+//! CI runs `test`, `tidy`, `outside` and the programs that `examples` lists. `release` and `image` run
 //! before a release (see `CONTRIBUTING.md`). The other commands are long test runs (see
 //! `docs/testing.md`).
 
@@ -13,6 +13,7 @@ mod lifecycles;
 mod outside;
 mod release;
 mod soak;
+mod test;
 mod tidy;
 
 use std::{
@@ -21,9 +22,9 @@ use std::{
 };
 
 const USAGE: &str = "usage: cargo xtask \
-     <tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
+     <test [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
      | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK]>";
-/// What the long runs do when nothing else is asked for.
+/// Default lengths of the long runs.
 const SOAK_RUNS: u32 = 20;
 const FAULTS_MINUTES: f64 = 30.0;
 const LIFECYCLE_RUNS: u32 = 20;
@@ -38,6 +39,7 @@ fn main() -> ExitCode {
     let words: Vec<String> = args.collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
+        ["test", ref filters @ ..] => ended("test", test::run(&root, filters)),
         ["tidy"] => run_tidy(&root),
         ["outside"] => ended(
             "outside",

@@ -1,6 +1,4 @@
-//! Whether users get what is in the tree: the packages are packed as for a registry, and the programs
-//! of the README and the examples of the library's documentation are compiled against them, as crates
-//! outside of this workspace.
+//! Packs the crates as for a registry, and compiles the README's programs against the packages.
 
 use {
     crate::cargo,
@@ -12,7 +10,7 @@ use {
     },
 };
 
-/// What a user's program needs, in the order of their dependencies; the first is what it names.
+/// The library, followed by its dependencies.
 const PACKAGES: [&str; 8] = [
     "mosaik",
     "mosaik-storage",
@@ -23,14 +21,8 @@ const PACKAGES: [&str; 8] = [
     "mosaik-jwt",
     "mosaik-primitives",
 ];
-/// Packed as well: the tool, and what only the tool uses.
+/// The packages that only the command-line tool needs.
 const TOOL: [&str; 2] = ["mosaik-cli", "mosaik-relay"];
-
-/// Modules that the library has only with features that are off by default.
-const ATTESTED: [&str; 2] = ["tdx::", "tee::"];
-
-/// Where the library's documentation is.
-const DOCUMENTED: &str = "crates/mosaik/src";
 
 /// Packs the packages and compiles the README's programs with them, with and without features.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
@@ -51,7 +43,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     }
     let source = outside.join("src/bin");
     fs::create_dir_all(&source).map_err(|error| failed(&source, &error))?;
-    let mut manifest = manifest(root, &outside)?;
+    let manifest = manifest(root, &outside)?;
     let lock = fs::read_to_string(root.join("Cargo.lock")).map_err(|error| error.to_string())?;
     write(&outside.join("Cargo.lock"), &lock)?;
     let readme = fs::read_to_string(root.join("README.md")).map_err(|error| error.to_string())?;
@@ -62,24 +54,12 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     for (number, program) in programs.iter().enumerate() {
         write(&source.join(format!("readme-{number}.rs")), program)?;
     }
-    for (number, example) in examples(&root.join(DOCUMENTED))?.iter().enumerate() {
-        let name = format!("documented-{number}");
-        write(&source.join(format!("{name}.rs")), example)?;
-        if ATTESTED.iter().any(|module| example.contains(module)) {
-            let bin = "\n[[bin]]\nrequired-features = [\"attested\"]\n";
-            writeln!(
-                manifest,
-                "{bin}name = \"{name}\"\npath = \"src/bin/{name}.rs\""
-            )
-            .expect("a string takes it");
-        }
-    }
     write(&outside.join("Cargo.toml"), &manifest)?;
     for features in [&[][..], &["--no-default-features"]] {
         let mut command = cargo::fresh();
         command
             .current_dir(&outside)
-            // What the workspace has built serves here as well.
+            // Reuse the workspace's build artifacts.
             .env("CARGO_TARGET_DIR", root.join("target"))
             .args(["check", "--bins", "--keep-going"])
             .args(features);
@@ -112,7 +92,7 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
     fs::write(path, text).map_err(|error| failed(path, &error))
 }
 
-/// Unpacks the packages; answers the manifest of a crate that uses them.
+/// Unpacks the packages and returns the manifest of a crate that uses them.
 fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
     let mut manifest = "[package]\nname = \"outside\"\nversion = \"0.0.0\"\nedition = \"2024\"\n\
          [workspace]\n[features]\ndefault = [\"mosaik/default\", \"attested\"]\n\
@@ -136,8 +116,7 @@ fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
 fn unpack(root: &Path, outside: &Path, package: &str) -> Result<PathBuf, String> {
     let name = format!("{package}-{}", env!("CARGO_PKG_VERSION"));
     let archive = root.join(format!("target/package/{name}.crate"));
-    // With the times of now: all files in the archive have the same old one, and cargo would take a
-    // package that was built before for this one.
+    // Set fresh timestamps (`m`), or Cargo would reuse the build of an earlier package.
     let status = Command::new("tar")
         .arg("xmzf")
         .arg(&archive)
@@ -161,65 +140,6 @@ fn programs(page: &str) -> Vec<&str> {
         .collect()
 }
 
-/// The examples in the documentation of all files below `directory`, as programs.
-fn examples(directory: &Path) -> Result<Vec<String>, String> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).map_err(|error| failed(directory, &error))? {
-        let path = entry.map_err(|error| failed(directory, &error))?.path();
-        if path.is_dir() {
-            found.append(&mut examples(&path)?);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = fs::read_to_string(&path).map_err(|error| failed(&path, &error))?;
-            let read = |name: &str| {
-                let included = directory.join(name);
-                fs::read_to_string(&included).map_err(|error| failed(&included, &error))
-            };
-            found.append(&mut documented(&text, read)?);
-        }
-    }
-    Ok(found)
-}
-
-/// The examples in a file's documentation, as the programs that rustdoc would make of them. `read`
-/// answers what a file holds that is included there.
-fn documented(
-    source: &str,
-    read: impl Fn(&str) -> Result<String, String>,
-) -> Result<Vec<String>, String> {
-    let mut examples = Vec::new();
-    // The block that a line is in: a program, or something else.
-    let mut block: Option<Option<String>> = None;
-    for line in source.lines().map(str::trim_start) {
-        let comment = line.strip_prefix("//!").or(line.strip_prefix("///"));
-        let fence = comment.and_then(|text| text.trim_start().strip_prefix("```"));
-        if let Some(language) = fence {
-            block = match block.take() {
-                Some(Some(program)) => {
-                    let program = if program.contains("fn main(") {
-                        program
-                    } else {
-                        format!("fn main() {{\n{program}}}\n")
-                    };
-                    examples.push(format!("#![allow(unused)]\n{program}"));
-                    None
-                }
-                Some(None) => None,
-                None => Some(["", "no_run"].contains(&language).then(String::new)),
-            };
-        } else if let Some(Some(program)) = &mut block {
-            if let Some(text) = comment {
-                let text = text.strip_prefix(' ').unwrap_or(text);
-                program.push_str(text.strip_prefix("# ").unwrap_or(text));
-                program.push('\n');
-            } else if let Some(rest) = line.strip_prefix("#![doc = include_str!(\"") {
-                let name = rest.split('"').next().unwrap_or(rest);
-                program.push_str(&read(name)?);
-            }
-        }
-    }
-    Ok(examples)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -229,20 +149,5 @@ mod tests {
         let page =
             "a\n```rust\nfn main() {}\n```\n```rust\nlet x = 1;\n```\n```sh\nfn main(\n```\n";
         assert_eq!(programs(page), ["fn main() {}\n"]);
-    }
-
-    #[test]
-    fn documented_examples_become_programs() {
-        let source = "//! A module.\n//! ```no_run\n//! # fn f() {\n//!     g();\n//! # }\n//! ```\n\
-                      //! ```text\n//! no code\n//! ```\n//! ```\n#![doc = include_str!(\"it.rs\")]\n//! ```\n";
-        let read = |name: &str| Ok(format!("fn main() {{}} // {name}\n"));
-        let examples = documented(source, read).expect("read");
-        let bodies: Vec<_> = examples
-            .iter()
-            .filter_map(|one| one.split_once('\n'))
-            .collect();
-        let bodies: Vec<_> = bodies.iter().map(|(_, body)| *body).collect();
-        let first = "fn main() {\nfn f() {\n    g();\n}\n}\n";
-        assert_eq!(bodies, [first, "fn main() {} // it.rs\n"]);
     }
 }

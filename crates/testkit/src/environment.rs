@@ -20,6 +20,13 @@ pub fn seconds(count: impl Into<f64>) -> Duration {
     Duration::from_secs_f64(count.into() * factor.unwrap_or(1.0).max(0.1))
 }
 
+/// Returns the number of other runnable threads per processor, if the system shows it.
+pub fn load() -> Option<f64> {
+    let text = std::fs::read_to_string("/proc/loadavg").ok()?;
+    let runnable: f64 = text.split([' ', '/']).nth(3)?.parse().ok()?;
+    Some((runnable - 1.0) / thread::available_parallelism().ok()?.get() as f64)
+}
+
 /// Returns the result of a set-up that needs `requirement`, or reports a skip if it failed.
 ///
 /// Panics instead of skipping if `MOSAIK_TEST_NO_SKIP` is set, as it is in CI.

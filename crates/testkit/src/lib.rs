@@ -15,7 +15,7 @@ pub mod vectors;
 pub use {
     child::{ChildGuard, for_each_line, piped, test_command},
     directory::TempDir,
-    environment::{or_skip, seconds},
+    environment::{load, or_skip, seconds},
     namespace::Namespace,
     process::Process,
 };

@@ -1,10 +1,6 @@
-//! Rules about packages: who may depend on whom, and what may be in the tree at all.
+//! Allowed dependencies between packages. Licences and bans are in `deny.toml`.
 
-use {
-    super::{Violation, licence},
-    serde_json::Value,
-    std::collections::BTreeSet,
-};
+use {super::Violation, serde_json::Value, std::collections::BTreeSet};
 
 /// Packages that must stay deterministic: nothing of [`IMPURE`] is reachable from them.
 pub(crate) const PURE: &[&str] = &[
@@ -25,15 +21,15 @@ const IMPURE: &[&str] = &[
     "socket2",
 ];
 
-/// What only the facade and the programs built on it may depend on directly.
+/// Crates that only `mosaik` and programs built on it may depend on directly.
 const RUNTIME: &[&str] = &["tokio", "tokio-util", "iroh", "iroh-gossip", "iroh-relay"];
 
-/// Where the arrows between our packages may point. A package that is not here may depend on the
-/// facade alone, as any user's program does.
+/// Allowed dependencies within the workspace. An unlisted package may depend only on `mosaik`.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("mosaik-primitives", &[]),
     ("mosaik-macros", &[]),
     ("xtask", &[]),
+    ("testkit", &[]),
     ("near-intents-core", &[]),
     ("mosaik-attest", &["mosaik-primitives"]),
     ("mosaik-image", &["mosaik-attest"]),
@@ -56,29 +52,6 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "mosaik-protocol",
             "mosaik-storage",
         ],
-    ),
-];
-
-/// Never in the tree, directly or not, each with its reason.
-const FORBIDDEN: &[(&str, &str)] = &[
-    ("im", "unmaintained; imbl continues it"),
-    ("im-rc", "unmaintained; imbl continues it"),
-    ("backoff", "unmaintained"),
-    ("instant", "unmaintained"),
-    ("jwt", "unmaintained"),
-    ("bincode", "unmaintained"),
-    ("sled", "unmaintained"),
-    ("rocksdb", "takes minutes of C++ to build"),
-    ("librocksdb-sys", "takes minutes of C++ to build"),
-    ("tdx-quote", "AGPL"),
-    ("configfs-tsm", "AGPL"),
-    (
-        "openssl-sys",
-        "needs a system library; rustls with ring does not",
-    ),
-    (
-        "native-tls",
-        "needs a system library; rustls with ring does not",
     ),
 ];
 
@@ -127,13 +100,6 @@ pub(crate) fn check_packages(metadata: &Value, tree: &str) -> Result<Vec<Violati
             found.extend(check_direction(package));
         } else if name == "mosaik" || name.starts_with("mosaik-") {
             found.push(Violation::new(name, "our own name, from a registry"));
-        }
-        if let Some((_, reason)) = FORBIDDEN.iter().find(|(forbidden, _)| *forbidden == name) {
-            found.push(Violation::new(name, format!("forbidden: {reason}")));
-        }
-        let expression = package["license"].as_str();
-        if let Err(why) = licence::check(expression) {
-            found.push(Violation::new(name, why));
         }
     }
     Ok(found)
@@ -197,12 +163,12 @@ mod tests {
 
     fn ours(name: &str, kind: Option<&str>, to: &str) -> Value {
         let dependency = json!({ "name": to, "kind": kind });
-        json!({ "name": name, "version": "1.0.0", "license": "MIT", "source": null,
+        json!({ "name": name, "version": "1.0.0", "source": null,
                 "dependencies": [dependency] })
     }
 
-    fn theirs(name: &str, license: Option<&str>) -> Value {
-        json!({ "name": name, "version": "1.0.0", "license": license, "source": "registry+x",
+    fn theirs(name: &str) -> Value {
+        json!({ "name": name, "version": "1.0.0", "source": "registry+x",
                 "dependencies": [] })
     }
 
@@ -236,36 +202,18 @@ mod tests {
     }
 
     #[test]
-    fn forbidden_packages_are_found_wherever_they_come_from() {
-        let tree = json!([
-            theirs("sled", Some("MIT")),
-            theirs("mosaik-macros", Some("MIT"))
-        ]);
-        let expected = [
-            "sled: forbidden: unmaintained",
-            "mosaik-macros: our own name, from a registry",
-        ];
-        assert_eq!(found(&tree), expected);
-    }
-
-    #[test]
-    fn every_package_needs_a_licence_of_the_list() {
-        let tree = json!([
-            theirs("a", Some("MIT OR Apache-2.0")),
-            theirs("b", Some("AGPL-3.0")),
-            theirs("c", None),
-        ]);
-        let expected = [
-            "b: licence AGPL-3.0 is not on the list",
-            "c: names no licence",
-        ];
-        assert_eq!(found(&tree), expected);
+    fn our_names_must_not_come_from_a_registry() {
+        let tree = json!([theirs("serde"), theirs("mosaik-macros")]);
+        assert_eq!(
+            found(&tree),
+            ["mosaik-macros: our own name, from a registry"]
+        );
     }
 
     #[test]
     fn packages_that_no_feature_builds_are_passed_over() {
-        let metadata = json!({ "packages": [theirs("sled", Some("AGPL-3.0"))] });
-        let found = check_packages(&metadata, "serde v1.0.0\nsled v2.0.0\n");
+        let metadata = json!({ "packages": [theirs("mosaik")] });
+        let found = check_packages(&metadata, "serde v1.0.0\nmosaik v2.0.0\n");
         assert_eq!(found, Ok(vec![]));
     }
 
@@ -276,25 +224,6 @@ mod tests {
         let found = check_purity("mosaik-protocol", tree);
         assert_eq!(found, [Violation::new("mosaik-protocol", "reaches tokio")]);
         assert!(check_purity("mosaik-protocol", "serde v1\ntokio-stream v1\n").is_empty());
-    }
-
-    #[test]
-    fn deny_toml_has_the_same_lists() {
-        let deny = include_str!("../../../deny.toml");
-        let quoted = |line: &'static str| line.split('"').nth(1).unwrap_or_default();
-        let banned = deny.lines().filter(|line| line.contains("crate ="));
-        let ours = FORBIDDEN.iter().map(|(name, _)| *name);
-        assert!(banned.map(quoted).eq(ours));
-        let licences = deny
-            .split("allow = [")
-            .nth(1)
-            .and_then(|rest| rest.split(']').next());
-        let licences = licences.unwrap_or_default().lines().map(quoted);
-        assert!(
-            licences
-                .filter(|name| !name.is_empty())
-                .eq(licence::ALLOWED.iter().copied())
-        );
     }
 
     #[test]

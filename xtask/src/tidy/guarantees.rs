@@ -1,129 +1,64 @@
-//! `docs/guarantees.md`: a promise names the tests that hold it, and those tests exist.
+//! Checks that every promise in `docs/guarantees.md` has a test.
 //!
-//! A promise is a second-level heading. Under it stands either `Not yet built`, or `Held by` with
-//! tests written as `` `path/to/file.rs::test_name` ``.
+//! A promise is a second-level heading that begins with its number. A test names the promises that
+//! it checks in a comment directly above its test attribute, such as `// Guarantees: G1, G6`.
 
-use super::{
-    Violation,
-    lexer::{self, is_word},
-    source::line_of,
-};
+use {super::Violation, std::collections::BTreeSet};
 
-const FILE: &str = "docs/guarantees.md";
+pub(crate) const FILE: &str = "docs/guarantees.md";
 
-/// Checks the document; `read` gives the source of a file, if there is one.
-pub(crate) fn check(document: &str, read: impl Fn(&str) -> Option<String>) -> Vec<Violation> {
+/// `sources` holds the name and the text of every Rust file.
+pub(crate) fn check(document: &str, sources: &[(String, String)]) -> Vec<Violation> {
+    let headings = document.lines().filter_map(|line| line.strip_prefix("## "));
+    let promises: BTreeSet<_> = headings.filter_map(|text| text.split(':').next()).collect();
+    let mut untested = promises.clone();
     let mut found = Vec::new();
-    let mut at = 0;
-    for section in document.split_inclusive("\n## ").skip(1) {
-        at = document[at..]
-            .find(section)
-            .map_or(at, |offset| at + offset);
-        let violation =
-            |what: String| Violation::new(format!("{FILE}:{}", line_of(document, at)), what);
-        let tests: Vec<_> = named_tests(section).collect();
-        if section.contains("Not yet built") != tests.is_empty() {
-            found.push(violation(
-                "a promise is held by tests or not yet built".into(),
-            ));
-        }
-        for (path, name) in tests {
-            match read(path) {
-                None => found.push(violation(format!("{path} does not exist"))),
-                Some(source) if !has_test(&source, name) => {
-                    found.push(violation(format!("{path} has no test {name}")));
+    for (file, text) in sources {
+        for (at, (line, next)) in text.lines().zip(text.lines().skip(1)).enumerate() {
+            let numbers = line.trim().strip_prefix("// Guarantees: ");
+            for number in numbers.into_iter().flat_map(|list| list.split(", ")) {
+                let place = format!("{file}:{}", at + 1);
+                if !promises.contains(number) {
+                    found.push(Violation::new(place, format!("unknown promise {number}")));
+                } else if ["#[test]", "#[tokio::test"]
+                    .iter()
+                    .any(|test| next.trim().starts_with(test))
+                {
+                    untested.remove(number);
+                } else {
+                    found.push(Violation::new(place, "no test attribute follows"));
                 }
-                Some(_) => {}
             }
         }
     }
-    found
-}
-
-/// The `path.rs::name` between backticks.
-fn named_tests(section: &str) -> impl Iterator<Item = (&str, &str)> {
-    section.split('`').skip(1).step_by(2).filter_map(|quoted| {
-        let (path, name) = quoted.split_once(".rs::")?;
-        Some((&quoted[..path.len() + ".rs".len()], name))
-    })
-}
-
-/// Whether the source has a function of this name (the last segment) marked as a test.
-fn has_test(source: &str, name: &str) -> bool {
-    let name = name.rsplit("::").next().unwrap_or(name);
-    let code = lexer::split(source).code;
-    let lines: Vec<_> = code.lines().map(str::trim).collect();
-    lines.iter().enumerate().any(|(at, line)| {
-        let defines = line.split_once("fn ").is_some_and(|(before, rest)| {
-            let ends = rest
-                .strip_prefix(name)
-                .is_some_and(|rest| !rest.starts_with(is_word));
-            ends && !before.ends_with(is_word)
-        });
-        let attributes = lines[..at]
+    found.extend(
+        untested
             .iter()
-            .rev()
-            .take_while(|line| line.is_empty() || line.starts_with('#') || line.ends_with(']'));
-        defines && attributes.into_iter().any(|line| is_test_attribute(line))
-    })
-}
-
-/// `#[test]`, `#[tokio::test]`, with or without arguments.
-fn is_test_attribute(line: &str) -> bool {
-    line.strip_prefix("#[").is_some_and(|inside| {
-        let path = inside.split(['(', ']']).next().unwrap_or_default();
-        path.rsplit("::").next() == Some("test")
-    })
+            .map(|number| Violation::new(FILE, format!("{number} has no test"))),
+    );
+    found
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const SOURCE: &str = "#[test]\nfn holds() {}\n#[tokio::test(flavor = \"x\")]\n/// Why.\n\
-                          async fn also() {}\nfn helper() {}\n";
-
-    fn found(document: &str) -> Vec<String> {
-        let read = |path: &str| (path == "crates/x/tests/a.rs").then(|| SOURCE.to_owned());
-        check(document, read)
-            .iter()
-            .map(ToString::to_string)
-            .collect()
+    fn found(source: &str) -> Vec<String> {
+        let sources = [("a.rs".to_owned(), source.to_owned())];
+        let found = check("# T\n## G1: one\n## G2: two\n", &sources);
+        found.iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn tests_that_exist_are_taken() {
-        let document = "# T\n`code`\n\n## G1\nHeld by `crates/x/tests/a.rs::holds`,\n\
-                        `crates/x/tests/a.rs::tests::also`.\n\n## G2\nNot yet built.\n";
-        assert!(found(document).is_empty());
-    }
-
-    #[test]
-    fn tests_that_do_not_exist_are_found() {
-        for (named, why) in [
-            (
-                "crates/x/tests/b.rs::holds",
-                "crates/x/tests/b.rs does not exist",
-            ),
-            (
-                "crates/x/tests/a.rs::hold",
-                "crates/x/tests/a.rs has no test hold",
-            ),
-            (
-                "crates/x/tests/a.rs::helper",
-                "crates/x/tests/a.rs has no test helper",
-            ),
-        ] {
-            let document = format!("# T\n\n## G1\nHeld by `{named}`.\n");
-            assert_eq!(found(&document), [format!("docs/guarantees.md:3: {why}")]);
-        }
-    }
-
-    #[test]
-    fn a_promise_without_tests_is_found() {
-        let why = "docs/guarantees.md:2: a promise is held by tests or not yet built";
-        assert_eq!(found("# T\n## G1\nWe promise.\n"), [why]);
-        let both = "# T\n## G1\nNot yet built. Held by `crates/x/tests/a.rs::holds`.\n";
-        assert_eq!(found(both), [why]);
+    fn every_promise_needs_a_test_and_every_label_a_promise() {
+        assert!(found("  // Guarantees: G1, G2\n  #[tokio::test]\n").is_empty());
+        assert_eq!(
+            found("// Guarantees: G1, G3\n#[test]\n// Guarantees: G2\nfn helper() {}\n"),
+            [
+                "a.rs:1: unknown promise G3",
+                "a.rs:3: no test attribute follows",
+                "docs/guarantees.md: G2 has no test"
+            ]
+        );
     }
 }

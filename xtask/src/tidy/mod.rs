@@ -5,7 +5,6 @@ mod deps;
 mod guarantees;
 mod layers;
 mod lexer;
-mod licence;
 mod source;
 
 use {
@@ -52,9 +51,8 @@ pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
         sources.push((name, text));
     }
     violations.extend(layers::check(&sources));
-    let promises = root.join("docs/guarantees.md");
-    let test_source = |path: &str| fs::read_to_string(root.join(path)).ok();
-    violations.extend(guarantees::check(&read(&promises)?, test_source));
+    let promises = read(&root.join(guarantees::FILE))?;
+    violations.extend(guarantees::check(&promises, &sources));
     let metadata = cargo::run(
         root,
         &[

@@ -1,0 +1,172 @@
+//! `cargo xtask test`: runs every test in its own process, with a timeout.
+//!
+//! Most tests wait for other nodes, so several run per processor, but a new one starts only while
+//! the processors keep up. Tests whose name begins with `timed_` check a promised time. They run
+//! last, at most one per processor. cargo-nextest could do most of this, but needs to be installed.
+
+mod list;
+
+use {
+    list::Test,
+    std::{
+        fs::{self, File},
+        io::{Error, Result},
+        path::Path,
+        process::{Command, Stdio},
+        thread,
+        time::{Duration, Instant},
+    },
+    testkit::{ChildGuard, TempDir},
+};
+
+/// The timeout of one test, before `TIME_FACTOR` is applied.
+const TIMEOUT_SECONDS: u32 = 600;
+const MAX_TESTS_PER_PROCESSOR: usize = 5;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Samples of the run queue that must show spare capacity before an additional test starts.
+const IDLE_SAMPLES: usize = 8;
+
+struct Outcome {
+    /// `None` if the test passed.
+    failure: Option<String>,
+    output: String,
+}
+
+/// Runs the tests whose binary or name contains one of `filters`, or all tests and the doctests.
+pub(crate) fn run(root: &Path, filters: &[&str]) -> Result<()> {
+    let mut tests = list::build(root)?;
+    if !filters.is_empty() {
+        tests.retain(|test| filters.iter().any(|part| test.to_string().contains(part)));
+    }
+    if tests.is_empty() {
+        return Err(Error::other("no test matches"));
+    }
+    let processors = thread::available_parallelism()?.get();
+    let (timed, others): (Vec<_>, Vec<_>) = tests.iter().partition(|test| test.is_timed());
+    let mut results = run_all(&others, processors, processors * MAX_TESTS_PER_PROCESSOR);
+    results.extend(run_all(&timed, 1, processors));
+    let doctests_pass =
+        !filters.is_empty() || list::cargo_test(root).arg("--doc").status()?.success();
+
+    let mut failed = Vec::new();
+    let mut skipped = 0;
+    for (test, outcome) in &results {
+        if let Some(failure) = &outcome.failure {
+            println!("\n---- {test}: {failure}\n{}", outcome.output);
+            failed.push(test.to_string());
+        } else if let Some(skip) = outcome.skip() {
+            println!("{skip}");
+            skipped += 1;
+        }
+    }
+    let passed = results.len() - failed.len() - skipped;
+    println!(
+        "{passed} passed, {} failed, {skipped} skipped",
+        failed.len()
+    );
+    if !doctests_pass {
+        failed.push("the doctests".to_owned());
+    }
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::other(format!("failed:\n  {}", failed.join("\n  "))))
+    }
+}
+
+/// Keeps `min` tests running, and up to `max` while the processors have spare capacity.
+fn run_all<'t>(tests: &[&'t Test], min: usize, max: usize) -> Vec<(&'t Test, Outcome)> {
+    thread::scope(|scope| {
+        let mut threads: Vec<thread::ScopedJoinHandle<'_, _>> = Vec::new();
+        for &test in tests {
+            let mut idle: usize = 0;
+            loop {
+                let running = threads.iter().filter(|one| !one.is_finished()).count();
+                if running < min || running < max && idle >= IDLE_SAMPLES {
+                    break;
+                }
+                thread::sleep(POLL_INTERVAL);
+                let is_busy = testkit::load().is_some_and(|load| load > 1.0);
+                idle = if is_busy {
+                    idle.saturating_sub(1)
+                } else {
+                    idle + 1
+                };
+            }
+            threads.push(scope.spawn(move || (test, run_one(test))));
+        }
+        let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        joined
+            .map(|result| result.expect("a test can be started"))
+            .collect()
+    })
+}
+
+fn run_one(test: &Test) -> Outcome {
+    let started = Instant::now();
+    let outcome = execute(&mut test.command(), testkit::seconds(TIMEOUT_SECONDS));
+    let outcome = outcome.unwrap_or_else(|error| Outcome {
+        failure: Some(error.to_string()),
+        output: String::new(),
+    });
+    let verdict = match (&outcome.failure, outcome.skip()) {
+        (Some(_), _) => "FAIL",
+        (None, Some(_)) => "skip",
+        (None, None) => "pass",
+    };
+    println!("{verdict} {:6.1}s {test}", started.elapsed().as_secs_f64());
+    outcome
+}
+
+fn execute(command: &mut Command, timeout: Duration) -> Result<Outcome> {
+    // A pipe would stay open for as long as any process that the test has left behind.
+    let directory = TempDir::new("test");
+    let path = directory.file("output");
+    let file = File::create(&path)?;
+    command
+        .stdin(Stdio::null())
+        .stdout(file.try_clone()?)
+        .stderr(file);
+    let failure = match ChildGuard::spawn(command).wait_timeout(timeout) {
+        Some(status) => (!status.success()).then(|| status.to_string()),
+        None => Some(format!("timed out after {timeout:?}")),
+    };
+    let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
+    Ok(Outcome { failure, output })
+}
+
+impl Outcome {
+    /// The line in which `testkit::or_skip` or the test harness reported a skip.
+    fn skip(&self) -> Option<&str> {
+        let mut lines = self.output.lines();
+        lines.find(|line| line.contains("SKIPPED: ") || line.contains(" ... ignored"))
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_timeouts_and_skips_are_told_apart() {
+        let run = |script, seconds: f64| {
+            execute(
+                Command::new("sh").args(["-c", script]),
+                testkit::seconds(seconds),
+            )
+            .unwrap()
+        };
+        let passed = run("true", 60.0);
+        assert!(passed.failure.is_none() && passed.skip().is_none());
+        let failed = run("echo out; echo err >&2; exit 3", 60.0);
+        assert!(failed.failure.is_some());
+        assert_eq!(failed.output, "out\nerr\n");
+        assert_eq!(run("echo SKIPPED: why", 60.0).skip(), Some("SKIPPED: why"));
+        assert!(
+            run("exec sleep 900", 0.1)
+                .failure
+                .unwrap()
+                .starts_with("timed out")
+        );
+    }
+}
