@@ -17,7 +17,7 @@ use {
     std::sync::Arc,
 };
 
-/// What a collection shows outside of its task: to its handles, and to the driver in a merge.
+/// State that a collection shares with its handles, and with the driver during a merge.
 pub(crate) type View = Arc<dyn Carrier>;
 
 /// Configures a group. Settings that members must agree on are part of the group's id, see
@@ -77,8 +77,7 @@ impl<'g> GroupBuilder<'g> {
         }
     }
 
-    /// Sets the state machine that the group replicates, as a function that makes it. With this, the
-    /// machine can start over without code of its own:
+    /// Sets a factory for the state machine, so that the group can reset the machine by itself:
     ///
     /// ```
     /// # use mosaik::{Group, Network, groups::NoOp as Counter};
@@ -145,19 +144,20 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
-    /// Lets only members execute commands, vote and lead that have a ticket which `writers` accepts. If
-    /// there are several validators, each of them must accept a ticket of the member. All others are
+    /// Requires a ticket that `writers` accepts to execute commands, vote or lead.
+    ///
+    /// With several validators, each must accept one of the member's tickets. All other members are
     /// [observers](super::LeadershipPreference::Observer).
     ///
-    /// Every member checks this, on the node that its connection authenticates. What a member sends
-    /// without the right to is not heeded, counted, and told as
+    /// Every member enforces this against the authenticated identity of the connection.
+    /// Unauthorized messages are ignored, counted, and reported as
     /// [`Event::NotAllowed`](super::Event::NotAllowed).
     pub fn require_writer_ticket(mut self, writers: impl TicketValidator) -> Self {
         self.writers.push(Arc::new(writers));
         self
     }
 
-    /// Sets what the machine shows outside of its task, for [`Group::view`].
+    /// Sets the value that [`Group::view`] returns.
     pub(crate) fn with_view(mut self, view: View) -> Self {
         self.view = Some(view);
         self

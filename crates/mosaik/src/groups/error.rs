@@ -72,9 +72,8 @@ pub enum Halted {
          or implement `StateMachine::start_over`"
     )]
     CannotStartOver,
-    /// Another process with this node's key was started before it and is still running, because the
-    /// data directory was copied for example. This node stays out of its way. Stop one of the two;
-    /// if it is the other one, join the group again.
+    /// An older process is running with this node's key, for example because the data directory was
+    /// copied. Stop one of the two. If you stop the older one, join the group again.
     #[error("{0}")]
     SharedKey(discovery::SharedKey),
     /// Any other reason.

@@ -31,10 +31,10 @@ use {
     tokio::sync::{broadcast, oneshot},
 };
 
-/// Bytes of commands that are taken at once.
+/// Maximum total size of the commands in one proposal.
 const COMMAND_BYTES: usize = 16 << 20;
 
-/// What the handles of a group share; the last one leaves the group.
+/// State shared by a group's handles. Dropping it leaves the group.
 pub(super) struct Inner<M: StateMachine> {
     pub(super) slot: Slot,
     pub(super) local: PeerId,
@@ -43,7 +43,7 @@ pub(super) struct Inner<M: StateMachine> {
     pub(super) applier: Arc<Applier<M>>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) when: When,
-    /// What the running machine shows outside of its task.
+    /// The machine's state that is accessible outside its task.
     pub(super) view: Option<View>,
 }
 
@@ -109,8 +109,7 @@ impl<M: StateMachine> Group<M> {
         &self.0.config
     }
 
-    /// What the running machine shows outside of its task: the view that this node has first joined
-    /// the group with.
+    /// Returns the view that this node first joined the group with.
     pub(crate) fn view<V: Send + Sync + 'static>(&self) -> Option<Arc<V>> {
         let view: Arc<dyn core::any::Any + Send + Sync> = self.0.view.clone()?;
         view.downcast().ok()
@@ -122,7 +121,7 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.is_spent.get_or_init(|| Box::new(is_spent));
     }
 
-    /// What the machine is called that a peer runs with the same key, if it is another one.
+    /// Returns the name of a different state machine that a peer runs with the same key.
     pub(crate) fn other_machine(&self) -> Option<String> {
         self.0.shared.other_machine.lock().clone()
     }
@@ -142,13 +141,13 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.progress.borrow().log
     }
 
-    /// How this member sees itself and the group.
+    /// Returns this member's current view of the group.
     pub fn status(&self) -> GroupStatus {
         self.0.shared.status.lock().clone()
     }
 
-    /// Receives what happens to the group on this node from now on. A receiver that falls behind is
-    /// told how many events it missed.
+    /// Subscribes to the group's future events on this node. A receiver that lags is told how many
+    /// events it missed.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.0.shared.events()
     }
@@ -252,7 +251,7 @@ impl<M: StateMachine> Group<M> {
     pub fn ended(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<M> {
         let mut ended = self.0.shared.ended.subscribe();
         async move {
-            // A driver that is gone has ended its groups.
+            // An error means that the driver has stopped, which also ends the group.
             let _ = ended.wait_for(|ended| *ended).await;
         }
     }
@@ -297,7 +296,7 @@ impl<M: StateMachine> Group<M> {
         });
     }
 
-    /// Sends commands on their way.
+    /// Encodes the commands and submits them to the driver.
     fn propose(
         &self,
         commands: Vec<M::Command>,
@@ -355,7 +354,7 @@ enum Wanted {
     Accepted,
 }
 
-/// Why commands were not sent on their way.
+/// Why commands were not submitted.
 enum NotSent {
     Nothing,
     TooMany,
@@ -389,12 +388,12 @@ impl NotSent {
     }
 }
 
-/// The commands' bytes, all in one piece of memory, and how many they count for.
+/// Encodes the commands into one allocation, and returns them with their accounted size.
 ///
-/// Each is read back first: one that the members cannot read would end the group on all of them,
-/// for as long as it is in their logs.
+/// Checks that each command decodes. An undecodable command would halt every member for as long as
+/// it stays in the log.
 fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize), NotSent> {
-    /// What the core counts for each command besides its bytes.
+    /// Bytes that the core adds to the size of each command.
     const OVERHEAD: usize = 8;
     if commands.is_empty() {
         return Err(NotSent::Nothing);
@@ -410,7 +409,7 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
             tracing::warn!(why = %command.why_refused(), "a command cannot be encoded");
             NotSent::Encoding(error)
         })?;
-        // The program's code; nothing that it leaves half done is used.
+        // User code may panic here. No partial result is used afterwards.
         let read = || M::Command::reads_back(&buffer[start..]);
         match catch_unwind(AssertUnwindSafe(read)) {
             Ok(read) => read.map_err(|error| NotSent::Unreadable(error.to_string()))?,
@@ -435,7 +434,7 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
     Ok((encoded, bytes))
 }
 
-/// The error of commands that were not committed, as far as is known.
+/// Builds the error for commands that are not known to be committed.
 fn not_done<M: StateMachine>(
     settled: Settled,
     commands: Vec<M::Command>,

@@ -167,11 +167,11 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         Ok(false)
     }
 
-    /// A copy of the machine as it is now, of which nothing but [`StateMachine::save`] is called.
+    /// Returns a copy of the machine, on which only [`StateMachine::save`] is called.
     ///
-    /// Implement this if copying the state takes no time, for example because it is kept in persistent
-    /// data structures. The group then goes on while the copy is saved, in another thread; a panic in
-    /// that counts as an error. With `None` (the default) it saves the machine itself, and waits.
+    /// Implement this if copying is cheap, as with persistent data structures. The group then keeps
+    /// running while another thread saves the copy, and a panic there is treated as an error. With
+    /// `None` (the default), the group waits while the machine itself is saved.
     fn freeze(&self) -> Option<Self> {
         None
     }

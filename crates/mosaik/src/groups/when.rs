@@ -16,19 +16,19 @@ use {
     tokio::sync::watch,
 };
 
-/// Who leads, as this member knows.
+/// This member's view of the leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Leadership {
     pub(crate) leader: Option<PeerId>,
     pub(crate) term: Term,
-    /// Whether commands can be expected to be taken: there is a leader, and this member has
-    /// caught up with what it had committed when it was met, and has its place.
+    /// There is a leader, this member has caught up with the commit index at first contact, and its
+    /// role is settled.
     pub(crate) online: bool,
-    /// Voters that may fail yet, as the leader has said.
+    /// How many more voters may fail, according to the leader.
     pub(crate) can_lose: Option<u32>,
 }
 
-/// How far the log is, as this member knows.
+/// This member's progress through the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The end of the log, whether committed or not.

@@ -1,4 +1,4 @@
-//! [`Member`]: one group's core and what the driver keeps for it.
+//! [`Member`]: the consensus core and driver state of one group.
 
 use {
     super::{
@@ -43,10 +43,10 @@ use {
     },
 };
 
-/// How often a core that works is told the wall clock.
-const CLOCK_EVERY: Duration = Duration::from_secs(1);
+/// How often an active core is given the wall-clock time.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Departure windows that one of the last two voters may take, because the others depend on it.
+/// Multiplies the departure timeout of the last two voters, because the others depend on them.
 pub(crate) const HAND_OVER_WINDOWS: u32 = 4;
 
 /// A proposal whose caller waits.
@@ -56,7 +56,6 @@ pub(super) struct Waiting {
     pub(super) since: Instant,
 }
 
-/// A departure under way.
 #[derive(Debug)]
 pub(super) struct Leaving {
     /// The member keeps its data, and may be back.
@@ -69,7 +68,6 @@ pub(super) struct NotStarted {
     pub(super) error: StartError,
 }
 
-/// One group of the driver's.
 pub(super) struct Member {
     pub(super) slot: Slot,
     pub(super) config: Arc<GroupConfig>,
@@ -81,33 +79,33 @@ pub(super) struct Member {
     pub(super) admission: Admission,
     /// Whether the core was told that a member refuses this node.
     pub(super) is_refused: bool,
-    /// Peers about which the program's code is being asked, and what they have said meanwhile.
+    /// Peers that user code is validating, each with any `Hello` received meanwhile.
     pub(super) asked: BTreeMap<PeerKey, Option<Hello>>,
     /// Peers that discovery shows in the group.
     pub(super) listed: Listed,
-    /// Those of them that this member has bonds with, or tries to.
+    /// The listed peers that this member maintains bonds with.
     pub(super) wanted: BTreeSet<PeerKey>,
-    /// It has no part in elections and commits, and never asked for one.
+    /// Whether this member has only ever been an observer.
     pub(super) observes: bool,
     pub(super) proposals: Slab<Waiting>,
     pub(super) reads: Slab<Question>,
     /// To be proposed at the end of the round.
     batch: Vec<Proposal>,
     pub(super) holding: Holding,
-    /// Stored, and to be said to the core at the end of the round.
+    /// A completed write to confirm to the core at the end of the round.
     pub(super) confirm: Option<Token>,
-    /// Answers of the store and others, to be handed over at the end of the round.
+    /// Inputs, such as store results, to feed to the core at the end of the round.
     pub(super) inputs: VecDeque<Input>,
-    /// The last entry handed out to be applied.
+    /// The last entry sent to the applier.
     pub(super) handed_out: LogIndex,
     pub(super) applied: LogIndex,
     /// How often the machine was told to start over.
     pub(super) epoch: u64,
     pub(super) cutting: Cutting,
     pub(super) carrying: Carrying,
-    /// Whether the core was told something in this round.
+    /// Whether the core received input in this round.
     touched: bool,
-    /// What has happened in it, told once what is shown shows it.
+    /// This round's events, emitted after the published status reflects them.
     pub(super) news: Vec<Event>,
     timer: Option<Instant>,
     clock_at: Option<Instant>,
@@ -117,13 +115,13 @@ pub(super) struct Member {
     leader: Option<(consensus::Member, PeerId)>,
     pub(super) probing: Probing,
     pub(super) pacing: Pacing,
-    /// The machine has no part in the group any more; the member has.
+    /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
-    /// The life in which this member has its place: it had it when it started, or was given it since.
+    /// The incarnation in which this member's role was settled.
     placed: Option<u64>,
-    /// The membership that pacing goes by.
+    /// The membership that pacing was last computed for.
     paced_as: Option<(Lineage, LogIndex)>,
-    /// To be dropped at the end of the round.
+    /// If set, the member is dropped at the end of the round.
     pub(super) over: Option<Over>,
 }
 
@@ -135,7 +133,6 @@ pub(super) enum Over {
 }
 
 impl Member {
-    /// Starts the core.
     pub(super) fn start(
         mut join: Box<Join>,
         (store, restored, chunks): (Store, Restored, u32),
@@ -143,7 +140,8 @@ impl Member {
     ) -> Result<Self, NotStarted> {
         let commands = restored.snapshot.as_ref().map(|meta| meta.commands);
         if let Store::Disk(log) = &store {
-            // The time, unless a clock that was ahead when the group was made says otherwise.
+            // Incarnations are timestamps. Never go below the stored one, in case the clock was
+            // ahead.
             join.core.incarnation = join.core.incarnation.max(log.incarnation());
         } else {
             join.core.process = Some(io.process());
@@ -203,7 +201,7 @@ impl Member {
         if let (Store::Disk(log), Some(disk)) = (&member.store, &io.disk)
             && !applied.is_zero()
         {
-            // Before anything is applied to it.
+            // Restore the state before any command is applied.
             let state = StoredState {
                 store: disk.reader(),
                 group: log.group(),
@@ -216,7 +214,7 @@ impl Member {
         Ok(member)
     }
 
-    /// Tells the core something and carries out what it asks for.
+    /// Feeds an input to the core and executes its outputs.
     pub(super) fn handle(&mut self, input: Input, io: &mut Io) {
         self.touched = true;
         let Some(input) = self.cutting.defer(input) else {
@@ -228,10 +226,10 @@ impl Member {
         io.outputs = outputs;
     }
 
-    /// Takes a proposal, to be proposed with all others of the round.
+    /// Adds a proposal to this round's batch.
     pub(super) fn propose(&mut self, propose: Propose, now: Instant) {
         if self.stateless {
-            // Nobody here could say what came of it.
+            // This member could not report the outcome.
             propose.reply.send(Outcome::NotDone(NotDone::Stopped));
             return;
         }
@@ -245,18 +243,18 @@ impl Member {
         });
     }
 
-    /// Takes a strong read.
+    /// Starts a strong read.
     pub(super) fn read(&mut self, question: Question, io: &mut Io) {
         let id = self.reads.insert(question);
         self.handle(Input::Read(id as u64), io);
     }
 
-    /// Does what the program wants.
+    /// Handles a control request from the application.
     pub(super) fn on_wish(&mut self, wish: Wish, io: &mut Io) {
         match wish {
             Wish::Transfer(to) => {
                 let member = to.map(|peer| self.member_of(&peer));
-                // To one that is no member, nothing is handed over.
+                // Never transfer leadership to a non-member.
                 if member != Some(None) {
                     self.handle(Input::Transfer(member.flatten()), io);
                 }
@@ -291,7 +289,7 @@ impl Member {
             return;
         }
         if !self.batch.is_empty() {
-            // It was asked for before, and may be waiting for more to come.
+            // Flush earlier proposals, which may still be lingering.
             self.propose_batch(io);
         }
         let keeps_place = !for_good && self.config.durability() == Durability::Disk;
@@ -313,20 +311,20 @@ impl Member {
         self.check_left();
     }
 
-    /// A member without bonds has nobody to hand anything over to.
+    /// Completes a departure early if there is no bonded peer to hand over to.
     fn check_left(&mut self) {
         if self.leaving.is_some() && self.bonds.values().all(|bond| bond.up.is_none()) {
             self.over.get_or_insert(Over::Left);
         }
     }
 
-    /// The departure has taken long enough.
+    /// Handles the departure timeout.
     pub(super) fn on_leave_timer(&mut self) {
         self.leave_timer = None;
         self.over.get_or_insert(Over::Left);
     }
 
-    /// The end of what was to be stored.
+    /// Handles the result of a write to the store.
     pub(super) fn on_stored(&mut self, done: Done, io: &mut Io) {
         if done.result.is_ok() {
             self.shared.metrics.store_time.record(done.took);
@@ -341,7 +339,7 @@ impl Member {
         }
     }
 
-    /// What was to be read back.
+    /// Handles the result of a read from the store.
     pub(super) fn on_fetched(&mut self, from: LogIndex, entries: Result<Vec<Entry>, StoreError>) {
         match entries {
             Ok(entries) => self.inputs.push_back(Input::Fetched { from, entries }),
@@ -349,7 +347,6 @@ impl Member {
         }
     }
 
-    /// The core's deadline has come.
     pub(super) fn on_core_timer(&mut self, io: &mut Io) {
         self.timer = None;
         if self.core.is_leader() {
@@ -365,13 +362,13 @@ impl Member {
         self.handle(Input::Connecting(connecting), io);
     }
 
-    /// The end of a round: proposes what has come together, confirms what is stored, and shows
-    /// what has changed. Says whether the group goes on.
+    /// Proposes the batch, confirms writes and publishes status changes. Returns `false` if the
+    /// group has ended.
     pub(super) fn finish_round(&mut self, io: &mut Io) -> bool {
         if self.cutting.is_frozen() {
             return self.over.is_none();
         }
-        self.tell_time(io);
+        self.update_clock(io);
         let applied = if self.stateless {
             self.handed_out
         } else {
@@ -404,7 +401,7 @@ impl Member {
         self.over.is_none()
     }
 
-    /// Whether the batch waits a moment for more to come.
+    /// Returns whether the batch should linger for more proposals.
     fn holds_back(&mut self, now: Instant) -> bool {
         let commands = self.batch.iter().map(|one| one.commands.len());
         let batch = Batch {
@@ -422,21 +419,21 @@ impl Member {
         self.handle(Input::Propose(batch), io);
     }
 
-    /// Stamps are the leader's wall clock.
-    fn tell_time(&mut self, io: &mut Io) {
+    /// Gives the core the wall-clock time, which a leader uses to timestamp entries.
+    fn update_clock(&mut self, io: &mut Io) {
         if !self.touched && self.batch.is_empty() {
             return;
         }
         let due = self
             .clock_at
-            .is_none_or(|at| io.now.since(at) >= CLOCK_EVERY);
+            .is_none_or(|at| io.now.since(at) >= CLOCK_INTERVAL);
         if due {
             self.clock_at = Some(io.now);
             self.handle(Input::Clock(wall_clock()), io);
         }
     }
 
-    /// Nothing of what was applied counts any more.
+    /// Discards everything that has been applied.
     pub(super) fn start_over(&mut self) {
         self.handed_out = LogIndex::ZERO;
         self.applied = LogIndex::ZERO;
@@ -445,13 +442,13 @@ impl Member {
         self.machine.start_over();
     }
 
-    /// Everything up to here counts as handed out and applied.
+    /// Marks the entries up to `upto` as sent to the applier and applied.
     pub(super) fn note_applied(&mut self, upto: LogIndex) {
         self.handed_out = self.handed_out.max(upto);
         self.applied = self.applied.max(upto);
     }
 
-    /// The leader as programs see it. Making an id of a key costs much more than comparing one.
+    /// Returns the leader's id, which is cached because deriving it from a key is expensive.
     fn leader_of(&mut self, status: &Status) -> Option<PeerId> {
         let leader = status.leader?;
         match self.leader {
@@ -464,7 +461,7 @@ impl Member {
         }
     }
 
-    /// Shows programs where the member stands.
+    /// Publishes the member's state to the handles.
     fn show(&mut self) {
         let status = self.core.status();
         let leader = self.leader_of(&status);
@@ -473,7 +470,7 @@ impl Member {
         }
         let placed = self.placed == Some(status.me.incarnation);
         let can_lose = status.strength.map(|strength| strength.spare);
-        self.tell_losses(can_lose, &status);
+        self.log_fault_tolerance(can_lose, &status);
         let leadership = Leadership {
             leader,
             term: status.term.into(),
@@ -487,10 +484,10 @@ impl Member {
             let others = others.filter(|(_, standing)| *standing != Standing::Voter);
             self.pacing.pace(others.map(|(member, _)| member.peer));
         }
-        // Whoever is woken finds all of it.
+        // Update the status first, so that woken tasks see it.
         self.show_status(&status, leader);
         self.shared.leadership.send_if_modified(|shown| {
-            // A member that falls behind for a moment is not offline for that.
+            // A brief lag does not take the member offline.
             let stays = !self.stateless
                 && shown.online
                 && leadership.leader == shown.leader
@@ -507,11 +504,11 @@ impl Member {
             shown.log = log;
             changed
         });
-        self.tell_news();
+        self.emit_events();
     }
 
-    /// As leader: says in the log how much the group can lose, when that changes.
-    fn tell_losses(&self, can_lose: Option<u32>, status: &Status) {
+    /// On the leader, logs changes in how many voter failures the group tolerates.
+    fn log_fault_tolerance(&self, can_lose: Option<u32>, status: &Status) {
         let before = self.shared.leadership.borrow().can_lose;
         let Some(losses) = can_lose.filter(|_| status.role == RoleName::Leader) else {
             return;
@@ -534,8 +531,8 @@ impl Member {
         }
     }
 
-    /// Tells what is shown by now.
-    fn tell_news(&mut self) {
+    /// Emits the queued events.
+    fn emit_events(&mut self) {
         for event in self.news.drain(..) {
             self.shared.tell(event);
         }
@@ -585,7 +582,7 @@ impl Member {
         };
     }
 
-    /// The end of the group on this node: nobody who waits is left waiting.
+    /// Ends the group on this node and resolves all pending requests.
     pub(super) fn end(mut self, over: &Over, io: &mut Io) {
         let keeps_place = self
             .leaving
@@ -593,11 +590,11 @@ impl Member {
             .is_none_or(|leaving| leaving.keeps_place)
             && !self.is_disposable();
         if let Over::Halted(why) = over {
-            // Before those who wait are told: they say why.
+            // Set the reason before waking callers, whose errors include it.
             self.shared.status.lock().halted = Some(why.clone());
         }
-        // Ends what waits, telling what surely is not done from what cannot be known. The core never
-        // heard of what was held back.
+        // Fail pending requests. Lingering proposals never reached the core, so they were certainly
+        // not executed. The outcome of others may be unknown.
         for held in std::mem::take(&mut self.batch) {
             if let Some(waiting) = self.proposals.try_remove(held.id as usize) {
                 let outcome = Outcome::NotDone(NotDone::Stopped);
@@ -630,7 +627,7 @@ impl Member {
             Over::Left => None,
             Over::Halted(why) => Some(why.clone()),
         };
-        self.tell_news();
+        self.emit_events();
         self.shared.end(why);
         if let (Over::Left, false, Store::Disk(log), Some(disk)) =
             (over, keeps_place, &self.store, &mut io.disk)
@@ -640,8 +637,8 @@ impl Member {
         self.machine.close();
     }
 
-    /// The machine has stopped. Where it only cannot forget a side of the group that gave way, the
-    /// others need not do without this member's vote and log.
+    /// Handles a halted state machine. If it only failed to reset after a merge, the member keeps
+    /// voting and storing the log.
     pub(super) fn on_halted(&mut self, why: Halted) {
         if why != Halted::CannotStartOver {
             self.halt(why);
@@ -657,15 +654,15 @@ impl Member {
         self.shared.status.lock().halted = Some(why);
     }
 
-    /// The group cannot go on here.
+    /// Stops the group on this node.
     pub(super) fn halt(&mut self, why: Halted) {
         tracing::error!(group = ?self.config.group_id(), %why, "group has stopped on this node");
         self.over = Some(Over::Halted(why));
     }
 }
 
-/// Whether a new member has what it came for: a voter, once no other voter is missing; anybody else,
-/// once it is not about to become one.
+/// Returns whether a new member's role is settled: it is a voter and no other voter is missing, or
+/// it is a non-voter that is not about to be promoted.
 fn has_place(status: &Status) -> bool {
     let standing = status.membership.standing(&status.me);
     status.strength.is_some_and(|strength| match standing {
@@ -675,8 +672,8 @@ fn has_place(status: &Status) -> bool {
     })
 }
 
-/// Whether commands can be expected to be taken: there is a leader that counts this member, and
-/// what it knows to be committed has been handed out.
+/// Returns whether a leader recognizes this member and all entries known to be committed have been
+/// sent to the applier.
 fn is_online(status: &Status) -> bool {
     let works = matches!(status.role, RoleName::Leader | RoleName::Follower);
     works

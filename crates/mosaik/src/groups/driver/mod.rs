@@ -1,11 +1,10 @@
 //! The driver: one task that owns the consensus core of every group of its node.
 //!
-//! It takes everything that has happened since it last looked (requests, frames, timers), hands
-//! it to the cores, and carries out what they ask for. Proposals that came together are proposed
-//! together. It never waits for a peer, a disk or the program's code: lanes queue or drop, the
-//! store works by itself, and state machines run in tasks of their own.
+//! Each round feeds all pending requests, frames and timers to the cores and executes their
+//! outputs. Proposals from one round form a batch. The driver never waits for a peer, a disk or
+//! user code: lanes queue or drop frames, and the store and state machines run separately.
 //!
-//! Not here: typed commands and queries (the applier's), and what consensus is (the core's).
+//! Typed commands and queries are handled by the applier.
 
 mod bond;
 mod carrying;

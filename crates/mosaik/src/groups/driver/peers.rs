@@ -30,13 +30,13 @@ use {
     tokio::sync::oneshot,
 };
 
-/// A lane that lasted this long was a success: losing it is the first failure.
-const LASTED: Duration = Duration::from_secs(2);
-/// Probes of one peer that are looked at in [`PROBES_IN`].
-const PROBES: u32 = 64;
-const PROBES_IN: Duration = Duration::from_secs(1);
+/// A lane that stays open this long resets the reconnect backoff.
+const STABLE_LANE_AGE: Duration = Duration::from_secs(2);
+/// Maximum probes handled per peer within [`PROBE_WINDOW`].
+const MAX_PROBES: u32 = 64;
+const PROBE_WINDOW: Duration = Duration::from_secs(1);
 /// Refusals kept for a peer while the lane to it is being opened.
-const STASHED: usize = 16;
+const MAX_STASHED: usize = 16;
 
 /// A lane that this node writes.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ pub(super) enum Out {
     #[default]
     None,
     Opening(LaneId),
-    /// Not to be had; the next attempt is timed.
+    /// Waiting to retry after a failure.
     Waiting,
     Open {
         lane: LaneId,
@@ -67,7 +67,7 @@ pub(super) struct In {
 /// The lanes to and from one peer.
 #[derive(Debug)]
 pub(super) struct Peer {
-    /// Groups that have, or want, a bond with it.
+    /// Groups that have or want a bond with the peer.
     slots: BTreeSet<Slot>,
     out: Out,
     bulk: Out,
@@ -79,9 +79,9 @@ pub(super) struct Peer {
     opened_at: Option<Instant>,
     retry: Option<Instant>,
     stash: Vec<Frame>,
-    /// Probes to be said, and whether they are answers.
+    /// Probes to send, each with a flag that marks replies.
     probes: BTreeSet<(Slot, bool)>,
-    /// Since when probes of the peer are counted, and how many came.
+    /// The start of the rate-limit window, and the number of probes received in it.
     probed: (Instant, u32),
 }
 
@@ -126,14 +126,13 @@ impl Peer {
     }
 }
 
-/// What the end or the start of a lane means to the groups on it.
+/// How the opening or closing of a lane affects the groups that use it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Nothing.
     None,
     /// The main lane to the peer can be written.
     Opened,
-    /// What was said on the main lanes is void.
+    /// A main lane was lost, which invalidates the handshakes made on it.
     Lost,
 }
 
@@ -166,7 +165,7 @@ impl Peers {
         self.flushes.flush();
     }
 
-    /// Names for the lanes that peers open.
+    /// Returns the counter that assigns ids to incoming lanes.
     pub(super) fn names(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.lanes)
     }
@@ -184,7 +183,7 @@ impl Peers {
         Some(&self.table.get(peer)?.incoming.as_ref()?.link)
     }
 
-    /// Whether this is a lane that the peer writes, and not one that was replaced or cut.
+    /// Returns whether `lane` is an incoming lane that has not been replaced or closed.
     pub(super) fn is_current(&self, peer: &PeerId, lane: LaneId) -> bool {
         self.table.get(peer).is_some_and(|peer| {
             let mut incoming = peer.incoming.iter().chain(&peer.bulk_incoming);
@@ -200,7 +199,7 @@ impl Peers {
             .unwrap_or_default()
     }
 
-    /// A group wants a bond: sees to it that there is a lane.
+    /// Registers a group with the peer, opening the lane if needed.
     pub(super) fn join(&mut self, peer: PeerId, slot: Slot) {
         let entry = self.table.entry(peer).or_insert_with(Peer::new);
         entry.slots.insert(slot);
@@ -209,7 +208,7 @@ impl Peers {
         }
     }
 
-    /// A group wants no bond any more. The lane ends with the last one.
+    /// Unregisters a group from the peer. The lane closes with the last group.
     pub(super) fn part(&mut self, peer: &PeerId, slot: Slot, timers: &mut Timers) {
         let Some(entry) = self.table.get_mut(peer) else {
             return;
@@ -230,7 +229,7 @@ impl Peers {
         }
     }
 
-    /// The peer has proven a key: it may send large frames.
+    /// Allows large frames from a peer that has proven it holds a group key.
     pub(super) fn set_proven(&self, peer: &PeerId) {
         let Some(peer) = self.table.get(peer) else {
             return;
@@ -248,7 +247,7 @@ impl Peers {
         if let Out::Open { sender, .. } = &entry.out {
             // A peer that asks faster than it reads is not answered.
             let _ = sender.send(frame);
-        } else if entry.stash.len() < STASHED {
+        } else if entry.stash.len() < MAX_STASHED {
             entry.stash.push(frame);
             if matches!(entry.out, Out::None) {
                 self.open(peer, LaneKind::Main);
@@ -269,19 +268,18 @@ impl Peers {
         Some(Arc::clone(cell))
     }
 
-    /// The peer has a newer entry.
     pub(super) fn set_entry(&self, peer: &PeerId, entry: &Arc<SignedPeerEntry>) {
         if let Some(cell) = self.table.get(peer).and_then(|peer| peer.cell.as_ref()) {
             cell.set(Arc::clone(entry));
         }
     }
 
-    /// A group asks whether the peer holds its key.
+    /// Queues a probe that asks whether the peer holds the group's key.
     pub(super) fn probe(&mut self, peer: PeerId, slot: Slot) {
         self.add_probe(peer, slot, false);
     }
 
-    /// A group holds the key that the peer has asked for.
+    /// Queues a reply to the peer's probe.
     pub(super) fn answer_probe(&mut self, peer: PeerId, slot: Slot) {
         self.add_probe(peer, slot, true);
     }
@@ -294,7 +292,7 @@ impl Peers {
         }
     }
 
-    /// The probes to be said to a peer, once the lane to it can be written.
+    /// Takes the queued probes if the lane to the peer is open.
     pub(super) fn take_probes(&mut self, peer: &PeerId) -> BTreeSet<(Slot, bool)> {
         match self.table.get_mut(peer) {
             Some(entry) if matches!(entry.out, Out::Open { .. }) => {
@@ -304,20 +302,20 @@ impl Peers {
         }
     }
 
-    /// Whether a peer has not asked too often.
+    /// Returns whether the peer is within its probe rate limit.
     pub(super) fn may_probe(&mut self, peer: &PeerId, now: Instant) -> bool {
         let Some(entry) = self.table.get_mut(peer) else {
             return false;
         };
         let (since, count) = &mut entry.probed;
-        if now.since(*since) >= PROBES_IN {
+        if now.since(*since) >= PROBE_WINDOW {
             (*since, *count) = (now, 0);
         }
         *count += 1;
-        *count <= PROBES
+        *count <= MAX_PROBES
     }
 
-    /// Finishes a lane that no group has a use for, once what was said is written.
+    /// Closes a lane that no group uses, after its queued frames are written.
     pub(super) fn close_unused(&mut self, peer: &PeerId) {
         if let Some(entry) = self.table.get_mut(peer)
             && entry.slots.is_empty()
@@ -328,8 +326,7 @@ impl Peers {
         }
     }
 
-    /// Sends on the lane for large things, opening it if need be; `false` when the frame was
-    /// not taken.
+    /// Sends on the bulk lane, opening it if needed. Returns `false` if the frame was dropped.
     pub(super) fn send_bulk(&mut self, peer: PeerId, frame: Frame) -> bool {
         let Some(entry) = self.table.get_mut(&peer) else {
             return false;
@@ -338,8 +335,8 @@ impl Peers {
             Out::Open { sender, .. } => sender.send(frame).is_ok(),
             Out::None => {
                 self.open(peer, LaneKind::Bulk);
-                // Asked for again when nothing comes; until the lane is there the main one
-                // serves, which has room for a question.
+                // Use the main lane until the bulk lane is open. Requests are small enough for it,
+                // and are repeated if no reply arrives.
                 self.main(&peer)
                     .is_some_and(|(sender, _)| sender.send(frame).is_ok())
             }
@@ -384,7 +381,7 @@ impl Peers {
         });
     }
 
-    /// Peers that could not be reached may be again: makes all attempts now.
+    /// Retries all unreachable peers immediately.
     pub(super) fn try_again(&mut self, timers: &mut Timers) {
         let mut waiting = Vec::new();
         for (peer, entry) in &mut self.table {
@@ -399,7 +396,7 @@ impl Peers {
         }
     }
 
-    /// The time for another attempt has come.
+    /// Handles the reconnect timer.
     pub(super) fn on_timer(&mut self, peer: PeerId) {
         let Some(entry) = self.table.get_mut(&peer) else {
             return;
@@ -412,7 +409,7 @@ impl Peers {
         }
     }
 
-    /// A peer opened a lane, in place of the one before.
+    /// Registers an incoming lane, replacing the previous one.
     pub(super) fn accepted(
         &mut self,
         kind: LaneKind,
@@ -439,7 +436,7 @@ impl Peers {
         }
     }
 
-    /// A lane that a peer writes has ended, or is to be cut.
+    /// Removes an incoming lane that has ended or must be closed.
     pub(super) fn in_ended(&mut self, peer: &PeerId, lane: LaneId) -> Change {
         let Some(entry) = self.table.get_mut(peer) else {
             return Change::None;
@@ -459,7 +456,7 @@ impl Peers {
         Change::None
     }
 
-    /// An attempt to open a lane has ended.
+    /// Handles the result of opening a lane.
     pub(super) fn opened(
         &mut self,
         peer: PeerId,
@@ -480,7 +477,7 @@ impl Peers {
                 if kind == LaneKind::Main {
                     entry.opened_at = Some(cx.1);
                     for frame in entry.stash.drain(..) {
-                        // A new lane has room for what little was kept.
+                        // The few stashed frames fit into a new lane's queue.
                         let _ = sender.send(frame);
                     }
                 }
@@ -515,9 +512,7 @@ impl Peers {
         timers.set(Timer::Lane(peer), &mut entry.retry, Some(at));
     }
 
-    /// A lane that this node writes has ended.
-    ///
-    /// One that had lasted is made anew at once.
+    /// Handles the end of an outgoing lane. A long-lived lane is reopened immediately.
     pub(super) fn out_ended(
         &mut self,
         peer: PeerId,
@@ -539,7 +534,7 @@ impl Peers {
         if entry.slots.is_empty() {
             return Change::Lost;
         }
-        let lasted = entry.opened_at.is_some_and(|at| cx.1.since(at) >= LASTED);
+        let lasted = entry.opened_at.is_some_and(|at| cx.1.since(at) >= STABLE_LANE_AGE);
         if lasted {
             entry.failures = 0;
             self.open(peer, LaneKind::Main);
@@ -549,7 +544,7 @@ impl Peers {
         Change::Lost
     }
 
-    /// Cuts the lane to a peer that does not read what it must be told.
+    /// Aborts the lane to a peer that is not reading essential frames.
     pub(super) fn cut(&mut self, peer: &PeerId, code: u32) {
         if let Some(Out::Open { sender, .. }) = self.table.get(peer).map(|peer| &peer.out) {
             tracing::debug!(peer = %peer.fmt_short(), "the peer does not read");

@@ -1,4 +1,4 @@
-//! [`Driver`]: the task.
+//! [`Driver`]: the event loop.
 
 use {
     super::{
@@ -30,16 +30,16 @@ use {
     tokio::sync::{oneshot, watch},
 };
 
-/// With so much to do in one step, the next one waits until everybody else has had a turn.
-const CROWD: usize = 8;
+/// The driver yields to other tasks after a round with this much work.
+const YIELD_THRESHOLD: usize = 8;
 
 /// Commands and reads kept for a group that has not started yet. More are refused.
-const STASHED: usize = 4_096;
+const MAX_STASHED: usize = 4_096;
 
 /// A group that has not started yet.
 struct Opening {
     machine: Arc<dyn Machine>,
-    /// What was asked of it.
+    /// Requests received while the group starts.
     stashed: Vec<Command>,
 }
 
@@ -56,34 +56,33 @@ impl Opening {
 pub(crate) struct Driver {
     pub(super) io: Io,
     pub(super) members: HashMap<Slot, Member>,
-    /// The group that goes by an id now.
+    /// The current slot of each group id.
     pub(super) by_id: HashMap<Digest, Slot>,
-    /// Groups that are joined again before they have been left.
+    /// Joins that wait for the previous member of the same group to leave.
     waiting: HashMap<Digest, Box<Join>>,
-    /// Groups whose former member's last writes are under way.
+    /// Joins that wait for the previous member's last writes.
     settling: HashMap<Slot, Box<Join>>,
-    /// What was asked of groups that have not started yet.
     opening: HashMap<Slot, Opening>,
-    /// Groups that were told something in this round.
+    /// Groups that received input in this round.
     pub(super) dirty: BTreeSet<Slot>,
     /// Slots handed out so far.
     pub(super) slots: Arc<AtomicU32>,
     pub(super) seen: Seen,
     catalog: watch::Receiver<Catalog>,
     closing: Closing,
-    /// The process with this node's key for which its groups do not run.
+    /// An older process with this node's key, which prevents groups from running here.
     outranked: Option<SharedKey>,
 }
 
 /// Whether the network is being closed.
 enum Closing {
     No,
-    /// Every group is being left; who waits for that is told.
+    /// Leaving all groups. The sender signals completion.
     Leaving(oneshot::Sender<()>),
     Left,
 }
 
-/// Refuses what comes when the driver has ended, however it ended.
+/// Closes the inbox on drop, so that requests fail however the driver ends.
 struct CloseInbox(Arc<Inbox>);
 
 impl Drop for CloseInbox {
@@ -93,7 +92,7 @@ impl Drop for CloseInbox {
 }
 
 impl Driver {
-    /// A driver, and the service of the lanes that peers open.
+    /// Creates a driver and the service that accepts incoming lanes.
     pub(crate) fn new(
         inbox: Arc<Inbox>,
         links: &Links,
@@ -144,7 +143,7 @@ impl Driver {
         loop {
             let (wake_at, clock) = (self.io.wake_at(), self.io.clock());
             if let Some(at) = wake_at {
-                // Set to later only when it has rung: setting it costs more than one round in vain.
+                // Never postpone a pending timer: a reset costs more than a spurious wakeup.
                 if at < alarm.deadline() || alarm.is_elapsed() {
                     alarm.as_mut().reset(at);
                 }
@@ -152,7 +151,7 @@ impl Driver {
             let mut stored = Vec::new();
             let catalog_changed = tokio::select! {
                 biased;
-                // In the order of what cannot starve the rest.
+                // Ordered so that no branch can starve the later ones.
                 done = stored_by(self.io.disk.as_mut(), clock) => {
                     stored = done;
                     false
@@ -182,11 +181,11 @@ impl Driver {
             }
             self.settle();
             if crowded {
-                // Those who were told something are about to ask for more: one step for all.
+                // Let woken callers submit more requests, so that one round handles them all.
                 tokio::task::yield_now().await;
             }
             inbox.take(&mut commands);
-            crowded = commands.len() >= CROWD;
+            crowded = commands.len() >= YIELD_THRESHOLD;
             for command in commands.drain(..) {
                 self.on_command(command);
             }
@@ -208,7 +207,7 @@ impl Driver {
             }
             Command::Propose(propose) => self.propose(propose),
             Command::Read { slot, question } => {
-                // Without its group it is dropped, which tells its caller.
+                // If the group is gone, dropping the read notifies its caller.
                 self.with(slot, |member, io| member.read(question, io));
             }
             Command::Wish { slot, wish } => {
@@ -308,7 +307,7 @@ impl Driver {
         }
     }
 
-    /// Reads what the group goes on from; from a disk in a thread that may wait for it.
+    /// Loads the group's stored state. Disk reads run on a blocking thread.
     fn open(&mut self, join: Box<Join>) {
         let Some(disk) = self.io.disk.as_ref().filter(|_| join.durable) else {
             self.start(join, (Store::memory(), Restored::default(), 0));
@@ -328,7 +327,7 @@ impl Driver {
                 let mut opened = store::open(&mut reader, id, fresh)?;
                 opened.restored.place = place;
                 opened.restored.backup = reader.copy_id();
-                // What a group of a backup wrote before places were noted was written elsewhere.
+                // In a backup, data without a recorded location was written elsewhere.
                 if reader.is_copy()
                     && let Some(hard) = &mut opened.restored.hard_state
                     && hard.place == 0
@@ -337,7 +336,7 @@ impl Driver {
                 }
                 Ok(Box::new(opened))
             });
-            // Before the news of it: the last handle to go closes the store.
+            // Drop before reporting the result, because the last handle closes the store.
             drop(reader);
             inbox.tell(Command::Opened { join, opened });
         });
@@ -366,7 +365,7 @@ impl Driver {
         let Some(Opening { machine, stashed }) = self.opening.get_mut(&slot) else {
             return;
         };
-        let is_full = stashed.len() >= STASHED;
+        let is_full = stashed.len() >= MAX_STASHED;
         match command {
             Command::Propose(propose) if is_full => {
                 let outcome = Outcome::NotDone(NotDone::Overloaded);
@@ -375,7 +374,7 @@ impl Driver {
             Command::Read { question, .. } if is_full => {
                 machine.refuse(question, ReadOutcome::Overloaded);
             }
-            // To leave once is enough, and is never too much.
+            // Keep one leave request, even if the stash is full.
             Command::Wish {
                 wish: Wish::Leave { .. },
                 ..
@@ -389,14 +388,14 @@ impl Driver {
         }
     }
 
-    /// Looks again at groups that waited for their former members' last writes.
+    /// Retries the joins that wait for a previous member's last writes.
     fn settle(&mut self) {
         for (_, join) in std::mem::take(&mut self.settling) {
             self.open(join);
         }
     }
 
-    /// No group goes by this id any more: one that waited for that starts.
+    /// Releases a group id and starts any join that waits for it.
     fn free(&mut self, id: &Digest) {
         self.by_id.remove(id);
         if let Some(join) = self.waiting.remove(id) {
@@ -432,8 +431,8 @@ impl Driver {
         }
     }
 
-    /// Ends every group while another process with this node's key runs that was first: the two would
-    /// take each other's place in them.
+    /// Ends all groups while an older process runs with this node's key, because the two would keep
+    /// displacing each other.
     fn outranked(&mut self, by: Option<SharedKey>) {
         if let Some(first) = &by {
             for slot in self.members.keys().copied().collect::<Vec<_>>() {
@@ -461,7 +460,7 @@ impl Driver {
         self.closing = Closing::Leaving(done);
     }
 
-    /// Does what is due.
+    /// Handles expired timers.
     fn fire(&mut self) {
         while let Some(timer) = self.io.timers.pop(self.io.now) {
             match timer {
@@ -477,7 +476,7 @@ impl Driver {
         }
     }
 
-    /// Finishes the round of every group that was told something.
+    /// Finishes the round for every group that received input.
     fn finish_round(&mut self) {
         while let Some(slot) = self.dirty.pop_first() {
             let Some(member) = self.members.get_mut(&slot) else {
@@ -499,13 +498,13 @@ impl Driver {
             && matches!(self.closing, Closing::Leaving(_))
             && let Closing::Leaving(done) = std::mem::replace(&mut self.closing, Closing::Left)
         {
-            // Whoever closes may have stopped waiting.
+            // The caller may have stopped waiting.
             let _ = done.send(());
         }
     }
 }
 
-/// What the store has done.
+/// Waits for completed writes.
 async fn stored_by(disk: Option<&mut Disk>, clock: impl Fn() -> Instant) -> Vec<Done> {
     match disk {
         Some(disk) => disk.done(clock).await,
