@@ -1,4 +1,4 @@
-//! [`Keys`]: what the pure catalog does not know, keys and the form of entries.
+//! [`Keys`]: signing, verification and entry decoding for the sans-I/O catalog machine.
 
 use {
     super::gate::Gate,
@@ -19,7 +19,7 @@ use {
 /// Decoded entries kept between the catalog's check and the driver's use of them, which follows
 /// at once; a comparison brings at most a few hundred.
 const RECENT: usize = 512;
-/// Entries that are known to be signed well when another copy comes; some 100 bytes each.
+/// Capacity of the cache of verified entry headers, about 100 bytes each.
 const HEADS: usize = 4_096;
 
 /// Entries by the digest of their bytes, in the order they were verified.
@@ -39,8 +39,8 @@ pub(super) struct Keys {
     gate: Gate,
 }
 
-/// What entries say whose signature was good. A change reaches a node by several ways, in a network
-/// that is forming by many, and a signature costs more than all else that is done with a copy.
+/// Caches the headers of verified entries. The same entry arrives over many paths, and verifying
+/// its signature is the main cost of handling each copy.
 #[derive(Debug, Default)]
 struct Heads {
     heads: HashMap<Digest, Head>,
@@ -65,7 +65,7 @@ impl Heads {
     }
 }
 
-/// The last entry seen that another run with this node's key has signed.
+/// The last seen entry signed by another incarnation of this node.
 type Foreign = Arc<Mutex<Option<Arc<SignedPeerEntry>>>>;
 
 /// Takes the entries that [`Keys`] verified.
@@ -106,7 +106,7 @@ impl Keys {
         }
         let signed =
             SignedPeerEntry::verify(entry, signature).map_err(|_| EntryFault::Signature)?;
-        // One entry has one encoding, or its copies would differ in their digests.
+        // Require the canonical encoding, so that all copies of an entry have the same digest.
         if signed.encode() != bytes {
             return Err(EntryFault::Malformed);
         }
@@ -126,7 +126,7 @@ impl Authority for Keys {
 
     fn inspect(&self, entry: &[u8]) -> Result<Head, EntryFault> {
         let digest = Digest::hash(entry);
-        // Where tickets decide, an entry that was good may be so no more.
+        // Cache only if no ticket is required, since tickets can become invalid.
         if self.gate.is_open() {
             if let Some(known) = find(&self.recent.lock(), &digest) {
                 return Ok(head(known));
@@ -158,14 +158,14 @@ impl Authority for Keys {
         if let Some(known) = find(&self.recent.lock(), &Digest::hash(entry)) {
             return known.topics();
         }
-        // Another copy of one that was good.
+        // A copy of this entry has already been verified.
         codec::decode_bounded::<(PeerEntry, IrohSignature)>(entry, usize::MAX)
             .map_or_else(|_| Vec::new(), |(entry, _)| entry.topics())
     }
 }
 
 impl Verified {
-    /// The entry that these bytes are. They were verified when the catalog took them.
+    /// Returns the decoded form of an entry that the catalog has already verified.
     pub(super) fn take(&self, digest: &Digest, bytes: &[u8]) -> Arc<SignedPeerEntry> {
         if let Some(entry) = find(&self.recent.lock(), digest) {
             return Arc::clone(entry);
@@ -174,7 +174,7 @@ impl Verified {
         Arc::new(entry)
     }
 
-    /// Remembers an entry whose signature is known to be good.
+    /// Caches a verified entry.
     pub(super) fn remember(&self, digest: Digest, entry: Arc<SignedPeerEntry>) {
         let mut recent = self.recent.lock();
         if recent.len() == RECENT {
@@ -183,12 +183,12 @@ impl Verified {
         recent.push_back((digest, entry));
     }
 
-    /// What another run with this node's key has signed, if something came since this was asked.
+    /// Takes the entry signed by another incarnation, if one arrived since the last call.
     pub(super) fn take_other_life(&self) -> Option<Arc<SignedPeerEntry>> {
         self.other_life.lock().take()
     }
 
-    /// Lets go of what is kept, once the driver has used it.
+    /// Clears the decoded entries once the driver has used them.
     pub(super) fn clear(&self) {
         self.recent.lock().clear();
     }
@@ -211,12 +211,11 @@ fn head(entry: &SignedPeerEntry) -> Head {
     }
 }
 
-/// The catalog's name for a peer.
 pub(super) fn node_key(peer: &PeerId) -> NodeKey {
     NodeKey(*peer.as_bytes())
 }
 
-/// The peer of that name; `None` for bytes that are no public key.
+/// Returns `None` if `key` is not a valid public key.
 pub(super) fn peer_id(key: &NodeKey) -> Option<PeerId> {
     PeerId::from_bytes(&key.0).ok()
 }

@@ -105,8 +105,8 @@ impl Catalog {
         self.signed.len() + self.unsigned.len()
     }
 
-    /// The other peers that have consumers of a stream, and how many; `None` where one has
-    /// consumers of so many streams that it does not list them, and so may have some of this.
+    /// Returns the remote peers that consume a stream, with their consumer counts. The count is
+    /// `None` if the peer consumes too many streams to list them, and so might consume this one.
     pub(crate) fn wanting(&self, stream: StreamId) -> impl Iterator<Item = (&PeerId, Option<u32>)> {
         let peers = self.signed.iter();
         peers.filter_map(move |(peer, entry)| match entry.consumers_of(&stream) {
@@ -150,7 +150,7 @@ impl Catalog {
         self.local = local;
     }
 
-    /// Puts a signed entry in, in place of any entry of the peer.
+    /// Inserts a signed entry, replacing any existing entry of the peer.
     pub(super) fn put_signed(&mut self, entry: Arc<SignedPeerEntry>) {
         let peer = *entry.id();
         if self.unsigned.contains_key(&peer) {
@@ -163,8 +163,8 @@ impl Catalog {
         self.signed.contains_key(peer) && Arc::make_mut(&mut self.signed).remove(peer).is_some()
     }
 
-    /// Puts an unsigned entry in; `None` where a signed one or a newer one is known. Says
-    /// whether the peer was there before.
+    /// Inserts an unsigned entry and returns whether the peer was already known. Returns `None`
+    /// without inserting if a signed or newer entry exists.
     pub(crate) fn put_unsigned(&mut self, entry: Arc<PeerEntry>) -> Option<bool> {
         let peer = *entry.id();
         if self.get_signed(&peer).is_some() {

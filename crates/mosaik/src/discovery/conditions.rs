@@ -1,5 +1,5 @@
-//! Conditions on peers that a program waits for: at least so many, with these tags, that meet these
-//! predicates. Each subsystem has a type of its own for what it counts, see [`conditions!`].
+//! Awaitable conditions on peers: a minimum count, required tags and predicates. Each subsystem
+//! declares its own condition type with [`conditions!`].
 
 use {
     crate::{peer::PeerEntry, primitives::Tag, tickets},
@@ -35,7 +35,7 @@ impl Filter {
     }
 }
 
-/// Resolves when what is watched is `wanted`. What has lost its owner is `false` for ever.
+/// Resolves when the watched flag equals `wanted`. A closed channel counts as `false`.
 pub(crate) fn becomes(
     online: &watch::Receiver<bool>,
     wanted: bool,
@@ -48,9 +48,9 @@ pub(crate) fn becomes(
     }
 }
 
-/// Declares the type of conditions on what a map holds.
+/// Declares a condition type over the values of a watched map.
 ///
-/// `peer` says whose each of its values is, and `counts`, which may be left out, which of them count.
+/// `peer` maps a value to its peer. The optional `counts` filters the values.
 macro_rules! conditions {
     (
         $(#[$doc:meta])*

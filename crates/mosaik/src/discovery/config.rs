@@ -110,7 +110,7 @@ impl Config {
     }
 }
 
-/// Events are whole entries; more than this is memory, not patience.
+/// Bounds memory use, since each event holds a whole entry.
 const MAX_EVENTS_BACKLOG: usize = 1 << 20;
 
 /// Builds a [`Config`].
@@ -118,7 +118,7 @@ const MAX_EVENTS_BACKLOG: usize = 1 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct ConfigBuilder(Config, Validators, dht::Settings);
 
-/// Those of the tickets that peers need.
+/// Validators for the tickets that discovery requires of peers.
 #[derive(Clone, Default)]
 struct Validators(Vec<Arc<dyn TicketValidator>>);
 
@@ -192,22 +192,25 @@ impl ConfigBuilder {
         self
     }
 
-    /// A secret that the network's nodes share, so that only they find each other in the DHT. Default: none,
-    /// whoever knows the network's name finds its nodes there.
+    /// Sets a shared secret, so that only nodes that have it find each other in the DHT.
+    ///
+    /// By default, anyone who knows the network's name can find its nodes there.
     ///
     /// Give all nodes the same one. Text is hashed, so use a random one that nobody can guess, such as 64 hex
     /// digits. The secret does not keep anybody out who learns a node's address in another way; that is what
     /// [`require_ticket`](Self::require_ticket) is for.
     ///
-    /// This and the following settings go with this builder, as those of `require_ticket` do.
+    /// The secret, like the publishing and private DHT settings, is stored in this builder and not
+    /// in the built [`Config`].
     #[must_use]
     pub fn with_dht_secret(mut self, secret: impl Into<UniqueId>) -> Self {
         self.2.secret = Some(secret.into());
         self
     }
 
-    /// Whether others can find this node in the DHT. With `false`, it only looks for others there, and nothing in the
-    /// DHT tells its id or address. Default: `true`.
+    /// Sets whether other nodes can find this node in the DHT. Default: `true`.
+    ///
+    /// With `false`, the node still looks up peers, but publishes neither its id nor its address.
     #[must_use]
     pub const fn with_dht_publishing(mut self, value: bool) -> Self {
         self.2.is_silent = !value;
@@ -244,12 +247,12 @@ impl ConfigBuilder {
     /// validators, each of them must accept a ticket of the peer. Give all nodes the same ones, and each a
     /// ticket as soon as it has started.
     ///
-    /// Whoever has no ticket learns the entry of a node that it asks, and nothing of any other. It is not
-    /// taken into catalogs, so its streams, consumers and members are not found either. A peer whose ticket
-    /// is good no more leaves the catalogs within 5 s.
+    /// A peer without a ticket learns only the entry of the node that it contacts. It is not added
+    /// to catalogs, so its streams, consumers and members are not discovered. A peer whose ticket
+    /// becomes invalid is removed from the catalogs within 5 s.
     ///
-    /// The validators go with this builder, to [`NetworkBuilder::with_discovery`], and are no part of the
-    /// [`Config`] that [`build`](ConfigBuilder::build) returns.
+    /// Pass this builder itself to [`NetworkBuilder::with_discovery`]: the [`Config`] that
+    /// [`build`](ConfigBuilder::build) returns does not include the validators.
     ///
     /// [`NetworkBuilder::with_discovery`]: crate::network::NetworkBuilder::with_discovery
     #[must_use]
@@ -267,7 +270,7 @@ impl ConfigBuilder {
         &self.1.0
     }
 
-    /// Checks the settings, and returns the configuration if they can work.
+    /// Validates the settings and returns the configuration.
     pub fn build(self) -> Result<Config, ConfigBuilderError> {
         self.2
             .validate()
@@ -294,10 +297,10 @@ impl From<String> for ConfigBuilderError {
     }
 }
 
-/// A configuration, or what builds one.
+/// A [`Config`] or its builder.
 #[doc(hidden)]
 pub trait IntoConfig {
-    /// The configuration, if it can work.
+    /// Validates and returns the configuration.
     fn into_config(self) -> Result<Config, ConfigBuilderError>;
 }
 

@@ -1,4 +1,4 @@
-//! The driver: turns sockets and clocks into inputs of the catalog, and its wishes into I/O.
+//! Feeds network and timer events to the catalog machine, and performs the I/O that it requests.
 
 use {
     super::{
@@ -28,31 +28,30 @@ use {
     },
 };
 
-/// Arrivals that are handled before the network is looked at again.
+/// Maximum number of incoming messages handled per loop iteration.
 const BATCH: usize = 64;
-/// Time between two looks at the gossip overlay while it has no neighbours, at first and at most.
+/// Backoff bounds for rejoining the gossip overlay while this node has no neighbours.
 const REJOIN_MIN: Duration = Duration::from_secs(1);
 const REJOIN_MAX: Duration = Duration::from_secs(10);
 /// Peers asked to become neighbours at one time.
 const REJOIN_PEERS: usize = 3;
-/// Joining the gossip overlay costs the network about ten connections, so nodes of a network of
-/// more than so many do not do it the moment they start. Many may be starting at once, and what
-/// they need first is each other's entries, which comparisons bring over links that exist.
+/// Largest network in which a new node joins the gossip overlay immediately. A join costs about ten
+/// connections, which adds up when many nodes start together. Until then, catalog syncs deliver
+/// entries over existing links.
 const JOIN_AT_ONCE: usize = 8;
-/// They wait this long, and up to so much longer for each node, to the given bound.
+/// Base join delay in larger networks. A capped random delay per known node is added.
 const JOIN_AFTER: Duration = Duration::from_secs(1);
 const JOIN_SPREAD_PER_NODE: Duration = Duration::from_millis(40);
 const JOIN_SPREAD_MAX: Duration = Duration::from_secs(10);
-/// Mean time between two questions to a linked peer for what it takes for this node's entry.
+/// Mean interval between asking a peer for its copy of this node's entry, to detect duplicates.
 const WHO_AM_I: Duration = Duration::from_secs(4);
-/// How long the first peers that are met may take to say whom they take for this node, where it
-/// takes part only then.
+/// Timeout of the initial duplicate identity check, for nodes that wait for its result.
 const WHO_AM_I_WITHIN: Duration = Duration::from_secs(4);
-/// Peers that wait to be asked.
+/// Maximum number of queued gossip neighbour candidates.
 const WANTED: usize = 16;
 /// Lost peers that are remembered.
 const LOST: usize = 16;
-/// Linked peers told of an own change that there is no gossip neighbour for yet.
+/// Number of peers that get local changes directly while there is no gossip neighbour.
 const TOLD_DIRECTLY: usize = 8;
 
 /// The task that owns discovery's I/O.
@@ -64,11 +63,11 @@ pub(super) struct Driver {
     pub(super) neighbor_news: mpsc::Receiver<Neighbor>,
     pub(super) bootstrap: Vec<PeerId>,
     pub(super) rtt_probe_interval: Duration,
-    /// Gossip's, which has connections of its own.
+    /// Gossip neighbours. Gossip uses its own connections.
     pub(super) neighbors: BTreeSet<PeerId>,
     pub(super) linked: HashSet<PeerId>,
-    /// Where peers were whose links were lost: if it was this node that had no network, nobody else may know
-    /// of it when it has one again.
+    /// Addresses of peers whose links were lost. After a local outage this node must redial them,
+    /// because all peers may have forgotten it.
     pub(super) lost: VecDeque<EndpointAddr>,
     /// Peers to ask to become neighbours, when it is time.
     pub(super) wanted: Vec<PeerId>,
@@ -76,13 +75,12 @@ pub(super) struct Driver {
     pub(super) calls: mpsc::Sender<EndpointAddr>,
 }
 
-/// What the driver does at certain times.
 struct Timers {
     publish: Option<Instant>,
     forget_consumers: Option<Instant>,
     return_after_yielding: Option<Instant>,
     who_am_i: Instant,
-    /// When this node takes part though nobody has said whom they take for it.
+    /// Deadline after which this node joins without a result from the duplicate identity check.
     not_told: Option<Instant>,
     join: Option<Instant>,
     rejoin: Instant,
@@ -143,8 +141,8 @@ impl Driver {
                 }
                 Ok(()) = chances.changed() => {
                     timers.hurry_rejoin();
-                    // Connections are as good as gone, whatever is thought of them. Whoever is met again tells
-                    // the others that this node is there.
+                    // Existing connections are probably dead even if they look open. Any peer that
+                    // is reached again announces this node to the rest.
                     for peer in self.some_peers() {
                         self.transport.who_am_i(peer);
                     }
@@ -160,7 +158,7 @@ impl Driver {
 
     fn take_arrivals(&mut self, first: Arrived) {
         let mut inputs = Vec::with_capacity(BATCH.min(1 + self.arrivals.len()));
-        // The room that an arrival takes is free again when its input has been handled.
+        // Hold each message's memory permit until its input has been handled.
         let mut rooms = Vec::with_capacity(inputs.capacity());
         let mut next = Some(first);
         while let Some(arrived) = next {
@@ -195,16 +193,16 @@ impl Driver {
                 }
                 Action::Join(peer) => self.want(peer, timers),
                 Action::Call(address) => {
-                    // With so many to be called already, there will be word of this one again.
+                    // Safe to drop if the queue is full: the duplicate will be reported again.
                     let _ = self.calls.try_send(address);
                 }
-                // Messages were handed to the transport in place; broadcasts wait for their task.
+                // Direct messages are already dispatched; broadcasts may still be queued.
                 Action::Acknowledge(done) => self.gossip.acknowledge(done),
             }
         }
     }
 
-    /// Asks one of the first peers that are met whom it takes for this node.
+    /// Asks an initial peer for its copy of this node's entry.
     fn ask_who_i_am(&self, peer: PeerId, timers: &mut Timers) {
         timers
             .not_told
@@ -231,12 +229,12 @@ impl Driver {
         });
     }
 
-    /// Tells linked peers what there is nobody to broadcast to for. Others find it by comparisons.
+    /// Sends a broadcast directly to connected peers. The rest get it by catalog sync.
     fn tell(&self, gossip: &Bytes) {
         let Some(message) = self.state.as_direct(gossip) else {
             return;
         };
-        // Only over links that exist: whoever has gone meanwhile is not dialled for this.
+        // Use existing links only, to avoid dialling peers that have left.
         let links = self.transport.links().connected().into_iter();
         for peer in links.take(TOLD_DIRECTLY) {
             self.transport.send(peer, message.clone());
@@ -292,7 +290,7 @@ impl Driver {
     fn neighbor(&mut self, news: Neighbor) {
         match news {
             Neighbor::Up(peer) => {
-                // What was broadcast before there was anybody to hear it was lost.
+                // Broadcasts sent before the first neighbour connected were lost.
                 if self.neighbors.is_empty()
                     && let Some(bytes) = self.state.introduction()
                 {
@@ -327,7 +325,7 @@ impl Driver {
                     self.link_down(&peer, LinkLoss::Closed);
                 }
             }
-            // Though gossip may still take it for a neighbour.
+            // Gossip may still list the peer as a neighbour.
             LinkEvent::Lost(peer) => {
                 self.linked.remove(&peer);
                 if let Some(entry) = self.state.snapshot().get(&peer) {
@@ -346,7 +344,7 @@ impl Driver {
         });
     }
 
-    /// Catches up with the table of links after news were missed.
+    /// Resynchronizes with the link table after missing link events.
     fn relink(&mut self) {
         let now: HashSet<PeerId> = self.transport.links().connected().into_iter().collect();
         let gone: Vec<PeerId> = self.linked.difference(&now).copied().collect();
@@ -359,7 +357,7 @@ impl Driver {
         }
     }
 
-    /// Looks for gossip neighbours among those who are known.
+    /// Asks some known peers to become gossip neighbours.
     fn rejoin(&self) {
         let chosen = self.some_peers();
         if !chosen.is_empty() {
@@ -367,7 +365,7 @@ impl Driver {
         }
     }
 
-    /// A few of those who are known, through whom there is a way to all others.
+    /// Picks a few peers through which to rejoin the network.
     fn some_peers(&self) -> Vec<PeerId> {
         let catalog = self.state.snapshot();
         let mut known: Vec<PeerId> = catalog.signed_peers().map(|entry| *entry.id()).collect();
@@ -375,7 +373,7 @@ impl Driver {
         while chosen.len() < REJOIN_PEERS && !known.is_empty() {
             chosen.push(known.swap_remove(random_below(known.len())));
         }
-        // A bootstrap peer may be the only way to those who are not known.
+        // A bootstrap peer may be the only route to undiscovered peers.
         if let Some(peer) = self
             .bootstrap
             .get(random_below(self.bootstrap.len().max(1)))
@@ -386,7 +384,7 @@ impl Driver {
         chosen
     }
 
-    /// Takes the transport's own measurements of linked peers.
+    /// Records iroh's RTT estimates for connected peers.
     fn measure(&self, peers: impl IntoIterator<Item = PeerId>) {
         let links = self.transport.links();
         let samples: Vec<Input> = peers
@@ -402,10 +400,10 @@ impl Driver {
         self.state.handle_all(samples);
     }
 
-    /// Between half and one and a half of the interval.
+    /// Returns a random delay of 0.5 to 1.5 times the probe interval.
     fn measure_delay(&self) -> Duration {
         let part = 0.5 + random_below(1_000) as f64 / 1_000.0;
-        // A configuration of centuries is as good as one of an hour.
+        // Cap the interval at an hour to avoid overflow.
         self.rtt_probe_interval
             .min(Duration::from_hours(1))
             .mul_f64(part)

@@ -1,9 +1,9 @@
-//! [`Gate`]: who takes part in discovery, where that takes a ticket.
+//! [`Gate`]: ticket-based admission to discovery.
 //!
-//! A node shows its own entry to whoever asks, since two strangers have to begin somewhere. Everything else is
-//! told to, and taken from, admitted peers only: the catalog's messages, broadcasts, and others' entries,
-//! whoever hands them on. A peer whose ticket is good no more leaves the catalog, and hears nothing of it from
-//! then on.
+//! A node gives its own entry to any peer that asks, so that two nodes can validate each other.
+//! Catalog messages, broadcasts and other entries are exchanged with admitted peers only, and
+//! forwarded entries need valid tickets too. A peer whose ticket becomes invalid is removed from
+//! the catalog and gets no further updates.
 
 use {
     super::{io::gossip::Gossip, state::State},
@@ -18,14 +18,14 @@ use {
     tokio::{sync::mpsc, time::MissedTickBehavior},
 };
 
-/// Entries that wait to be judged. Others come again, with the next comparison.
+/// Capacity of the validation queue. Dropped entries arrive again with the next sync.
 const WAITING: usize = 1_024;
-/// Peers that are not known and are asked for their entries at one time.
+/// Maximum number of unknown peers being asked for their entries at once.
 const STRANGERS: usize = 4_096;
-/// Between two questions to the same one, whatever it sends. Its ticket may be on its way.
+/// Minimum interval between entry requests to the same peer, which may get its ticket later.
 pub(super) const PAUSE: Duration = Duration::from_millis(200);
 
-/// Entries that the catalog did not take, for nobody had judged them yet.
+/// Entries that await validation before the catalog accepts them.
 pub(super) type Waiting = mpsc::Receiver<Arc<SignedPeerEntry>>;
 
 /// Cheap to clone.
@@ -36,7 +36,7 @@ struct Inner {
     policy: Policy,
     me: PeerId,
     waiting: mpsc::Sender<Arc<SignedPeerEntry>>,
-    /// When strangers were asked for their entries.
+    /// When each unknown peer was last asked for its entry.
     asked: Mutex<HashMap<PeerId, Instant>>,
 }
 
@@ -49,7 +49,7 @@ impl core::fmt::Debug for Gate {
 }
 
 impl Gate {
-    /// Without validators, it is open.
+    /// Creates a gate. Without validators, it admits every peer.
     pub(super) fn new(
         network: &NetworkId,
         me: PeerId,
@@ -72,12 +72,12 @@ impl Gate {
         Self(None)
     }
 
-    /// Whether everybody takes part.
+    /// Returns whether no ticket is required.
     pub(super) const fn is_open(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Whether the catalog may have an entry. One that nobody has judged yet may not, and is judged.
+    /// Returns whether an entry is admitted. An unvalidated entry is refused for now and queued.
     pub(super) fn lets_in(&self, entry: &Arc<SignedPeerEntry>) -> bool {
         let Some(inner) = &self.0 else {
             return true;
@@ -90,14 +90,14 @@ impl Gate {
             .known(&PeerInfo::signed(Arc::clone(entry), None));
         let is_in = matches!(known, Some(Ok(_)));
         if !is_in {
-            // Also if it is refused: the catalog may have an older one of the same peer. Where there is no
-            // room, it comes again.
+            // Queue rejected entries too: the catalog may hold an older entry of the peer. If the
+            // queue is full, the entry arrives again with a later sync.
             let _ = inner.waiting.try_send(Arc::clone(entry));
         }
         is_in
     }
 
-    /// Whether a peer with this entry takes part, once the program's code has said so.
+    /// Runs the application's validators on a peer.
     pub(super) async fn admit(&self, peer: &PeerInfo) -> Result<(), Denial> {
         match &self.0 {
             None => Ok(()),
@@ -105,7 +105,7 @@ impl Gate {
         }
     }
 
-    /// Whether a peer that is not known may be asked for its entry: now, or else in [`PAUSE`].
+    /// Returns whether an unknown peer may be asked for its entry. If not, retry after [`PAUSE`].
     pub(super) fn may_ask(&self, peer: PeerId) -> bool {
         let Some(inner) = &self.0 else { return true };
         let mut asked = inner.asked.lock();
@@ -122,7 +122,7 @@ impl Gate {
         is_room
     }
 
-    /// Judges what waits, and looks again and again at who is in the catalog. Ends with the network.
+    /// Validates queued entries and periodically revalidates the catalog, until shutdown.
     pub(super) async fn keep(self, mut waiting: Waiting, state: Arc<State>, gossip: Gossip) {
         let Some(inner) = &self.0 else { return };
         let mut news = inner.policy.news();

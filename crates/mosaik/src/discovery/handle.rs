@@ -45,9 +45,9 @@ use {
 
 /// How long an unknown peer that contacted us has to show its entry.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Other processes with this node's key that wait to be called.
+/// Queue capacity for suspected duplicate identities that have yet to be contacted.
 const CALLS: usize = 4;
-/// Linked peers asked whom they know, by a node that has asked nobody yet.
+/// Number of connected peers to sync with if this node has not synced with any yet.
 const ASKED: usize = 3;
 
 /// The peers in the network: the local peer's entry, and the entries of all others. Cheap to clone.
@@ -63,9 +63,9 @@ struct Inner {
 }
 
 impl Discovery {
-    /// Starts discovery on the links: returns when the local entry is published and everything
-    /// is served; finding peers goes on in the background. A node that `resumes` from what it has
-    /// stored publishes its entry once it knows that no other process does the same.
+    /// Publishes the local entry, serves the discovery protocols and starts looking for peers in
+    /// the background. A node that `resumes` from stored state delays publishing until it has ruled
+    /// out an earlier process with the same key.
     #[expect(clippy::unused_async, reason = "must run inside the runtime")]
     pub(crate) async fn start(
         links: &Links,
@@ -171,9 +171,9 @@ impl Discovery {
         let window = self.0.config.graceful_departure_window;
         let farewell = async {
             if !alone {
-                // Fails where the driver has ended, and then nothing is on its way.
+                // Fails only if the driver has stopped, which leaves nothing to wait for.
                 let _ = handed_on.await;
-                // What is said in person is answered, which takes longer than sending a broadcast.
+                // Direct messages wait for a reply, so they take longer than a broadcast.
                 transport.flushed().await;
             }
         };
@@ -182,7 +182,7 @@ impl Discovery {
         }
     }
 
-    /// Ends what keeps the transport alive, whatever became of the farewell.
+    /// Releases the transport, whether or not the leave message was delivered.
     pub(crate) async fn close(&self) {
         let Introducer {
             transport, gossip, ..
@@ -206,7 +206,7 @@ impl Discovery {
         SignedPeerEntry::clone(&self.0.state.me())
     }
 
-    /// The same, as others see it.
+    /// Returns the local entry as a [`PeerInfo`].
     pub(crate) fn my_info(&self) -> PeerInfo {
         PeerInfo::signed(self.0.state.me(), None)
     }
@@ -245,24 +245,25 @@ impl Discovery {
         self.0.state.shared_key()
     }
 
-    /// This node's place among the processes that use its key.
+    /// Watches whether this node started before any other process with its key.
     pub(crate) fn place(&self) -> watch::Receiver<Place> {
         self.0.state.place()
     }
 
-    /// The peers that this node has tried to meet, up to 256, those tried last at the end. For tools and logs that
-    /// explain why nodes do not find each other; [`Obstacle`](super::Obstacle) says what stands between them.
+    /// Returns the latest attempts to reach up to 256 peers, oldest first.
+    ///
+    /// Use it to diagnose why nodes do not connect; see [`Obstacle`](super::Obstacle).
     pub fn attempts(&self) -> Vec<Attempt> {
         self.0.state.attempts.all()
     }
 
-    /// The networks in which programs of this user run on this machine, with their nodes. For tools that find out
-    /// that two names differ. Blocks while it reads a few files.
+    /// Returns the networks and nodes that the current user runs on this machine. Useful for
+    /// detecting mismatched network names. Blocks while it reads a few files.
     pub fn networks_on_this_machine() -> BTreeMap<NetworkId, BTreeSet<PeerId>> {
         rendezvous::networks()
     }
 
-    /// Watches what comes of looking for peers in the DHT.
+    /// Watches the status of peer discovery through the DHT.
     pub fn dht(&self) -> watch::Receiver<DhtStatus> {
         self.0.dht.subscribe()
     }
@@ -286,9 +287,9 @@ impl Discovery {
     /// Adds a signed entry that the program received in another way. Returns whether it changed the
     /// catalog.
     ///
-    /// Ignored are entries of another network, of the local peer, older than `purge_after`, dated
-    /// in the future, or not newer than the known entry of the same peer. If discovery takes a ticket, the
-    /// entry comes into the catalog a moment later, once its tickets were checked.
+    /// The entry is ignored if it belongs to another network or to the local peer, is older than
+    /// `purge_after`, is dated in the future, or is not newer than the known entry. If discovery
+    /// requires a ticket, the entry is added asynchronously, after validation.
     pub fn feed(&self, entry: SignedPeerEntry) -> bool {
         self.0.state.feed(entry)
     }
@@ -347,31 +348,29 @@ impl Discovery {
         self.0.state.update_local(change);
     }
 
-    /// Says that the local peer produces a stream.
+    /// Advertises that the local peer produces a stream.
     pub(crate) fn add_stream(&self, stream: StreamId) {
         self.update_local(|entry| entry.add_streams(stream));
     }
 
-    /// Says that the local peer no longer produces a stream.
     pub(crate) fn remove_stream(&self, stream: StreamId) {
         self.update_local(|entry| entry.remove_streams(stream));
     }
 
-    /// Says that the local peer has one more consumer of a stream, so that producers that start
-    /// later wait for it. Each call is taken back by one of [`Discovery::unwant_stream`].
+    /// Advertises one more local consumer of a stream, so that producers that start later wait for
+    /// it. Pair each call with [`Discovery::unwant_stream`].
     ///
-    /// Cheap, for programs that open and close consumers all the time: a stream that more consumers
-    /// want than before is published within milliseconds, one that fewer want in a while.
+    /// Increases are published within milliseconds. Decreases are delayed to keep churn cheap.
     pub(crate) fn want_stream(&self, stream: StreamId) {
         self.0.state.consumer_opened(stream);
     }
 
-    /// Says that one consumer of a stream is gone.
+    /// Reverts one call of [`Discovery::want_stream`].
     pub(crate) fn unwant_stream(&self, stream: StreamId) {
         self.0.state.consumer_closed(&stream);
     }
 
-    /// Has the handlers of a function found, however large the network is, until the result is dropped.
+    /// Discovers a function's handlers, even with a partial view, until the guard is dropped.
     pub(crate) fn seek(&self, function: UniqueId) -> Sought {
         self.0.state.seek(function);
         Sought {
@@ -380,18 +379,16 @@ impl Discovery {
         }
     }
 
-    /// Resolves when this node knows who was there before it: when it has compared its catalog with
-    /// the peers that it was given or found at its start, or could not reach them. At once from 3 s
-    /// after its start on, and never later than that.
-    ///
-    /// Whom a producer that has just started may expect, [`Catalog::wanting`] tells then.
+    /// Waits until this node has synced with its initial peers or failed to reach them, but no
+    /// longer than until 3 s after startup. [`Catalog::wanting`] then lists the consumers that a
+    /// new producer should expect.
     pub(crate) async fn settled(&self) {
         let Introducer {
             settling, state, ..
         } = &self.0.introducer;
         settling.settled().await;
         if settling.has_asked_nobody() {
-            // Those who found this node first are known, and what they know may be on its way.
+            // Peers that connected to this node may not have sent their catalogs yet.
             let linked = self.0.introducer.transport.links().connected();
             let asked = linked.iter().take(ASKED);
             let compared = asked.map(|peer| state.sync_with(peer));
@@ -409,29 +406,25 @@ impl Discovery {
         self.update_local(|entry| entry.naming_stream(name));
     }
 
-    /// Tells others enough of a group for them to see in what theirs differs.
+    /// Publishes a group's description, so that peers can diagnose configuration mismatches.
     pub(crate) fn describe_group(&self, membership: Membership) {
         self.update_local(|entry| entry.describing_group(membership));
     }
 
-    /// The network's tasks.
     pub(crate) fn tasks(&self) -> &Tasks {
         &self.0.introducer.tasks
     }
 
-    /// The network's links.
     #[cfg(any(test, feature = "tdx"))]
     pub(crate) fn links(&self) -> &Links {
         self.0.introducer.transport.links()
     }
 
-    /// A peer as it is known now.
     pub(crate) fn entry(&self, peer: &PeerId) -> Option<PeerInfo> {
         self.0.state.info(peer)
     }
 
-    /// A peer that just contacted us and may not be known yet: if not, it is asked for its
-    /// entry.
+    /// Looks up a peer that just contacted this node, and requests its entry if it is unknown.
     pub(crate) async fn resolve(&self, peer: PeerId) -> Option<PeerInfo> {
         if let Some(info) = self.entry(&peer) {
             return Some(info);
@@ -445,7 +438,7 @@ impl Discovery {
         self.entry(&peer)
     }
 
-    /// Every peer but the local one, as it is known now.
+    /// Returns all known remote peers.
     pub(crate) fn infos(&self) -> Vec<PeerInfo> {
         self.0.state.infos()
     }
@@ -455,7 +448,7 @@ impl Discovery {
         self.0.state.rtt(peer)
     }
 
-    /// Told when a peer's round-trip time becomes known, moves by an eighth, or is forgotten.
+    /// Notifies when a peer's RTT is first measured, changes by an eighth, or is dropped.
     pub(crate) fn rtts_watch(&self) -> watch::Receiver<()> {
         self.0.state.rtts_watch()
     }
@@ -465,7 +458,7 @@ impl Discovery {
         self.0.config.rtt_probe_interval
     }
 
-    /// Measures the round trip to a peer, over its link or one made for this.
+    /// Measures the round-trip time to a peer, connecting first if necessary.
     pub(crate) async fn measure(&self, peer: PeerId) {
         let links = self.0.introducer.transport.links();
         let exchange = || {
@@ -477,7 +470,7 @@ impl Discovery {
             if let Some(rtt) = links.rtt(&peer) {
                 return Ok(rtt);
             }
-            // The first exchange may have been a dial as well.
+            // The first exchange may have included connection setup.
             let sent = Instant::now();
             exchange().await?;
             Ok::<_, LinkError>(sent.elapsed())
@@ -510,7 +503,7 @@ impl Discovery {
         &self.0.introducer.gossip
     }
 
-    /// Makes a peer seem as far away.
+    /// Overrides a peer's measured round-trip time.
     pub(crate) fn pretend_rtt(&self, peer: &PeerId, rtt: Duration) {
         let peer = node_key(peer);
         self.0.state.handle(Input::RttSample { peer, rtt });
@@ -537,7 +530,7 @@ mod tests {
         mosaik_protocol::catalog::LinkLoss,
     };
 
-    /// A state of its own, whose driver never comes.
+    /// Creates a standalone state without a driver.
     fn state(mine: &SecretKey) -> State {
         state_of(mine, false)
     }
@@ -607,7 +600,7 @@ mod tests {
         let speaks = |action: &Action| matches!(action, Action::Broadcast(_));
         assert!(!actions().iter().any(speaks), "it knows of nobody yet");
 
-        // A peer shows an entry of this node from elsewhere. It may be an old one.
+        // A peer reports a possibly stale entry with this node's key and another address.
         let elsewhere = EndpointAddr::new(mine.public()).with_ip_addr(([10, 9, 8, 7], 6).into());
         let other = entry(&mine).update_address(elsewhere.clone()).unwrap();
         state.known_as(Some(&other.clone().sign(&mine).unwrap()));

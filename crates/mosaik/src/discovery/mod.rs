@@ -8,8 +8,9 @@
 //! I/O (`driver`, `io`), the ways to find the first peers (`bootstrap`) and the detection of
 //! processes that share a key (`duplicate`).
 //!
-//! Everybody who knows the network's name takes part, unless that takes a ticket (`gate`). Discovery does
-//! not decide what a peer may do besides: whoever admits a peer checks its tickets. It does not guarantee that two nodes see the same peers at the same moment either.
+//! Any node that knows the network's name can take part, unless a ticket is required (`gate`).
+//! Discovery authorizes nothing else: each subsystem validates tickets itself. Two nodes are not
+//! guaranteed to see the same peers at the same moment.
 
 mod authority;
 mod bootstrap;

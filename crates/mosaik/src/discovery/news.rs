@@ -1,7 +1,7 @@
-//! [`News`]: changes of the catalog that are told once its snapshot shows them.
+//! [`News`]: buffers catalog events until the snapshot reflects them.
 //!
-//! A program subscribes and then looks, so that it misses nothing. That holds only if no change is
-//! told before it can be seen: whoever subscribes between the two would learn it by neither.
+//! Applications subscribe first and then read the snapshot. If an event preceded its snapshot, an
+//! application that subscribed in between would miss the change.
 
 use {
     super::{AnnounceEvent, Event},
@@ -13,15 +13,15 @@ use {
     tokio::sync::broadcast,
 };
 
-/// Announcements are rare next to their size.
+/// Kept small because announcements are large and infrequent.
 const ANNOUNCES_BACKLOG: usize = 64;
 
-/// A change that is yet to be told.
+/// A change that has not been emitted yet.
 #[derive(Debug)]
 pub(super) enum Change {
     Discovered(Arc<SignedPeerEntry>),
     Updated(Arc<SignedPeerEntry>),
-    /// Put in by the program; `is_new` unless it replaced another.
+    /// Inserted by the application. `is_new` is false if it replaced an entry.
     Inserted {
         entry: Arc<PeerEntry>,
         is_new: bool,
@@ -30,7 +30,7 @@ pub(super) enum Change {
     Farewell(PeerId, PeerEntryVersion),
 }
 
-/// What is yet to be told, and whom to tell. Its owner guards it with the snapshot.
+/// Pending events and their channels, guarded by the same lock as the snapshot.
 #[derive(Debug)]
 pub(super) struct News {
     untold: Vec<Change>,
@@ -47,7 +47,7 @@ impl News {
         }
     }
 
-    /// Those who are told, for subscriptions that need not wait for the owner's lock.
+    /// Clones the senders, so that subscribing does not need the state lock.
     pub(super) fn senders(&self) -> (broadcast::Sender<Event>, broadcast::Sender<AnnounceEvent>) {
         (self.events.clone(), self.announces.clone())
     }
@@ -56,7 +56,7 @@ impl News {
         self.untold.push(change);
     }
 
-    /// Tells what there is; the snapshot shows all of it by now.
+    /// Emits all pending events. Call only after publishing the snapshot.
     pub(super) fn tell(&mut self) {
         for change in self.untold.drain(..) {
             tell(&self.events, || change.event());
@@ -65,12 +65,12 @@ impl News {
     }
 }
 
-/// Makes news for receivers only where there are any.
+/// Builds and sends an event only if there are receivers.
 fn tell<T>(receivers: &broadcast::Sender<T>, news: impl FnOnce() -> Option<T>) {
     if receivers.receiver_count() > 0
         && let Some(news) = news()
     {
-        // The last receiver may go at this moment.
+        // The last receiver may have just been dropped.
         let _ = receivers.send(news);
     }
 }

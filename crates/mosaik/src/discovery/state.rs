@@ -1,9 +1,9 @@
 //! [`State`]: the catalog machine, the local entry and the snapshot, kept consistent under one
 //! lock.
 //!
-//! Programs ask discovery synchronously (`feed`, `insert`, `me`), so the machine does not live
-//! inside the driver's task alone. Whoever feeds it an input applies what concerns memory at once
-//! (snapshot, events); what concerns the network is queued for the driver, which is woken.
+//! Calls such as `feed`, `insert` and `me` are synchronous, so the driver task cannot own the
+//! machine. The caller that feeds an input updates the snapshot and emits events immediately, and
+//! queues network I/O for the driver.
 
 use {
     super::{
@@ -46,10 +46,10 @@ use {
 
 /// Changes of the local entry that come within this time are published together.
 const COALESCE: Duration = Duration::from_millis(5);
-/// The entry is published again when the clock has moved this far, in milliseconds, since it was
-/// dated last. Far less than the difference at which others refuse it.
+/// A wall clock jump of this many milliseconds republishes the local entry with a new timestamp.
+/// Well below the drift at which peers reject an entry.
 const REDATE_MS: i64 = 5_000;
-/// That a consumer is gone is no news that anybody waits for; another may take its place.
+/// Delay before publishing that a consumer closed. Not urgent, and another may replace it.
 const FORGET: Duration = Duration::from_millis(250);
 
 /// What the driver has to do for the machine.
@@ -66,7 +66,7 @@ pub(super) enum Action {
     },
     /// The local entry changed; publish it after this time.
     Publish(Duration),
-    /// Consumers are gone; say so after this time.
+    /// Publish the reduced consumer counts after this delay.
     ForgetConsumers(Duration),
     /// The local entry yields to that of another process; publish it again after this time.
     Return(Duration),
@@ -76,11 +76,11 @@ pub(super) enum Action {
     Discovered,
     /// Ask a peer to become a gossip neighbour, soon.
     Join(PeerId),
-    /// Tell when all of the above has been handed on.
+    /// Signal once all previously queued actions have been dispatched.
     Acknowledge(oneshot::Sender<()>),
 }
 
-/// A function whose handlers are looked for.
+/// Keeps discovery looking for a function's handlers until dropped.
 #[must_use]
 pub(crate) struct Sought {
     pub(super) state: Weak<State>,
@@ -98,9 +98,8 @@ impl Drop for Sought {
 /// Everything that is guarded by the lock.
 struct Core {
     machine: catalog::Catalog<Keys>,
-    /// The wall clock at the machine's `Instant::ZERO`, milliseconds since the Unix epoch: as the
-    /// machine knows it, and as it was when the local entry was dated last. Negative where the
-    /// clock was set to a time before that.
+    /// Unix time in milliseconds at the machine's `Instant::ZERO`; negative if before 1970. The
+    /// next field holds its value from when the local entry was last timestamped.
     epoch_ms: i64,
     dated_epoch_ms: i64,
     outputs: Outputs,
@@ -108,30 +107,29 @@ struct Core {
     local: LocalEntry,
     view: Catalog,
     view_changed: bool,
-    /// Told once the view that shows it is published.
+    /// Events to emit after the next snapshot is published.
     news: News,
     publishing: bool,
     consumers: Consumers,
     forgetting: bool,
-    /// The network is so large that nobody knows everybody.
+    /// Whether the network is so large that this node keeps only a partial view.
     in_crowd: bool,
     lives: Lives,
-    /// Whether this node goes on from what it has stored, which may be a copy of what another
-    /// process goes on from.
+    /// Whether this node resumes from stored state, which another process may have a copy of.
     resumes: bool,
-    /// Nothing is said to other catalogs, and nothing of theirs is taken.
+    /// Suspends catalog traffic in both directions.
     quiet: bool,
-    /// The farewell was said: nothing follows it.
+    /// Set once the node has left. Nothing is published afterwards.
     left: bool,
-    /// The round trips that were told of last, of peers in the view.
+    /// The RTT last reported to watchers, for each peer in the view.
     told_rtts: HashMap<PeerId, Duration>,
     rtts_changed: bool,
     actions: VecDeque<Action>,
-    /// Who waits for a comparison with a peer to end.
+    /// Callers waiting for a catalog sync with each peer.
     syncs: HashMap<PeerId, Vec<oneshot::Sender<bool>>>,
 }
 
-/// The memory of discovery; the driver is its hands.
+/// Discovery's shared in-memory state. The driver performs its I/O.
 pub(super) struct State {
     core: Mutex<Core>,
     clock: Clock,
@@ -150,7 +148,7 @@ pub(super) struct State {
     pub(super) attempts: Attempts,
 }
 
-/// The machine's clock: tokio's, from an origin.
+/// The machine's monotonic clock, based on Tokio's.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     origin: tokio::time::Instant,
@@ -167,7 +165,7 @@ impl Clock {
         Instant::ZERO + self.origin.elapsed()
     }
 
-    /// What the wall clock showed at `Instant::ZERO`, had it not been set since.
+    /// Returns the Unix time of `Instant::ZERO` according to the current wall clock.
     fn epoch_ms(self) -> i64 {
         let shown = (unix_micros() / 1_000).cast_signed();
         shown - self.now().as_millis().cast_signed()
@@ -192,7 +190,7 @@ impl State {
         machine_config.limits = limits.clone();
         machine_config.secret = Digest::random();
         if !gate.is_open() {
-            // Nobody is listened to whose ticket is not known, and so whose entry is not kept.
+            // Disable partial views: admitting a peer requires its entry, which holds its tickets.
             machine_config.limits.crowd_above = limits.catalog_entries;
         }
         machine_config.announce_interval = config.announce_interval;
@@ -253,7 +251,6 @@ impl State {
         Ok(state)
     }
 
-    /// Feeds the machine.
     pub(super) fn handle(&self, input: Input) {
         let mut core = self.core.lock();
         self.feed_machine(&mut core, input);
@@ -269,7 +266,7 @@ impl State {
         self.finish(core);
     }
 
-    /// When the machine wants to be told the time.
+    /// Returns when the next tick is due.
     pub(super) fn next_deadline(&self) -> tokio::time::Instant {
         let core = self.core.lock();
         let deadline = if core.quiet {
@@ -285,14 +282,12 @@ impl State {
         tokio::time::Instant::now() + wait
     }
 
-    /// Tells the machine the time.
     pub(super) fn tick(&self) {
         if !self.is_quiet() {
             self.handle(Input::Tick);
         }
     }
 
-    /// What the driver has to do.
     pub(super) fn take_actions(&self) -> VecDeque<Action> {
         std::mem::take(&mut self.core.lock().actions)
     }
@@ -329,8 +324,7 @@ impl State {
         }
     }
 
-    /// Publishes the local entry though another process with the same key was there first: it may
-    /// be gone by now.
+    /// Republishes the local entry after yielding to a duplicate, which may have exited by now.
     pub(super) fn return_after_yielding(&self) {
         let mut core = self.core.lock();
         if !core.left {
@@ -341,13 +335,13 @@ impl State {
         self.finish(core);
     }
 
-    /// Takes note of another process that uses this node's key, however it was noticed.
+    /// Records that another process uses this node's key.
     pub(super) fn key_is_shared(&self, shared: SharedKey) {
         self.shared_key.send_if_modified(|known| {
             if known.as_ref() == Some(&shared) {
                 return false;
             }
-            // Of the one for which it stays out, it has said so.
+            // The duplicate that suspended this node has already been logged.
             if *self.place.borrow() != Place::After(shared.clone()) {
                 shared.warn();
             }
@@ -364,16 +358,15 @@ impl State {
         self.place.subscribe()
     }
 
-    /// Whether this node stays out, because another with its key may have been there first.
+    /// Returns whether this node is suspended because a duplicate may have started first.
     pub(super) fn is_quiet(&self) -> bool {
         self.core.lock().quiet
     }
 
-    /// Resolves once it is known whether this node takes part, with the process that was there first
-    /// if it does not.
+    /// Waits for the duplicate identity check. Fails with the duplicate if it started first.
     pub(super) async fn takes_part(&self) -> Result<(), SharedKey> {
         let mut place = self.place.subscribe();
-        // The sender is this state's, which is borrowed.
+        // The channel cannot close, because `self` owns the sender.
         let known = place.wait_for(|place| *place != Place::Unknown).await;
         match known.as_deref() {
             Ok(Place::After(first)) => Err(first.clone()),
@@ -381,7 +374,7 @@ impl State {
         }
     }
 
-    /// A peer has said whom it takes for this node.
+    /// Handles a peer's report of the entry that it holds for this node's key.
     pub(super) fn known_as(&self, entry: Option<&SignedPeerEntry>) {
         let mut core = self.core.lock();
         if *self.place.borrow() != Place::Unknown {
@@ -403,14 +396,14 @@ impl State {
         self.comes_first();
     }
 
-    /// Nobody has said whom they take for this node, though somebody was asked.
+    /// Handles the case that no queried peer reported its entry for this node's key.
     pub(super) fn is_not_told(&self) {
         if *self.place.borrow() == Place::Unknown {
             self.comes_first();
         }
     }
 
-    /// There is no other process with this node's key that was there first, or not any more.
+    /// Records that no earlier process with this node's key is running.
     pub(super) fn comes_first(&self) {
         let mut core = self.core.lock();
         if std::mem::replace(&mut core.quiet, false) && !core.left {
@@ -431,7 +424,7 @@ impl State {
         });
     }
 
-    /// What this process says of itself to another with its key; `None` once it is about to end.
+    /// Describes this process to a duplicate. Returns `None` during shutdown.
     pub(super) fn as_twin(&self) -> Option<Twin> {
         let mut core = self.core.lock();
         let uptime = core.local.uptime();
@@ -440,14 +433,14 @@ impl State {
         (!core.left).then_some(twin)
     }
 
-    /// Has another process called that may have this node's key.
+    /// Asks the driver to contact a suspected duplicate.
     pub(super) fn call(&self, address: EndpointAddr) {
         let mut core = self.core.lock();
         core.actions.push_back(Action::Call(address));
         self.finish(core);
     }
 
-    /// Another process with this node's key has called or answered. Whether it was there first.
+    /// Handles contact with a duplicate, and returns whether the duplicate started first.
     pub(super) fn met_twin(&self, mine: &Twin, theirs: &Twin) -> bool {
         let shared = SharedKey {
             address: theirs.address.clone(),
@@ -475,16 +468,15 @@ impl State {
         was_first
     }
 
-    /// Says farewell. From then on the entry stays as it is: a newer one would be taken for a
-    /// return by whoever gets to see it.
+    /// Sends the leave message and freezes the entry, since peers treat a newer one as a rejoin.
     pub(super) fn leave(&self) {
         let mut core = self.core.lock();
-        // Peers that ask get the entry with its last changes, so the farewell has to cover those.
+        // Peers can fetch unpublished changes, so the leave message must cover that version.
         if core.publishing {
             self.publish_now(&mut core);
         }
         core.left = true;
-        // The farewell would be taken for that of the process that was there first.
+        // Peers would attribute a suspended node's leave message to the earlier duplicate.
         if !core.quiet {
             self.feed_machine(&mut core, Input::Leave);
         }
@@ -500,7 +492,7 @@ impl State {
         self.finish(core);
     }
 
-    /// Has the local entry tell of one more consumer of a stream.
+    /// Increments a stream's consumer count in the local entry.
     pub(super) fn consumer_opened(&self, stream: StreamId) {
         let mut core = self.core.lock();
         if core.consumers.open(stream) {
@@ -509,7 +501,7 @@ impl State {
         self.finish(core);
     }
 
-    /// As [`State::consumer_opened`], of one less; in a while.
+    /// Decrements a stream's consumer count. The entry is updated after a delay.
     pub(super) fn consumer_closed(&self, stream: &StreamId) {
         let mut core = self.core.lock();
         if core.consumers.close(stream) && !std::mem::replace(&mut core.forgetting, true) {
@@ -518,7 +510,7 @@ impl State {
         self.finish(core);
     }
 
-    /// Has the local entry tell of the consumers that there are now.
+    /// Writes the current consumer counts to the local entry.
     pub(super) fn forget_consumers(&self) {
         let mut core = self.core.lock();
         core.forgetting = false;
@@ -527,7 +519,7 @@ impl State {
         self.finish(core);
     }
 
-    /// Has the handlers of a function found in a large network too.
+    /// Starts looking for a function's handlers, even with a partial view.
     pub(super) fn seek(&self, function: Digest) {
         let mut core = self.core.lock();
         if core.consumers.seek(function) && core.in_crowd {
@@ -536,7 +528,7 @@ impl State {
         self.finish(core);
     }
 
-    /// Takes one [`State::seek`] back.
+    /// Reverts one call of [`State::seek`].
     pub(super) fn seek_no_more(&self, function: &Digest) {
         let mut core = self.core.lock();
         if core.consumers.seek_no_more(function) && core.in_crowd {
@@ -554,7 +546,7 @@ impl State {
         Arc::clone(self.core.lock().local.signed())
     }
 
-    /// Feeds a signed entry; whether it replaced what was known.
+    /// Feeds a signed entry, and returns whether it changed the catalog.
     pub(super) fn feed(&self, entry: SignedPeerEntry) -> bool {
         let mut core = self.core.lock();
         let key = node_key(entry.id());
@@ -644,7 +636,7 @@ impl State {
         self.watch.borrow().get_signed(peer).is_some()
     }
 
-    /// Whether a peer hears of the catalog's changes: it is in the catalog, or everybody does.
+    /// Returns whether a peer may receive updates: it is in the catalog, or the gate is open.
     pub(super) fn talks_to(&self, peer: &PeerId) -> bool {
         self.gate.is_open() || self.knows(peer)
     }
@@ -676,7 +668,7 @@ impl State {
         self.finish(core);
     }
 
-    /// Resolves when the driver has handed on what it was given to do until now, or has ended.
+    /// Resolves when the driver has dispatched all actions queued so far, or has stopped.
     pub(super) fn handed_on(&self) -> oneshot::Receiver<()> {
         let (done, handed_on) = oneshot::channel();
         let mut core = self.core.lock();
@@ -685,13 +677,13 @@ impl State {
         handed_on
     }
 
-    /// A broadcast as a message to one peer; `None` for what is no broadcast.
+    /// Re-encodes a broadcast as a direct message. Returns `None` if `gossip` is not a broadcast.
     pub(super) fn as_direct(&self, gossip: &Bytes) -> Option<Bytes> {
         let gossip = catalog::Gossip::from_versioned(gossip, self.limits.entry_bytes).ok()?;
         catalog::Message::Direct(gossip).to_versioned().ok()
     }
 
-    /// The local entry as a broadcast, if it fits one; a larger one is found by comparisons.
+    /// Encodes the local entry as a broadcast if it fits. Larger entries spread by catalog sync.
     pub(super) fn introduction(&self) -> Option<Bytes> {
         let entry = self.core.lock().view.local().encode();
         let bytes = catalog::Gossip::Entry(entry).to_versioned().ok()?;
@@ -744,8 +736,8 @@ impl State {
         }
     }
 
-    /// Tells the machine if the wall clock was set, before it judges anything by its date, and has
-    /// the local entry dated anew.
+    /// Reports a wall clock jump to the machine and refreshes the local entry's timestamp. Must run
+    /// before the machine checks any timestamps.
     fn look_at_clock(&self, core: &mut Core) {
         let epoch_ms = self.clock.epoch_ms();
         if epoch_ms.abs_diff(core.epoch_ms) <= 1_000 {
@@ -827,7 +819,7 @@ impl State {
                     warn_of_clock(&peer, theirs, ours);
                 });
             }
-            // The vocabulary may grow; what is not known here needs no driver.
+            // The enum is non-exhaustive; other outputs need no I/O.
             _ => {}
         }
     }
@@ -898,7 +890,7 @@ impl Core {
         }
     }
 
-    /// Has it told that a peer's round trip is known, forgotten, or not nearly what it was.
+    /// Flags a notification if a peer's RTT is new, was dropped or changed significantly.
     fn look_at_rtt(&mut self, peer: &PeerId) {
         if self.view.get(peer).is_none() {
             return;
@@ -927,7 +919,7 @@ fn warn_of_clock(peer: &PeerId, theirs: UnixMillis, ours: UnixMillis) {
     );
 }
 
-/// A duration, rounded, in the largest unit of which there are about two at least.
+/// Formats a duration, rounded to the largest unit that gives a value of about 2 or more.
 fn rough(ms: u64) -> String {
     let seconds = (ms + 500) / 1_000;
     let units = [
@@ -949,7 +941,7 @@ fn schedule_publish(core: &mut Core) {
 
 fn end_sync(core: &mut Core, peer: &PeerId, worked: bool) {
     for waiter in core.syncs.remove(peer).into_iter().flatten() {
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = waiter.send(worked);
     }
 }
@@ -958,7 +950,7 @@ fn rtt(machine: &catalog::Catalog<Keys>, peer: &PeerId) -> Option<Duration> {
     machine.rtt(&node_key(peer)).and_then(|rtt| rtt.smoothed())
 }
 
-/// Keys that the machine names were public keys when it learnt them; anything else is nobody.
+/// Calls `then` if `key` is a valid public key, as all keys from the machine should be.
 fn with_peer(key: &NodeKey, then: impl FnOnce(PeerId)) {
     if let Some(peer) = peer_id(key) {
         then(peer);

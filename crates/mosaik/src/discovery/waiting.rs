@@ -29,7 +29,7 @@ use {
 };
 
 /// What takes longer is explained.
-const PATIENCE: Duration = Duration::from_secs(3);
+const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 /// Streams that are named in one explanation.
 const NAMED: usize = 8;
 
@@ -81,7 +81,7 @@ impl Waiting {
         if !*online.borrow() {
             let need = Need::Consumers(*stream);
             begun.call_once(|| {
-                explain(discovery, need, PATIENCE, online.clone(), |online| *online);
+                explain(discovery, need, EXPLAIN_AFTER, online.clone(), |online| *online);
             });
         }
     }
@@ -103,7 +103,7 @@ pub(crate) fn for_producers(
     explain(
         discovery,
         Need::Producers(stream),
-        PATIENCE,
+        EXPLAIN_AFTER,
         online,
         |online| *online,
     );
@@ -116,7 +116,7 @@ pub(crate) fn for_handlers(
     online: watch::Receiver<bool>,
 ) {
     let need = Need::Handlers(function);
-    explain(discovery, need, PATIENCE, online, |online| *online);
+    explain(discovery, need, EXPLAIN_AFTER, online, |online| *online);
 }
 
 /// A group waits for its members; `is_formed` says when there are enough. Nothing is logged during
@@ -133,7 +133,7 @@ pub(crate) fn for_members<T: Send + Sync + 'static>(
 ) {
     discovery.describe_group(membership);
     let need = move || is_forming().then_some(Need::Members(membership));
-    explain_if(discovery, need, PATIENCE + usual, state, is_formed);
+    explain_if(discovery, need, EXPLAIN_AFTER + usual, state, is_formed);
 }
 
 fn explain<T: Send + Sync + 'static>(

@@ -31,7 +31,7 @@ use {
 };
 
 /// How long the program's code may take for one peer. The peers that wait then are refused.
-const PATIENCE: Duration = Duration::from_secs(2);
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an answer holds that may change without notice: refusals, since a ticket may become good, and
 /// all answers of validators that do not say when they change.
 const HOLDS: Duration = Duration::from_secs(2);
@@ -104,7 +104,7 @@ struct Question {
 
 impl Desk {
     fn is_stalled(&self) -> bool {
-        self.asked.is_some_and(|since| since.elapsed() >= PATIENCE)
+        self.asked.is_some_and(|since| since.elapsed() >= VERDICT_TIMEOUT)
     }
 }
 
@@ -182,7 +182,7 @@ impl Policy {
             return known;
         }
         loop {
-            match tokio::time::timeout(PATIENCE, &mut verdict).await {
+            match tokio::time::timeout(VERDICT_TIMEOUT, &mut verdict).await {
                 Ok(Ok(verdict)) => return verdict,
                 // Without a thread to ask it in, nobody answers.
                 Ok(Err(_)) => return Err(STALLED),
@@ -202,7 +202,7 @@ impl Policy {
             let mut desk = self.0.desk.lock();
             // It may have been answered since.
             if desk.questions.contains_key(peer.id()) {
-                self.0.answered.wait_for(&mut desk, PATIENCE);
+                self.0.answered.wait_for(&mut desk, VERDICT_TIMEOUT);
             }
         }
     }

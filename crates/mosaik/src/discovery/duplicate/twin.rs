@@ -38,7 +38,7 @@ use {
 /// The longest a process may say of itself, bytes.
 const MAX_BYTES: usize = 4 << 10;
 /// How long a process that is there may take to answer.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Calls without an answer after which nobody is there: of a process that never answered, ...
 const ATTEMPTS: u32 = 2;
 /// ... and of one that did.
@@ -154,7 +154,7 @@ impl Caller {
                 return;
             };
             let asked = line.ask(address, mine.clone(), secret);
-            let answer = tokio::time::timeout(PATIENCE, asked).await;
+            let answer = tokio::time::timeout(CALL_TIMEOUT, asked).await;
             match answer.ok().flatten() {
                 Some(theirs) if theirs.life == mine.life => return,
                 Some(theirs) if self.state.met_twin(&mine, &theirs) => {
