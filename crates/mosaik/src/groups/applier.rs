@@ -1,11 +1,10 @@
-//! The applier: the task of a group's replica, and the queue it takes its work from.
+//! The applier: the task that runs a group's replica, and its work queue.
 //!
-//! The driver hands over committed entries, outcomes and reads, and never waits. The program's
-//! code runs here and nowhere else; a panic in it ends this group on this node and nothing more.
+//! The driver queues committed entries, outcomes and reads without waiting. The state machine runs
+//! only here, and a panic in it only halts this group on this node.
 //!
-//! The queue needs no bound of its own: the core hands out no more than it was told is applied,
-//! outcomes and reads answer what was bounded when it was asked, queries are counted, and of
-//! messages of the state synchronisation those are dropped that find no room.
+//! Each kind of work is bounded separately: entries by the core's flow control, outcomes and reads
+//! at submission, queries by count, and state sync messages by size (excess is dropped).
 
 mod runner;
 #[cfg(test)]
@@ -40,17 +39,16 @@ use {
     tokio::sync::{Notify, oneshot},
 };
 
-/// Weak queries that may wait.
+/// Maximum number of queued weak queries.
 const QUERIES: usize = 65_536;
-/// Bytes of messages of the state synchronisation that may wait.
+/// Maximum total size of queued state sync messages.
 const SYNC_BYTES: usize = 64 << 20;
-/// What each of them counts for besides its own bytes.
+/// Bytes added to the size of each state sync message.
 const SYNC_OVERHEAD: usize = 128;
 
-/// What a query's asker gets.
 pub(super) type Answer<M> = Result<QueryResultAt<M>, QueryError<M>>;
 
-/// A query whose asker waits.
+/// A query and its reply channel.
 pub(super) struct Asked<M: StateMachine> {
     pub(super) query: M::Query,
     pub(super) reply: oneshot::Sender<Answer<M>>,
@@ -58,7 +56,7 @@ pub(super) struct Asked<M: StateMachine> {
 
 impl<M: StateMachine> Asked<M> {
     pub(super) fn fail(self, error: impl FnOnce(M::Query) -> QueryError<M>) {
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = self.reply.send(Err(error(self.query)));
     }
 }
@@ -69,7 +67,7 @@ enum Work<M: StateMachine> {
     Resolve(Reply, Outcome),
     /// A weak query.
     Query(Asked<M>),
-    /// A strong one: everything that it has to reflect was handed out before.
+    /// A strong query, queued after all entries that it must reflect.
     Answer(Asked<M>),
     Refuse(Asked<M>, ReadOutcome),
     Receive(PeerId, Bytes),
@@ -90,13 +88,13 @@ struct Queue<M: StateMachine> {
     closed: bool,
 }
 
-/// How far the machine is.
+/// The state machine's progress.
 #[derive(Clone, Copy, Debug, Default)]
 struct Applied {
     upto: LogIndex,
     /// How often the machine has started over.
     epoch: u64,
-    /// Bytes applied since the driver looked.
+    /// Bytes applied since the driver last checked.
     unseen: usize,
     told: bool,
 }
@@ -109,7 +107,7 @@ pub(super) struct Applier<M: StateMachine> {
     queue: Mutex<Queue<M>>,
     wake: Notify,
     applied: Mutex<Applied>,
-    /// Set when nothing that is begun needs to be finished.
+    /// Set when work in progress may be abandoned.
     is_over: AtomicBool,
     tasks: Tasks,
     carrier: Option<Arc<dyn Carrier>>,
@@ -135,7 +133,7 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Sets what rewrites the machine's commands in a merge.
+    /// Sets the carrier, which rewrites the machine's commands in a merge.
     pub(super) fn with_carrier(mut self, carrier: Option<Arc<dyn Carrier>>) -> Self {
         self.carrier = carrier;
         self
@@ -144,7 +142,7 @@ impl<M: StateMachine> Applier<M> {
     fn push(&self, work: Work<M>) {
         let mut queue = self.queue.lock();
         if queue.closed {
-            // Dropped outside the lock; who waits for it is told by that.
+            // Drop the work outside the lock. This wakes its caller.
             drop(queue);
             return;
         }
@@ -156,7 +154,7 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Answers from what is applied when its turn comes.
+    /// Queues a weak query.
     pub(super) fn query(&self, asked: Asked<M>) {
         let mut queue = self.queue.lock();
         if queue.closed {
@@ -172,8 +170,8 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    /// Runs the replica until the group ends. However that comes about, the queue is closed then,
-    /// also where the future was never polled.
+    /// Runs the replica until the group ends. The queue is then closed, even if the future is
+    /// dropped without being polled.
     pub(super) fn run(
         self: Arc<Self>,
         replica: Replica<M>,

@@ -1,8 +1,7 @@
-//! [`Runner`]: does what is in the queue, in order, and lets the state synchronisation do what is
-//! due in between.
+//! [`Runner`]: processes the applier's queue in order, and polls the state sync in between.
 //!
-//! While a session of the state synchronisation has the state half changed, what has to see the
-//! state waits until the session is done; weak queries are refused.
+//! While a sync session has partially updated the state, weak queries are rejected and other work
+//! that needs the state is deferred.
 
 use {
     super::{
@@ -26,16 +25,15 @@ use {
     tokio::sync::oneshot,
 };
 
-/// Bytes applied after which the driver is told, rather than left to ask.
+/// The driver is notified after this many bytes are applied.
 const REPORT_BYTES: usize = 1 << 20;
 
-/// The replica, while it can go on.
 pub(super) struct Runner<M: StateMachine> {
     applier: Arc<Applier<M>>,
-    /// Away only while it does something that may block.
+    /// `None` while the replica is on a blocking thread.
     replica: Option<Replica<M>>,
     halted: Option<Halted>,
-    /// What waits for a session to be done with the state.
+    /// Work deferred until the sync session finishes.
     held: VecDeque<Work<M>>,
     answers_held: usize,
     /// Resolves when a copy of the state was saved.
@@ -85,7 +83,7 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Lets the state synchronisation do what is due until there is other work.
+    /// Polls the state sync until other work arrives.
     async fn rest(&mut self) {
         let applier = Arc::clone(&self.applier);
         let mut woken = std::pin::pin!(applier.wake.notified());
@@ -117,7 +115,7 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Whether something waited for a session that is done.
+    /// Returns whether deferred work can run now.
     fn has_released(&mut self) -> bool {
         !self.held.is_empty() && !self.is_torn()
     }
@@ -126,7 +124,7 @@ impl<M: StateMachine> Runner<M> {
         self.halted.is_none() && self.replica().is_torn()
     }
 
-    /// Keeps what has to wait for a session; gives back what can be done now.
+    /// Defers `work` if it must wait for the sync session, and returns it otherwise.
     fn hold(&mut self, work: Work<M>) -> Option<Work<M>> {
         let is_torn = self.is_torn();
         if self.held.is_empty() && !is_torn {
@@ -138,7 +136,7 @@ impl<M: StateMachine> Runner<M> {
                 asked.fail(QueryError::Overloaded);
             }
             Work::Query(asked) if is_torn => asked.fail(QueryError::Offline),
-            // What was not done has no need of the state.
+            // Only committed outcomes depend on the state.
             Work::Resolve(reply, outcome) if !matches!(outcome, Outcome::Committed { .. }) => {
                 return Some(Work::Resolve(reply, outcome));
             }
@@ -155,7 +153,7 @@ impl<M: StateMachine> Runner<M> {
         None
     }
 
-    /// What was to be applied is of a lineage that was left.
+    /// Discards deferred entries of an abandoned lineage.
     fn let_go(&mut self) {
         for work in std::mem::take(&mut self.held) {
             match work {
@@ -177,7 +175,7 @@ impl<M: StateMachine> Runner<M> {
                 ReadOutcome::Overloaded => QueryError::Overloaded(query),
                 _ => QueryError::Offline(query),
             }),
-            // Whoever asked for a state to be saved is told by what is dropped.
+            // Dropping a save request notifies the requester.
             _ if self.halted.is_some() => {}
             Work::Receive(peer, message) => {
                 let received = self.replica().receive(peer, &message);
@@ -242,7 +240,7 @@ impl<M: StateMachine> Runner<M> {
 
     fn resolve(&self, reply: Reply, outcome: Outcome) {
         match (&self.halted, outcome) {
-            // It is committed, but not applied here, nor will it be.
+            // The command is committed, but will never be applied on this node.
             (Some(_), Outcome::Committed { .. }) => reply.send(Outcome::Unknown),
             (_, outcome) => reply.send(outcome),
         }
@@ -253,7 +251,7 @@ impl<M: StateMachine> Runner<M> {
             Some(why) => Err(QueryError::Halted(query, why.clone())),
             None => self.replica().query(query),
         };
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = reply.send(answer);
     }
 
@@ -339,7 +337,7 @@ impl<M: StateMachine> Runner<M> {
         self.show();
     }
 
-    /// Does something with the replica where it may block.
+    /// Runs a closure with the replica on a blocking thread.
     async fn aside<T: Send + 'static>(
         &mut self,
         what: impl FnOnce(&mut Replica<M>) -> T + Send + 'static,
@@ -351,7 +349,7 @@ impl<M: StateMachine> Runner<M> {
         let (done, end) = oneshot::channel();
         self.block(move || {
             let result = what(&mut replica);
-            // Nobody waits where the group has ended meanwhile.
+            // The receiver is gone if the group has ended.
             drop(done.send((replica, result)));
         });
         let Ok((replica, result)) = end.await else {
@@ -362,16 +360,16 @@ impl<M: StateMachine> Runner<M> {
         result
     }
 
-    /// Does something that may block. The network closes when it has ended.
+    /// Spawns blocking work. Network shutdown waits for it.
     fn block(&self, what: impl FnOnce() + Send + 'static) {
         let running = tokio::task::spawn_blocking(what);
         self.applier.tasks.spawn_to_end(async move {
-            // The code of the program that could panic in it is guarded.
+            // Panics in user code are already caught inside the task.
             drop(running.await);
         });
     }
 
-    /// A session has come to its end: the core goes on from there.
+    /// Reports the end of a sync session, so that the core can resume.
     fn caught_up(&mut self, end: CaughtUp) {
         let CaughtUp {
             position,
@@ -388,7 +386,7 @@ impl<M: StateMachine> Runner<M> {
         });
     }
 
-    /// Tells programs how far the state is, and which writes a merge has displaced.
+    /// Publishes the applied position and any writes that a merge displaced.
     fn show(&mut self) {
         let committed = self.replica().committed().index();
         let has_changed = self.applier.shared.progress.send_if_modified(|shown| {
@@ -410,8 +408,7 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Tells how far the machine is: programs always, the driver when it has not looked for
-    /// long.
+    /// Publishes progress to the handles, and to the driver after [`REPORT_BYTES`].
     fn report(&mut self, entries: &[CommittedEntry], bytes: usize) {
         let Some(last) = entries.last() else {
             return;
@@ -435,7 +432,7 @@ impl<M: StateMachine> Runner<M> {
     }
 }
 
-/// Whoever waits is told, also where the task is cancelled or has never run.
+/// Notifies waiting callers, even if the task is cancelled or never ran.
 impl<M: StateMachine> Drop for Runner<M> {
     fn drop(&mut self) {
         if std::thread::panicking() {

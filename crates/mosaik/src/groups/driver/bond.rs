@@ -1,4 +1,4 @@
-//! Bonds: a group's handshake with each peer, and what ends it.
+//! Establishes and closes a group's bonds with its peers.
 
 use {
     super::{
@@ -33,11 +33,11 @@ use {
 
 /// A bond that is up.
 pub(super) struct Up {
-    /// The peer's name for the group.
+    /// The peer's slot for the group.
     pub(super) slot: Slot,
     pub(super) lane: Arc<LaneSender>,
     pub(super) state: Arc<BondState>,
-    /// Whether it has tried to write without a ticket for it.
+    /// Whether the peer has tried to write without a writer ticket.
     pub(super) has_tried: bool,
 }
 
@@ -46,12 +46,12 @@ pub(super) struct Bond {
     pub(super) peer: PeerId,
     handshake: Handshake,
     pub(super) up: Option<Up>,
-    /// The end of the handshake's patience, the next attempt, or the end of the peer's ticket.
+    /// When the handshake times out, the next attempt starts, or the peer's ticket expires.
     timer: Option<Instant>,
     /// The last attempt has failed, and the timer says when the next one is due.
     waits: bool,
     failures: u32,
-    /// What the peer may do, as its tickets said last.
+    /// The peer's rights at the last ticket check.
     rights: Option<Rights>,
     pub(super) evidence: Evidence,
 }
@@ -71,15 +71,15 @@ impl Bond {
     }
 }
 
-/// What becomes of a peer's hello.
+/// The decision on a peer's hello.
 enum Answer {
     Accepted(Rights),
     Refused(ApplicationClose),
-    /// The program's code is asked first, and then the hello is looked at again.
+    /// Run the ticket validators, then handle the hello again.
     Later(PeerInfo),
 }
 
-/// What a program can do with a bond.
+/// Backs the application's handle to a bond.
 struct Control {
     slot: Slot,
     peer: PeerId,
@@ -103,12 +103,12 @@ impl BondControl for Control {
     }
 }
 
-/// A reason as peers are told it.
+/// Converts a close reason to its wire code.
 fn code_of(reason: &ApplicationClose) -> u32 {
     u32::try_from(reason.error_code.into_inner()).unwrap_or(u32::MAX)
 }
 
-/// A reason as programs see it; those of their own have no text here.
+/// Converts a wire code to a close reason. Application-defined codes have no text.
 fn application_close(code: u32) -> ApplicationClose {
     close::find(u64::from(code)).map_or_else(
         || ApplicationClose {
@@ -120,7 +120,7 @@ fn application_close(code: u32) -> ApplicationClose {
 }
 
 impl Member {
-    /// Sees to it that there will be a bond with a peer.
+    /// Starts maintaining a bond with the peer.
     pub(super) fn want(&mut self, peer: PeerId, io: &mut Io) {
         if self.leaving.is_some() {
             return;
@@ -134,7 +134,7 @@ impl Member {
         self.introduce(key, io);
     }
 
-    /// Discovery shows the peer in the group no more. A bond that works stays.
+    /// Handles a peer that discovery no longer lists in the group. An established bond stays.
     pub(super) fn unwant(&mut self, key: PeerKey, io: &mut Io) {
         if self.bonds.get(&key).is_some_and(|bond| bond.up.is_none()) {
             self.forget(key, io);
@@ -150,7 +150,7 @@ impl Member {
         }
     }
 
-    /// Says hello, if there is a lane to say it on.
+    /// Sends a hello if the lane to the peer is open.
     pub(super) fn introduce(&mut self, key: PeerKey, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -181,7 +181,7 @@ impl Member {
         }
     }
 
-    /// A peer says hello; it is the one that the lane's connection authenticates.
+    /// Handles a hello. `peer` is the authenticated identity of the lane's connection.
     pub(super) fn on_hello(&mut self, peer: PeerId, hello: &Hello, io: &mut Io) {
         let rights = match self.admit(peer, hello, io) {
             Answer::Accepted(rights) => rights,
@@ -224,8 +224,8 @@ impl Member {
         self.review_refusals(io);
     }
 
-    /// Says hello ahead of refusing a peer's tickets: our proof makes the refusal credible. Once per
-    /// attempt, so that two nodes that refuse each other fall silent.
+    /// Sends a hello before refusing a peer's tickets, so that our key proof authenticates the
+    /// refusal. Sent once per attempt, so that two nodes that refuse each other do not loop.
     fn back_refusal(&mut self, key: PeerKey, hello: &Hello, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -252,7 +252,7 @@ impl Member {
         rights.is_some_and(|rights| rights.may_write())
     }
 
-    /// Whether a peer that says hello is of the group.
+    /// Decides whether to admit the sender of a hello.
     fn admit(&self, peer: PeerId, hello: &Hello, io: &Io) -> Answer {
         if self.leaving.is_some() {
             return Answer::Refused(reasons::GroupNotFound.into());
@@ -275,14 +275,13 @@ impl Member {
         }
     }
 
-    /// Whether a hello shows the group's key, on the lane that the peer writes now.
+    /// Checks the hello's key proof against the peer's current lane.
     fn has_proven(&self, peer: PeerId, hello: &Hello, io: &Io) -> bool {
         let (link, key) = (io.peers.incoming(&peer), self.config.key());
         link.is_some_and(|link| key.validate_proof(link, hello.proof, hello.group))
     }
 
-    /// Has the program's code asked what a peer may do, and then looks at the peer again: at its hello, if
-    /// it has said one.
+    /// Starts validating the peer's tickets. Its hello, if any, is handled again afterwards.
     fn ask(&mut self, info: PeerInfo, hello: Option<Hello>, io: &Io) {
         let peer = *info.id();
         let asked = self.asked.entry(peer_key(&peer));
@@ -300,17 +299,17 @@ impl Member {
         });
     }
 
-    /// It is known what a peer may do.
+    /// Handles the result of ticket validation.
     pub(super) fn on_judged(&mut self, peer: PeerId, io: &mut Io) {
         let key = peer_key(&peer);
         match self.asked.remove(&key).flatten() {
-            // On other lanes, the peer says it anew.
+            // If the lane has changed, the peer sends a new hello.
             Some(hello) if self.has_proven(peer, &hello, io) => self.on_hello(peer, &hello, io),
             _ => self.check_ticket(key, io),
         }
     }
 
-    /// Asks a peer that is not known yet for its entry, and then says hello to it.
+    /// Fetches an unknown peer's entry, and then sends it a hello.
     fn resolve_peer(&self, peer: PeerId, io: &Io) {
         let (discovery, inbox) = (io.discovery.clone(), Arc::clone(&io.inbox));
         let slot = self.slot;
@@ -337,7 +336,7 @@ impl Member {
             return;
         };
         let lane = Arc::clone(lane);
-        // Both sides name the connection of the same lane: the one that the lower id writes.
+        // Both sides pick the same connection: that of the lane which the lower id writes.
         let named = if io.local() < peer {
             Some(link)
         } else {
@@ -358,7 +357,7 @@ impl Member {
         let info = io.discovery.entry(&peer);
         let entry = info.as_ref().and_then(PeerInfo::as_signed);
         let Some(cell) = entry.and_then(|entry| io.peers.cell(&peer, entry)) else {
-            // It has left the catalog meanwhile; the handshake's patience ends it.
+            // The peer has left the catalog. Let the handshake time out.
             return;
         };
         let state = BondState::new(id, cell, control);
@@ -386,7 +385,7 @@ impl Member {
         self.handle(Input::LinkUp(key), io);
     }
 
-    /// Ends a bond that is up, as far as this side is concerned.
+    /// Closes an established bond locally.
     pub(super) fn take_down(&mut self, key: PeerKey, reason: ApplicationClose, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -406,15 +405,14 @@ impl Member {
         self.review_refusals(io);
     }
 
-    /// A lane to the peer can be written.
     pub(super) fn on_lane_opened(&mut self, key: PeerKey, io: &mut Io) {
         if self.bonds.get(&key).is_some_and(|bond| !bond.waits) {
             self.introduce(key, io);
         }
     }
 
-    /// What was said on the lanes is void. A bond that was up is made anew at once, where there
-    /// is a lane; an attempt that was under way has failed.
+    /// Resets the handshake after a lane is lost. An established bond reconnects as soon as there
+    /// is a lane, and a handshake in progress counts as failed.
     pub(super) fn on_lanes_lost(&mut self, key: PeerKey, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -435,7 +433,7 @@ impl Member {
         }
     }
 
-    /// A peer refuses a hello.
+    /// Handles the peer's refusal of our hello.
     pub(super) fn on_refused(&mut self, peer: PeerId, nonce: u64, code: u32, io: &mut Io) {
         let key = peer_key(&peer);
         let current = self
@@ -454,14 +452,13 @@ impl Member {
             group = ?self.config.group_id(), peer = %peer.fmt_short(), %reason, ?by, "no bond",
         );
         self.shared.metrics.refusals.increment(1);
-        // One side does not know the other yet, and asks for its entry at once: nothing that
-        // anybody could mend.
+        // `UnknownPeer` is not worth reporting: the missing entry is fetched immediately.
         if reason.error_code != close::UnknownPeer::REASON.code.into() {
             self.shared.tell(Event::Refused { peer, reason, by });
         }
     }
 
-    /// A peer ends the bond.
+    /// Handles the peer closing the bond.
     pub(super) fn on_bye(&mut self, peer: PeerId, code: u32, io: &mut Io) {
         let key = peer_key(&peer);
         self.note_reason(key, code, io);
@@ -474,21 +471,21 @@ impl Member {
         self.end_bond(key, code, application_close(code), io);
     }
 
-    /// Ends a bond from this side, where the program is told more than the peer.
+    /// Closes a bond, sending `code` to the peer and reporting `reason` to the application.
     fn end_bond(&mut self, key: PeerKey, code: u32, reason: ApplicationClose, io: &mut Io) {
         let Some(bond) = self.bonds.get(&key) else {
             return;
         };
         if let Some(up) = &bond.up {
             let slot = up.slot;
-            // A peer that reads nothing learns it from the end of the lane.
+            // If the queue is full, the peer finds out when the lane closes.
             let _ = up.lane.send(Frame::Bye { slot, code });
         }
         self.take_down(key, reason, io);
         self.try_later(key, io);
     }
 
-    /// Tries again after a while, if there is still a reason to.
+    /// Schedules a retry if the bond is still wanted.
     fn try_later(&mut self, key: PeerKey, io: &mut Io) {
         if !self.is_wanted(key) || self.leaving.is_some() {
             self.forget(key, io);
@@ -505,7 +502,6 @@ impl Member {
             .set(Timer::Bond(self.slot, key), &mut bond.timer, Some(at));
     }
 
-    /// A bond's timer has fired.
     pub(super) fn on_bond_timer(&mut self, key: PeerKey, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -524,8 +520,7 @@ impl Member {
         }
     }
 
-    /// Whether the peer's tickets still let it in; called when they expire, when its entry changes, and
-    /// every now and then.
+    /// Revalidates the peer's tickets. Called on expiry, when its entry changes, and periodically.
     pub(super) fn check_ticket(&mut self, key: PeerKey, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -537,11 +532,11 @@ impl Member {
             }
             return;
         };
-        // Where it has left the catalog, what it said last counts all the same.
+        // If the peer has left the catalog, use its last known entry.
         let known = io.discovery.entry(&bond.peer);
         let info = known.unwrap_or_else(|| PeerInfo::signed(up.state.entry(), None));
         match self.admission.of(&info) {
-            // It stays as it is until there is an answer.
+            // Keep the bond unchanged until validation finishes.
             None => self.ask(info, None, io),
             Some(Ok(rights)) => {
                 bond.rights = Some(rights);
@@ -558,7 +553,7 @@ impl Member {
         }
     }
 
-    /// Whether this side sees to it that there is a bond.
+    /// Returns whether this side maintains a bond with the peer.
     fn is_wanted(&self, key: PeerKey) -> bool {
         self.wanted.contains(&key)
     }

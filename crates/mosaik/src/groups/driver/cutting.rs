@@ -1,12 +1,12 @@
-//! Cutting a member's log, and taking over a state that came from others.
+//! Log compaction, and installation of snapshots from other members.
 //!
-//! When much was applied, the machine's side is asked up to where members that lag can be helped
-//! without the log. In memory the log is cut at once: the live state serves as the snapshot. On
-//! disk the state is saved first, by the applier, into the store's staging area; it is installed
-//! there together with what the core has to know of it, and only then does the core hear of it. So
-//! is a state that came from other members, before it counts as held.
+//! Once enough entries are applied, the driver asks the applier how far the log can be compacted
+//! without stranding lagging members. An in-memory log is compacted immediately, with the live
+//! state as its snapshot. On disk, the applier first saves the state to the store's staging area,
+//! and the core is notified only after the snapshot and its metadata are installed. Received
+//! snapshots are stored the same way.
 //!
-//! The staging area has one user at a time: whoever [`Stage`] says.
+//! [`Stage`] ensures that only one operation uses the staging area at a time.
 
 use {
     super::{io::Io, marks::Marks, member::Member},
@@ -23,23 +23,22 @@ use {
     std::{collections::VecDeque, sync::Arc},
 };
 
-/// Entries that may follow the last cut while another member fetches the state. Beyond that the
-/// log is cut although that member may have to start over.
+/// Entries that may accumulate while another member fetches a snapshot. Beyond this the log is
+/// compacted, even if that member must restart its transfer.
 const HELD_ENTRIES: u64 = 262_144;
 /// The same in bytes.
 const HELD_BYTES: u64 = 64 << 20;
-/// Bytes of a log that cannot be cut at which the program's log says so.
+/// Size at which a log that cannot be compacted is reported.
 const GROWN_BYTES: u64 = 64 << 20;
-/// Messages kept for a core that must not be told anything for the moment. More are dropped, as
-/// if the network had.
+/// Maximum number of messages deferred while the core is frozen. Further ones are dropped.
 const DEFERRED_MESSAGES: usize = 1_024;
-/// Bytes of them.
+/// Maximum total size of deferred messages.
 const DEFERRED_BYTES: usize = 64 << 20;
 
-/// What the store is being given.
+/// The snapshot being stored.
 #[derive(Debug)]
 enum Stored {
-    /// A snapshot of this member's state, so that the log can be cut up to a command.
+    /// This member's own state, saved for compaction.
     Own {
         meta: Box<SnapshotMeta>,
         safe: Index,
@@ -48,14 +47,14 @@ enum Stored {
     Received { meta: Box<SnapshotMeta> },
 }
 
-/// How far an attempt to cut the log, or to store a state, has come.
+/// Progress of a compaction or snapshot installation.
 #[derive(Debug, Default)]
 enum Stage {
     #[default]
     Idle,
-    /// The machine's side was asked up to where it is safe to cut.
+    /// Waiting for the applier to report how far it is safe to compact.
     Asked,
-    /// It has answered.
+    /// The applier has replied.
     Answered(Option<Index>),
     /// The state is being staged.
     Saving(Stored),
@@ -63,14 +62,14 @@ enum Stage {
     Installing { what: Stored, bytes: u64 },
 }
 
-/// What a member keeps for cutting its log.
+/// A member's compaction state.
 #[derive(Debug, Default)]
 pub(super) struct Cutting {
     pub(super) marks: Marks,
     stage: Stage,
-    /// Names attempts, so that what comes of one that is void is told apart.
+    /// The current attempt's id, used to ignore stale results.
     name: u64,
-    /// The last entry that was cut off.
+    /// The last entry removed by compaction.
     base: LogIndex,
     /// Commands covered by the latest snapshot.
     snapshot: consensus::Index,
@@ -78,22 +77,21 @@ pub(super) struct Cutting {
     stored_bytes: u64,
     /// Whether the machine has said that it cannot be saved.
     cannot_save: bool,
-    /// Whether it was said that the log grows.
+    /// Whether the log's growth has been reported.
     told_growth: bool,
     /// When a member was last offered a snapshot.
     offered: Option<Instant>,
-    /// What the core wants the state to be that of.
+    /// The snapshot that the core has requested.
     wanted: Option<Box<SnapshotMeta>>,
-    /// A state of the machine's that is to be stored when the staging area is free.
+    /// A received snapshot to store once the staging area is free.
     reached: Option<Box<SnapshotMeta>>,
-    /// What came while the core must not be told anything; `None` when it may.
+    /// Inputs deferred while the core is frozen. `None` if it is not frozen.
     deferred: Option<VecDeque<Input>>,
-    /// Bytes of the messages in it.
     deferred_bytes: usize,
 }
 
 impl Cutting {
-    /// A member that goes on from a snapshot.
+    /// Creates the state of a member that resumes from a snapshot.
     pub(super) fn start(last: LogIndex, commands: consensus::Index, base: LogIndex) -> Self {
         Self {
             marks: Marks::start(last, commands),
@@ -103,7 +101,7 @@ impl Cutting {
         }
     }
 
-    /// Nothing of what there was counts any more.
+    /// Resets the state and invalidates any attempt in progress.
     pub(super) fn start_over(&mut self) {
         *self = Self {
             name: self.name + 1,
@@ -119,12 +117,12 @@ impl Cutting {
         self.snapshot
     }
 
-    /// Whether the core must not be told anything for the moment.
+    /// Returns whether inputs to the core must be deferred.
     pub(super) const fn is_frozen(&self) -> bool {
         self.deferred.is_some()
     }
 
-    /// Whether a message of so many bytes finds room, where it would have to be kept.
+    /// Accounts for an incoming message. Returns `false` if there is no capacity to defer it.
     pub(super) fn takes(&mut self, bytes: usize) -> bool {
         let fits = self.deferred_bytes + bytes <= DEFERRED_BYTES;
         if self.is_frozen() && fits {
@@ -133,7 +131,7 @@ impl Cutting {
         !self.is_frozen() || fits
     }
 
-    /// Keeps what came for a core that must not be told anything; hands it back where it may.
+    /// Defers `input` if the core is frozen, and returns it otherwise.
     pub(super) fn defer(&mut self, input: Input) -> Option<Input> {
         let Some(deferred) = &mut self.deferred else {
             return Some(input);
@@ -145,32 +143,30 @@ impl Cutting {
         None
     }
 
-    /// What was kept.
+    /// Unfreezes the core and returns the deferred inputs.
     pub(super) fn thaw(&mut self) -> VecDeque<Input> {
         self.deferred_bytes = 0;
         self.deferred.take().unwrap_or_default()
     }
 
-    /// A member was offered a snapshot.
     pub(super) const fn note_offer(&mut self, now: Instant) {
         self.offered = Some(now);
     }
 
-    /// The core wants a snapshot's state.
+    /// Records the core's request for a snapshot.
     pub(super) fn want(&mut self, meta: Box<SnapshotMeta>) {
         self.wanted = Some(meta);
     }
 
-    /// The member goes on from its own log; says what was wanted until now.
+    /// Cancels the snapshot request and returns its position.
     pub(super) fn want_nothing(&mut self) -> Option<Position> {
         self.reached = None;
         self.wanted.take().map(|meta| meta.last)
     }
 
-    /// Whether a member that was offered a snapshot may be busy with it still, so that another
-    /// snapshot would make it start over.
-    fn is_waited_for(&self, now: Instant, patience: Duration, last: LogIndex) -> bool {
-        let recent = self.offered.is_some_and(|at| now.since(at) < patience);
+    /// Returns whether a member may still be fetching a snapshot that a new one would invalidate.
+    fn is_waited_for(&self, now: Instant, timeout: Duration, last: LogIndex) -> bool {
+        let recent = self.offered.is_some_and(|at| now.since(at) < timeout);
         recent
             && last.distance(self.base) < HELD_ENTRIES
             && self.marks.bytes_since(self.base) < HELD_BYTES
@@ -178,21 +174,19 @@ impl Cutting {
 }
 
 impl Member {
-    /// Whether this member's log is on disk.
     const fn is_on_disk(&self) -> bool {
         matches!(self.store, Store::Disk(_))
     }
 
-    /// At the end of a round: asks whether the log may be cut, or takes the next step on that
-    /// way.
+    /// Starts or advances compaction. Called at the end of a round.
     pub(super) fn look_after_log(&mut self, io: &mut Io) {
         match self.cutting.stage {
             Stage::Idle if self.cutting.marks.is_due(self.cutting.stored_bytes) => {
-                // A leader says again what it offers after four election timeouts.
-                let patience = self.config.consensus().election_timeout * 6;
+                // A leader repeats its snapshot offer after four election timeouts.
+                let timeout = self.config.consensus().election_timeout * 6;
                 let waited_for = self
                     .cutting
-                    .is_waited_for(io.now, patience, self.handed_out);
+                    .is_waited_for(io.now, timeout, self.handed_out);
                 if !waited_for {
                     self.cutting.marks.asked();
                     self.cutting.stage = Stage::Asked;
@@ -209,7 +203,7 @@ impl Member {
         }
     }
 
-    /// Up to this command the log may be cut, as far as the machine's side is concerned.
+    /// Handles the applier's reply: the log may be compacted up to command `safe`.
     pub(super) fn on_may_cut(&mut self, epoch: u64, safe: Option<Index>) {
         if epoch == self.epoch && matches!(self.cutting.stage, Stage::Asked) {
             self.cutting.stage = Stage::Answered(safe);
@@ -219,7 +213,7 @@ impl Member {
         }
     }
 
-    /// The log cannot be cut, for reasons that stay: says so once when it has become large.
+    /// Reports, once, that a log which can never be compacted has grown large.
     fn note_growth(&mut self) {
         let bytes = self.cutting.marks.bytes_since(self.cutting.base);
         if bytes < GROWN_BYTES || self.cutting.told_growth {
@@ -236,12 +230,12 @@ impl Member {
 
     fn take_snapshot(&mut self, safe: Index, io: &mut Io) {
         if self.cutting.wanted.is_some() {
-            // The state is about to be another one, and may be half of it.
+            // The state is being replaced and may be incomplete.
             return;
         }
         let Some(meta) = self.core.snapshot_meta(self.applied) else {
-            // The core remembers no place that is far behind what it has handed out. What was
-            // handed out by now is applied when this is answered.
+            // The core forgets positions far behind the entries sent to the applier. Those entries
+            // will have been applied when the applier replies.
             if self.applied < self.handed_out {
                 self.cutting.stage = Stage::Asked;
                 self.machine.ask_to_cut(self.epoch);
@@ -259,7 +253,7 @@ impl Member {
         if !self.is_on_disk() {
             self.snapshot_taken(*meta, cut.index, io);
         } else if self.cutting.cannot_save {
-            // The program's store of commands is no part of what the member goes on from.
+            // Recovery does not depend on the application's command store.
             self.machine.cut(cut.commands.into());
             self.note_growth();
         } else {
@@ -267,7 +261,7 @@ impl Member {
         }
     }
 
-    /// A snapshot is where it has to be: the log can be cut.
+    /// Compacts the log once its snapshot is in place.
     fn snapshot_taken(&mut self, meta: SnapshotMeta, upto: LogIndex, io: &mut Io) {
         let (base, commands) = (self.cutting.base, meta.commands);
         self.handle(Input::SnapshotTaken { meta, upto }, io);
@@ -284,7 +278,7 @@ impl Member {
         }
     }
 
-    /// Has the machine's state put into the staging area.
+    /// Asks the applier to save the state to the staging area.
     fn save(&mut self, what: Stored, io: &mut Io) {
         let (Store::Disk(log), Some(disk)) = (&self.store, &mut io.disk) else {
             unreachable!("only members on disk store states");
@@ -298,7 +292,7 @@ impl Member {
         self.machine.save(request);
     }
 
-    /// The staging of a state has ended.
+    /// Handles the result of staging a snapshot.
     pub(super) fn on_saved(&mut self, name: u64, saved: Result<Saved, SaveError>, io: &mut Io) {
         if name != self.cutting.name {
             return;
@@ -344,8 +338,8 @@ impl Member {
         }
     }
 
-    /// Has what is staged installed. A core that is to go on from it is told nothing until that
-    /// is done: what it would have stored meanwhile would follow a log that is gone.
+    /// Installs the staged snapshot. A core that will resume from it is frozen meanwhile, because
+    /// its writes would extend a log that no longer exists.
     fn install(&mut self, what: Stored, saved: Saved, io: &mut Io) {
         let meta = match &what {
             Stored::Received { meta } if !self.core.wants_snapshot(meta.last) => {
@@ -368,7 +362,7 @@ impl Member {
         self.cutting.stage = Stage::Installing { what, bytes };
     }
 
-    /// What was staged is installed, or not.
+    /// Handles the result of installing a snapshot.
     pub(super) fn on_installed(&mut self, name: u64, result: Result<(), StoreError>, io: &mut Io) {
         if name != self.cutting.name {
             return;
@@ -412,7 +406,7 @@ impl Member {
         }
     }
 
-    /// The staging area is free: stores a state that waits for it.
+    /// Stores a snapshot that was waiting for the staging area.
     fn store_next(&mut self, io: &mut Io) {
         let Some(meta) = self.cutting.reached.take() else {
             return;
@@ -424,10 +418,10 @@ impl Member {
         }
     }
 
-    /// The state synchronisation that the core asked for has ended.
+    /// Handles the end of a state sync that the core requested.
     pub(super) fn on_synced(&mut self, position: Position, reached: bool, io: &mut Io) {
         let Some(meta) = self.cutting.wanted.take_if(|meta| meta.last == position) else {
-            // The core wants another one by now, or none.
+            // The core no longer wants this snapshot.
             return;
         };
         if !reached || !self.core.wants_snapshot(position) {
@@ -445,7 +439,7 @@ impl Member {
         }
     }
 
-    /// The state is that of this snapshot, and stored if it has to be.
+    /// Resumes from a snapshot that has been restored and, if necessary, stored.
     fn go_on_from(&mut self, meta: &SnapshotMeta, io: &mut Io) {
         let SnapshotMeta { last, commands, .. } = *meta;
         self.note_applied(last.index);

@@ -1,19 +1,18 @@
-//! [`Holding`]: when a leader's batch of commands waits for more to come.
+//! [`Holding`]: decides whether a leader's batch lingers for more commands.
 //!
-//! Callers that get their answers are likely to call again at once, and one larger entry costs all
-//! members less than several small ones. One caller alone never waits, once others that there were are
-//! forgotten. Waiting ends by the driver's timers, which are a millisecond late at most.
+//! Callers tend to call again as soon as they get a reply, and one large entry is cheaper than
+//! several small ones. A lone caller never waits once the concurrency estimate has decayed. The
+//! driver's timers end the wait, at most a millisecond late.
 
 use {core::time::Duration, mosaik_primitives::time::Instant};
 
-/// Commands that make a batch worth an entry of its own.
+/// A batch with this many commands never lingers.
 const FULL_BATCH: usize = 64;
-/// How long a batch may wait where nothing slower than processors decides.
+/// Maximum linger when the group is CPU-bound.
 const HOLD: Duration = Duration::from_millis(1);
-/// How long a batch may wait for a disk.
+/// Maximum linger when the group is disk-bound.
 const HOLD_FOR_DISK: Duration = Duration::from_millis(20);
-/// A store that takes this long decides the pace: no call comes back sooner for being stored
-/// apart.
+/// Write latency from which the store is the bottleneck, so that separate writes gain nothing.
 const SLOW_STORE: Duration = Duration::from_micros(500);
 
 /// A batch that could be proposed.
@@ -25,25 +24,25 @@ pub(super) struct Batch {
     pub(super) under_way: usize,
 }
 
-/// Whether a group's batches wait.
+/// A group's linger state.
 #[derive(Debug, Default)]
 pub(super) struct Holding {
-    /// Since when there is a batch that waits.
+    /// When the current batch started lingering.
     since: Option<Instant>,
-    /// Until when it does.
+    /// When the current batch stops lingering.
     until: Option<Instant>,
-    /// What the store takes when nothing else is before it; nothing where all is in memory.
+    /// Estimated write latency without queueing. Zero for an in-memory store.
     store_time: Duration,
-    /// As many calls as there were at once of late.
+    /// Recent peak of concurrent calls.
     callers: usize,
     /// When calls were answered last.
     answered: Option<Instant>,
 }
 
 impl Holding {
-    /// The store has taken so long for a batch.
+    /// Records the latency of a write.
     pub(super) fn note_stored(&mut self, took: Duration) {
-        // The least of late: what is more was spent in a queue.
+        // Track the recent minimum, since anything above it is queueing time.
         let longer = self.store_time + self.store_time / 16 + Duration::from_micros(1);
         self.store_time = match self.store_time {
             Duration::ZERO => took,
@@ -51,37 +50,36 @@ impl Holding {
         };
     }
 
-    /// Calls have been answered: who made them may come back.
+    /// Records that callers got replies and may call again.
     pub(super) fn note_answered(&mut self, now: Instant) {
         self.answered = Some(now);
     }
 
-    /// Whether a batch of a leader waits a moment longer.
+    /// Returns whether the batch should keep lingering.
     pub(super) fn holds(&mut self, batch: Batch, now: Instant) -> bool {
         let since = *self.since.get_or_insert(now);
         let callers = batch.calls + batch.under_way;
         self.callers = self.callers.max(callers);
-        self.until = self.patience(batch, since).filter(|until| *until > now);
+        self.until = self.deadline(batch, since).filter(|until| *until > now);
         if self.until.is_none() {
-            // Those that stay away are forgotten.
+            // Decay the estimate when callers do not return.
             self.callers = callers.max(self.callers - self.callers.div_ceil(4));
             self.since = None;
         }
         self.until.is_some()
     }
 
-    /// Until when a batch waits that is there since then; nothing where there is nothing to wait
-    /// for.
-    fn patience(&self, batch: Batch, since: Instant) -> Option<Instant> {
+    /// Returns the deadline of a batch started at `since`, or `None` if lingering gains nothing.
+    fn deadline(&self, batch: Batch, since: Instant) -> Option<Instant> {
         if batch.commands >= FULL_BATCH {
             return None;
         }
         if self.store_time < SLOW_STORE {
-            // As many as are under way gain nothing by waiting for them.
+            // Linger only while the batch has fewer calls than are in flight.
             return (batch.calls < batch.under_way).then(|| since + HOLD);
         }
         if batch.under_way > 0 {
-            // It would only wait in the store's queue.
+            // The batch would only wait in the store's queue.
             return Some(since + (self.store_time * 2).min(HOLD_FOR_DISK));
         }
         let missing = batch.calls < self.callers;
@@ -89,7 +87,6 @@ impl Holding {
         Some(answered + self.store_time.min(HOLD_FOR_DISK) / 4)
     }
 
-    /// Until when a batch waits that was held.
     pub(super) const fn until(&self) -> Option<Instant> {
         self.until
     }
@@ -117,8 +114,8 @@ mod tests {
         holding
     }
 
-    /// Entries and calls answered in a second of so many callers, each of which calls again
-    /// `back` after its answer, on a store that takes `time` for whatever it was given.
+    /// Simulates one second and returns the numbers of entries and of answered calls. Each caller
+    /// calls again `back` after its reply, and each write takes `time`.
     fn run(callers: usize, time: Duration, back: Duration) -> (usize, usize) {
         const STEP: Duration = Duration::from_micros(50);
         let mut holding = with_store(time);
@@ -137,7 +134,7 @@ mod tests {
                 returning.push_back((now + back, count));
             }
             if storing.is_none() && !queued.is_empty() {
-                // What waits in the store's queue is stored together.
+                // Queued batches are written together.
                 storing = Some((now + time, queued.drain(..).sum()));
             }
             while let Some((_, count)) = returning.pop_front_if(|(at, _)| *at <= now) {
@@ -179,7 +176,7 @@ mod tests {
     fn halves_that_would_take_turns_at_a_slow_store_come_together() {
         for callers in [2, 7, 63, 64] {
             let (entries, answered) = run(callers, Duration::from_millis(4), at(300).since(at(0)));
-            // 4.3 ms and what the steps of this test add for each; with turns it would be half.
+            // A call takes 4.3 ms plus simulation steps. Alternating batches would halve the rate.
             assert!(answered >= callers * 215, "{callers}: {answered}");
             assert!(entries * callers <= answered + 4 * callers, "{entries}");
         }

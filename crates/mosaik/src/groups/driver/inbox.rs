@@ -1,4 +1,4 @@
-//! What the driver is told, and the queue it takes it from.
+//! The driver's commands and their queue.
 
 use {
     crate::{
@@ -25,20 +25,20 @@ use {
     tokio::sync::{Notify, OwnedSemaphorePermit, oneshot},
 };
 
-/// The driver's name for a group of its node, never used again in a process.
+/// Identifies a group within the driver. Never reused in a process.
 pub(crate) type Slot = u32;
-/// The driver's name for a lane, never used again in a process.
+/// Identifies a lane within the driver. Never reused in a process.
 pub(crate) type LaneId = u64;
 
-/// Requests of the program that may wait to be taken by the driver.
+/// Maximum number of queued application requests.
 const REQUESTS: usize = 65_536;
-/// Bytes of commands in them.
+/// Maximum total size of the commands in queued requests.
 const REQUEST_BYTES: usize = 64 << 20;
 
-/// A strong read as its group's typed side knows it.
+/// A type-erased strong read.
 pub(crate) type Question = Box<dyn Any + Send>;
 
-/// Commands that somebody waits for.
+/// A request to propose commands.
 #[derive(Debug)]
 pub(crate) struct Propose {
     pub(crate) slot: Slot,
@@ -46,7 +46,7 @@ pub(crate) struct Propose {
     pub(crate) reply: Reply,
 }
 
-/// What became of a proposal, and where a leader had put it.
+/// A proposal's outcome, and its log position if a leader accepted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Settled {
     pub(crate) outcome: Outcome,
@@ -63,13 +63,12 @@ pub(crate) enum Reply {
     },
     /// In a leader's log.
     Accepted(oneshot::Sender<Settled>),
-    /// Nothing.
+    /// No reply is expected.
     Nobody,
 }
 
 impl Reply {
-    /// Takes note of where a leader put the proposal. Whoever waits for no more than that is
-    /// told.
+    /// Records the proposal's log position, and replies if the caller only awaits acceptance.
     pub(super) fn accept(&mut self, term: Term, first: Index) {
         match self {
             Self::Applied { accepted, .. } => *accepted = Some((term, first)),
@@ -80,39 +79,37 @@ impl Reply {
         }
     }
 
-    /// Tells the caller, if there is one.
     pub(crate) fn send(self, outcome: Outcome) {
         let (to, accepted) = match self {
             Self::Applied { to, accepted } => (to, accepted),
             Self::Accepted(to) => (to, None),
             Self::Nobody => return,
         };
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = to.send(Settled { outcome, accepted });
     }
 }
 
-/// What a program wants of a group.
+/// A control request from the application.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Wish {
-    /// To hand over leadership.
+    /// Transfer leadership.
     Transfer(Option<PeerId>),
-    /// To go on alone.
+    /// Continue the group from this member alone.
     Recover,
     /// Ask the leader to remove a member.
     Remove(PeerId),
-    /// To leave; for good, where the group would otherwise be resumed at the next start.
+    /// Leave the group. With `for_good`, membership is not resumed at the next start.
     Leave { for_good: bool },
-    /// To vote from now on, if it has been an observer.
+    /// Turn an observer into a voting member.
     Vote(LeadershipPreference),
-    /// To end the bond with a peer.
     CloseBond { peer: PeerId, code: u32 },
 }
 
-/// What lanes have to tell.
+/// An event on a lane.
 #[derive(Debug)]
 pub(crate) enum LaneNews {
-    /// A peer opened one.
+    /// The peer opened a lane.
     Accepted {
         link: Link,
         /// The reader stops when this is dropped.
@@ -120,30 +117,29 @@ pub(crate) enum LaneNews {
         /// Set once the peer has proven a key.
         proven: Arc<AtomicBool>,
     },
-    /// Frames arrived.
     Frames {
         frames: Vec<Frame>,
         /// Held until the frames are dealt with.
         permit: OwnedSemaphorePermit,
     },
-    /// The peer's ended.
+    /// An incoming lane ended.
     InEnded { violation: Option<String> },
-    /// An attempt to open one has ended.
+    /// An attempt to open a lane finished.
     Opened(Result<(LaneSender, Link), LinkError>),
-    /// Our own ended.
+    /// An outgoing lane ended.
     OutEnded,
 }
 
-/// What the driver is told.
+/// A message to the driver.
 #[derive(Debug)]
 pub(crate) enum Command {
     Join(Box<Join>),
-    /// What a group to be joined goes on from has been read.
+    /// A joining group's stored state has been loaded.
     Opened {
         join: Box<Join>,
         opened: Result<Box<Opened>, StoreError>,
     },
-    /// What a core wanted read back has been read.
+    /// Log entries that the core requested have been read.
     Fetched {
         slot: Slot,
         from: LogIndex,
@@ -164,14 +160,13 @@ pub(crate) enum Command {
         kind: LaneKind,
         news: LaneNews,
     },
-    /// The state machine has applied a good deal since this was said last.
+    /// The state machine has applied enough bytes to report its progress.
     Applied(Slot),
     /// The store has been backed up to this path, before a restore replaces the group's data.
     SetAside {
         slot: Slot,
         result: Result<std::path::PathBuf, String>,
     },
-    /// The state machine cannot go on.
     Halted {
         slot: Slot,
         why: Halted,
@@ -188,39 +183,39 @@ pub(crate) enum Command {
         position: Position,
         installed: bool,
     },
-    /// Up to where the state machine's side lets the log be cut.
+    /// The applier reports how far the log may be compacted.
     MayCut {
         slot: Slot,
         epoch: u64,
         safe: Option<CommandIndex>,
     },
-    /// The state machine's state has been staged in the node's store, or not.
+    /// The result of staging a snapshot in the store.
     Saved {
         slot: Slot,
         group: Digest,
         name: u64,
         saved: Result<Saved, SaveError>,
     },
-    /// A peer that was not known has been asked for its entry.
+    /// The lookup of an unknown peer's entry has finished.
     Resolved {
         peer: PeerId,
         slot: Slot,
     },
-    /// It is known what a peer's tickets let it do.
+    /// A peer's tickets have been validated.
     Judged {
         peer: PeerId,
         slot: Slot,
     },
-    /// Another process with this node's key was first and goes on, or not any more.
+    /// An older process with this node's key is running (`Some`) or has stopped (`None`).
     Outranked(Option<SharedKey>),
-    /// Every group is to be left; answered when all are.
+    /// Leave all groups, then reply.
     Close(oneshot::Sender<()>),
 }
 
-/// Why a request was not taken. It surely has no effect.
+/// Why a request was rejected. A rejected request has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Too much is waiting.
+    /// The queue is full.
     Overloaded,
     /// The driver has ended.
     Closed,
@@ -234,11 +229,10 @@ struct Queue {
     closed: bool,
 }
 
-/// The driver's queue. It takes all that is there at once, so that calls made at the same time
-/// share one step.
+/// The driver's queue. It is drained in one go, so that concurrent calls share a round.
 ///
-/// Bounded by who fills it: requests of the program by number and size, here; frames by the
-/// permits of their lane; all else comes once for a group, a peer or a lane.
+/// Application requests are bounded here by count and size, and frames by their lane's permits.
+/// Other commands occur once per group, peer or lane.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     queue: Mutex<Queue>,
@@ -246,7 +240,7 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    /// Tells the driver; `false` when it has ended.
+    /// Queues a command. Returns `false` if the driver has ended.
     pub(crate) fn tell(&self, command: Command) -> bool {
         let mut queue = self.queue.lock();
         if queue.closed {
@@ -261,9 +255,7 @@ impl Inbox {
         true
     }
 
-    /// Asks the driver for something on behalf of the program.
-    ///
-    /// What is not taken is handed back.
+    /// Queues an application request, or returns it if it is rejected.
     pub(crate) fn ask(
         &self,
         command: Command,
@@ -291,14 +283,14 @@ impl Inbox {
         Ok(())
     }
 
-    /// Waits until there is something.
+    /// Waits for a command.
     pub(super) async fn ready(&self) {
         while self.queue.lock().commands.is_empty() {
             self.wake.notified().await;
         }
     }
 
-    /// Takes all there is, leaving `commands`, which must be empty, in its place.
+    /// Swaps the queue with `commands`, which must be empty.
     pub(crate) fn take(&self, commands: &mut Vec<Command>) {
         debug_assert!(commands.is_empty(), "what was taken is dealt with");
         let mut queue = self.queue.lock();
@@ -306,7 +298,7 @@ impl Inbox {
         std::mem::swap(&mut queue.commands, commands);
     }
 
-    /// Takes nothing any more, and drops what is there: who waits for it is told by that.
+    /// Rejects further commands and drops the queued ones, which wakes their callers.
     pub(super) fn close(&self) {
         let commands = {
             let mut queue = self.queue.lock();

@@ -1,13 +1,11 @@
-//! [`Pacing`]: how fast members that do not vote catch up while others work.
+//! [`Pacing`]: limits how fast non-voters catch up while the group is committing.
 //!
-//! A member that lags takes what it lacks as fast as it can, and all that it costs the leader, the
-//! network and, on a shared machine, everybody else is taken from commits. Nothing waits for it: it
-//! does not vote. So while the group commits, its acknowledgements reach the core no faster than a
-//! steady rate allows, and with them the next entries leave. Where nobody works, or where voters lag,
-//! there is no rate.
+//! Unlimited catch-up takes CPU and bandwidth from commits, which never wait for a non-voter.
+//! Delaying its acknowledgements delays the next entries that the core sends to it. Voters and idle
+//! groups are not paced.
 //!
-//! The rate is a floor and twice what is committed meanwhile: whatever is written, a member that
-//! catches up gets there, and one that has caught up is never held back.
+//! The limit is a fixed floor plus twice the commit rate, so a lagging member always catches up and
+//! an up-to-date member is never delayed.
 
 use {
     core::time::Duration,
@@ -16,31 +14,30 @@ use {
     std::collections::{BTreeMap, VecDeque},
 };
 
-/// Bytes a second that are caught up at least.
+/// Minimum catch-up rate, in bytes per second.
 const FLOOR: f64 = (12 << 20) as f64;
 /// Bytes caught up for each byte that is committed.
 const FOR_EACH_COMMITTED: f64 = 2.0;
-/// What is saved up for a burst, seconds of the floor.
+/// Burst capacity, in seconds at the minimum rate.
 const BURST_S: f64 = 0.05;
-/// The group works when it committed something within this time.
-const WORKS: Duration = Duration::from_millis(100);
-/// Messages kept of one member. Its core has fewer appends under way, so this is a member that does not
-/// behave: it is not paced.
+/// The group counts as active for this long after a commit.
+const ACTIVE_WINDOW: Duration = Duration::from_millis(100);
+/// Maximum number of delayed messages per member. The core keeps fewer appends in flight, so a
+/// member that exceeds this is misbehaving and is not paced.
 const HELD: usize = 256;
-/// Bytes of them. What takes room is what it forwards, which waits for no acknowledgement.
+/// Maximum total size of those messages. Forwarded commands can be large and await no ack.
 const HELD_BYTES: usize = 16 << 20;
-/// Appends of which it is remembered how large they were.
+/// Maximum number of in-flight appends whose size is tracked.
 const SENT: usize = 256;
 
-/// What is kept of one member that is paced.
 #[derive(Debug, Default)]
 struct Paced {
-    /// Appends under way: the last entry, and the bytes of all.
+    /// The last index and size of each in-flight append.
     sent: VecDeque<(LogIndex, usize)>,
-    /// Messages, and their bytes.
+    /// Delayed messages and their sizes.
     held: VecDeque<(Message, usize)>,
     held_bytes: usize,
-    /// It votes now, or is no member any more: what is held goes on at once.
+    /// The member became a voter or left, so its messages are released immediately.
     is_over: bool,
 }
 
@@ -48,11 +45,11 @@ struct Paced {
 #[derive(Debug)]
 pub(super) struct Pacing {
     peers: BTreeMap<PeerKey, Paced>,
-    /// Bytes that may be acknowledged now; negative where it was more.
+    /// Bytes that may be acknowledged now. Negative if overdrawn.
     allowed: f64,
     refilled: Instant,
     worked: Option<Instant>,
-    /// When the driver looks again.
+    /// When the driver next checks for messages to release.
     pub(super) timer: Option<Instant>,
 }
 
@@ -67,7 +64,7 @@ impl Pacing {
         }
     }
 
-    /// These members do not vote, and no others are paced.
+    /// Sets the non-voters to pace.
     pub(super) fn pace(&mut self, peers: impl Iterator<Item = PeerKey>) {
         for paced in self.peers.values_mut() {
             paced.is_over = true;
@@ -79,14 +76,14 @@ impl Pacing {
             .retain(|_, paced| !paced.is_over || !paced.held.is_empty());
     }
 
-    /// The bond with a member has ended: what it said counts no more.
+    /// Discards a member's delayed messages when its bond closes.
     pub(super) fn forget(&mut self, peer: &PeerKey) {
         if let Some(paced) = self.peers.get_mut(peer) {
             *paced = Paced::default();
         }
     }
 
-    /// An append is on its way.
+    /// Records an outgoing append.
     pub(super) fn note_sent(&mut self, message: &Message) {
         let Body::Append { entries, .. } = &message.body else {
             return;
@@ -95,7 +92,7 @@ impl Pacing {
         else {
             return;
         };
-        // After a loss the same is sent again.
+        // Do not count retransmitted entries twice.
         paced.sent.retain(|(sent, _)| *sent < last.index);
         if paced.sent.len() < SENT {
             let bytes = entries.iter().map(|entry| entry.body.len()).sum();
@@ -103,7 +100,6 @@ impl Pacing {
         }
     }
 
-    /// So many bytes were committed.
     pub(super) fn note_committed(&mut self, bytes: usize, now: Instant) {
         self.worked = Some(now);
         self.refill(now);
@@ -112,8 +108,7 @@ impl Pacing {
         }
     }
 
-    /// A message of so many bytes has come. `None` where it is held back, to be asked for by
-    /// [`Pacing::next`].
+    /// Returns an incoming message, or `None` if it is delayed until [`Pacing::next`] yields it.
     pub(super) fn take(&mut self, message: Message, bytes: usize, now: Instant) -> Option<Message> {
         let Some(paced) = self.peers.get_mut(&message.from.peer) else {
             return Some(message);
@@ -123,10 +118,10 @@ impl Pacing {
         self.next(now)
     }
 
-    /// The next message that may go on; sets the time to ask again where there are others.
+    /// Returns the next delayed message that may be released.
     pub(super) fn next(&mut self, now: Instant) -> Option<Message> {
         self.refill(now);
-        let free = self.worked.is_none_or(|at| now.since(at) > WORKS);
+        let free = self.worked.is_none_or(|at| now.since(at) > ACTIVE_WINDOW);
         for paced in self.peers.values_mut() {
             let Some((message, bytes)) = paced.held.front() else {
                 continue;
@@ -147,11 +142,11 @@ impl Pacing {
         None
     }
 
-    /// When there is something to ask for again.
+    /// Returns when the next delayed message can be released.
     pub(super) fn wake_at(&self, now: Instant) -> Option<Instant> {
         let holds = self.peers.values().any(|paced| !paced.held.is_empty());
         let wait = Duration::from_secs_f64((-self.allowed).max(0.0) / FLOOR);
-        holds.then(|| now + wait.min(WORKS) + Duration::from_millis(1))
+        holds.then(|| now + wait.min(ACTIVE_WINDOW) + Duration::from_millis(1))
     }
 
     fn refill(&mut self, now: Instant) {
@@ -225,8 +220,8 @@ mod tests {
         Instant::from_millis(1_000 + millis)
     }
 
-    /// Sends and acknowledges entries for a second, one a millisecond as long as less than eight are
-    /// under way, while so much is committed every ten milliseconds; how many were acknowledged.
+    /// Returns how many entries are acknowledged in one second, sending one per millisecond with at
+    /// most eight in flight, while `committed` bytes are committed every 10 ms.
     fn second(id: u8, committed: Option<usize>) -> u64 {
         let mut pacing = Pacing::new(at(0));
         pacing.pace([peer(1)].into_iter());
@@ -258,7 +253,7 @@ mod tests {
         assert_eq!(second(2, Some(100)), 1_000, "it votes");
         let paced = second(1, Some(100));
         assert!((floor..floor + 6).contains(&paced), "{paced}, not {floor}");
-        // Twice as fast as what is written, however much that is.
+        // Catch-up runs at twice the write rate.
         let writing = second(1, Some(ENTRY));
         assert!(
             (floor + 190..floor + 210).contains(&writing),

@@ -1,4 +1,4 @@
-//! What stands on a lane.
+//! The wire format of lanes.
 //!
 //! ```text
 //! frame    length u32 BE │ kind u8 │ body          the length counts what follows it
@@ -10,8 +10,8 @@
 //! probe    kind 5 │ answer u8 │ proof 32 │ consensus 32 │ machine 32 │ sync 32 │ auth 32
 //! ```
 //!
-//! Slots are the receiver's names for its groups: it hands them out in its own hello and need
-//! not keep a table that the sender could fill.
+//! A slot is the receiver's id for a group, announced in its hello. The receiver therefore needs no
+//! table that the sender could fill.
 
 use {
     bytes::{Buf, BufMut, Bytes, BytesMut},
@@ -27,26 +27,25 @@ const PROBE: u8 = 5;
 
 /// Length and kind.
 pub(super) const PREFIX: usize = 5;
-/// What comes before the payload of a core or sync frame.
+/// Header size of a core or sync frame.
 const SLOTTED: usize = PREFIX + 4;
-/// What a frame may measure that carries no payload.
+/// Maximum size of a frame without a payload.
 pub(super) const CONTROL_BYTES: usize = 256;
 
-/// The two sides of a bond introduce themselves.
+/// The handshake message of a bond.
 ///
-/// Each side says hello with a nonce of its own, and again when what it has heard of the other
-/// has changed. A side that hears its own nonce come back with a hello that it accepts knows
-/// that both have proven the key.
+/// Each side sends a hello with its own nonce, and repeats it whenever `heard` changes. A valid
+/// hello that echoes the receiver's nonce shows that both sides have proven the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) group: Digest,
-    /// The sender's name for the group, to be put on what is sent to it.
+    /// The slot to use in frames addressed to the sender.
     pub(crate) slot: u32,
-    /// Names this attempt of the sender.
+    /// Identifies the sender's handshake attempt.
     pub(crate) nonce: u64,
     /// The receiver's nonce that the sender has accepted; 0 for none.
     pub(crate) heard: u64,
-    /// That the sender has the group's key, bound to the lane's connection.
+    /// Proof that the sender holds the group key, bound to the lane's connection.
     pub(crate) proof: Digest,
 }
 
@@ -59,22 +58,20 @@ pub(crate) struct Facets {
     pub(crate) auth: Digest,
 }
 
-/// Asks who holds the same key, whatever is done with it.
+/// Asks whether a peer holds the same key, regardless of its group configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Probe {
-    /// Whether it answers a probe, and needs no answer.
+    /// Whether this is a reply, which must not be answered.
     pub(crate) answer: bool,
-    /// That the sender holds the key, bound to the lane's connection.
+    /// Proof that the sender holds the key, bound to the lane's connection.
     pub(crate) proof: Digest,
     pub(crate) facets: Facets,
 }
 
-/// What a lane carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     /// A message of the consensus core.
     Core { slot: u32, message: Bytes },
-    /// An introduction.
     Hello(Hello),
     /// The hello with this nonce is refused.
     Refused {
@@ -86,11 +83,10 @@ pub(crate) enum Frame {
     Bye { slot: u32, code: u32 },
     /// A message between state synchronisations.
     Sync { slot: u32, message: Bytes },
-    /// A question to holders of the same key.
     Probe(Probe),
 }
 
-/// Bytes that are no frame.
+/// A malformed frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error("a frame of {len} bytes exceeds the limit of {max}")]
@@ -102,7 +98,7 @@ pub(crate) enum FrameError {
 }
 
 impl Frame {
-    /// Whether its size is up to the sender.
+    /// Returns whether frames of this kind carry a variable-size payload.
     pub(super) const fn is_payload(kind: u8) -> bool {
         matches!(kind, CORE | SYNC)
     }
@@ -164,7 +160,7 @@ impl Frame {
         })
     }
 
-    /// The payload's prefix and the payload, or everything in one piece.
+    /// Returns the header and the payload, or the whole frame if it has no payload.
     pub(super) fn encode(self) -> (Bytes, Option<Bytes>) {
         let mut bytes = BytesMut::with_capacity(CONTROL_BYTES);
         let payload = match self {
@@ -216,7 +212,7 @@ impl Frame {
         (bytes.freeze(), payload)
     }
 
-    /// What it measures on the lane.
+    /// Returns the frame's size on the wire.
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Core { message, .. } | Self::Sync { message, .. } => SLOTTED + message.len(),

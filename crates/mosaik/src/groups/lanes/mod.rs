@@ -1,11 +1,10 @@
-//! Lanes: the sub-streams on which two nodes exchange what their common groups have to say.
+//! Lanes: one-way streams that carry the traffic of all groups that two nodes share.
 //!
-//! A lane goes in one direction and is opened by the side that writes it, so that two sides that
-//! start at once have nothing to race about and never wait for each other's reading. One lane a
-//! direction carries the messages of all groups; another, opened when needed, carries what
-//! members fetch to catch up, so that it delays no commit.
+//! The writer opens the lane, so two sides that start simultaneously neither race nor wait for each
+//! other. Each direction has a main lane. A bulk lane is opened on demand for catch-up traffic,
+//! which would otherwise delay commits.
 //!
-//! Not here: what frames mean, and who is admitted to a group.
+//! The driver interprets the frames and admits peers.
 
 mod frame;
 mod reader;

@@ -9,14 +9,14 @@ use {
 
 /// Chunks taken from the transport at a time; each is at most a packet's payload.
 const CHUNKS: usize = 64;
-/// Frames up to this size get memory of their own, so that one that is kept for long keeps
-/// nothing else; larger ones share the buffer in which they arrived.
+/// Frames up to this size are copied, so that a long-lived frame does not pin the receive buffer.
+/// Larger frames share that buffer.
 const COPY_BYTES: usize = 16 << 10;
-/// What is kept of the buffer when nothing is in it.
+/// Capacity that an empty buffer may retain.
 const KEPT_BYTES: usize = 64 << 10;
-/// A payload frame from a peer that has proven no key yet.
+/// Maximum payload frame size before the peer has proven a key.
 const UNPROVEN_BYTES: usize = 4 << 10;
-/// A payload frame.
+/// Maximum payload frame size.
 const PAYLOAD_BYTES: usize = limits::MESSAGE_BYTES + 64;
 
 /// Why reading ended.
@@ -31,7 +31,7 @@ pub(crate) enum ReaderError {
 }
 
 impl ReaderError {
-    /// What the peer did wrong, if it is that.
+    /// Describes the peer's protocol violation, if that caused the error.
     pub(crate) fn violation(&self) -> Option<String> {
         match self {
             Self::Frame(error) => Some(error.to_string()),
@@ -43,7 +43,6 @@ impl ReaderError {
 /// What one read yielded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
-    /// Frames.
     Frames,
     /// The next frame may only be read once the peer has proven a key.
     NeedsProof,
@@ -68,7 +67,7 @@ impl Reader {
         }
     }
 
-    /// Reads what there is to the end of `frames`, waiting for a frame if there is none.
+    /// Appends all available frames to `frames`, waiting if there are none.
     pub(crate) async fn read(
         &mut self,
         frames: &mut Vec<Frame>,
@@ -82,12 +81,12 @@ impl Reader {
             if !complete {
                 return Ok(Read::NeedsProof);
             }
-            // Only the first time: those that were taken have been emptied.
+            // Only allocates on the first read. Later reads reuse the emptied slots.
             self.chunks.resize(CHUNKS, Bytes::new());
             match self.recv.read_many_chunks(&mut self.chunks).await? {
                 Some(count) => {
                     for chunk in &mut self.chunks[..count] {
-                        // Nothing is kept of the transport's memory.
+                        // Do not retain iroh's buffers.
                         let chunk = std::mem::take(chunk);
                         self.parser.buffer.extend_from_slice(&chunk);
                     }
@@ -105,16 +104,14 @@ impl Reader {
     }
 }
 
-/// Cuts what has arrived into frames. Grows with what arrives, never with what a length
-/// announces.
+/// Splits received bytes into frames. Never allocates based on an announced length.
 #[derive(Debug, Default)]
 struct Parser {
     buffer: BytesMut,
 }
 
 impl Parser {
-    /// Takes all whole frames; `false` when the next one is too large for a peer that has
-    /// proven nothing.
+    /// Parses all complete frames. Returns `false` if the next is too large for an unproven peer.
     fn parse(&mut self, frames: &mut Vec<Frame>, proven: bool) -> Result<bool, FrameError> {
         while let Some((head, _)) = self.buffer.split_first_chunk::<PREFIX>() {
             let len = u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize;
@@ -149,8 +146,8 @@ impl Parser {
     }
 }
 
-/// Parses bytes that arrive in chunks of a size, of a peer that has proven a key; whether all of
-/// them were frames. What is a frame is the same after encoding it again.
+/// Parses chunked input from a proven peer and returns whether all of it was valid. Asserts that
+/// each frame round-trips.
 #[cfg(fuzzing)]
 pub(in crate::groups) fn reparse(bytes: &[u8], chunk_bytes: usize) -> bool {
     let mut parser = Parser::default();

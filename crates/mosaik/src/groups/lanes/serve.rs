@@ -24,15 +24,15 @@ const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);
 /// What a lane is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum LaneKind {
-    /// What the members of all groups say to each other.
+    /// Regular traffic of all groups.
     Main,
-    /// What members fetch to catch up.
+    /// Catch-up traffic.
     Bulk,
 }
 
 impl LaneKind {
-    /// Bytes queued for one lane at most. Holds twice what the core has on its way to one
-    /// member, so that it is the core that holds back and not the queue that drops.
+    /// Returns the queue capacity: twice the core's in-flight limit per member, so that flow
+    /// control applies before the queue drops frames.
     const fn queue_bytes(self) -> usize {
         match self {
             Self::Main => 24 << 20,
@@ -41,7 +41,7 @@ impl LaneKind {
     }
 }
 
-/// What the opener of a lane says first.
+/// The first message on a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Greeting {
     pub(crate) kind: LaneKind,
@@ -51,7 +51,7 @@ impl Versioned for Greeting {
     const VERSION: u16 = 1;
 }
 
-/// A lane that was opened: what queues frames, what writes them, and where.
+/// A newly opened outgoing lane.
 #[derive(Debug)]
 pub(crate) struct OpenedLane {
     pub(crate) sender: LaneSender,
@@ -73,7 +73,7 @@ pub(crate) async fn open(
     let opened = links
         .open(peer, Protocol::Groups, ASK_REVISION, greeting)
         .await?;
-    // What is large is not written in the driver's own task.
+    // Keep bulk writes off the driver's task.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
     let (mut sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
     sender.set_legacy(opened.reply.is_empty());

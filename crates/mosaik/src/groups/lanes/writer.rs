@@ -18,10 +18,10 @@ use {
 /// Payloads up to this size are copied next to each other, so that many small frames leave in
 /// one write; larger ones are handed to the transport as they are.
 const COPY_BYTES: usize = 16 << 10;
-/// What lies next to each other is handed over when it has grown to this.
+/// Size at which the buffer of coalesced frames becomes a chunk.
 const SEAL_BYTES: usize = 64 << 10;
 
-/// The peer takes less than it is sent: the frame was not queued.
+/// The frame was not queued because the peer reads too slowly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Full;
 
@@ -31,9 +31,9 @@ struct Queue {
     open: BytesMut,
     /// Bytes queued and not yet taken by the transport.
     bytes: usize,
-    /// No frame is taken any more; what is queued is written.
+    /// New frames are rejected, but queued frames are still written.
     finished: bool,
-    /// The reason with which to stop at once.
+    /// If set, the stream is reset immediately with this code.
     cut: Option<u32>,
 }
 
@@ -67,12 +67,12 @@ impl Queue {
     }
 }
 
-/// The transport's stream, and what is on its way into it.
+/// The stream and the chunks being written to it.
 #[derive(Debug, Default)]
 struct Pipe {
     stream: Option<SendStream>,
     chunks: Vec<Bytes>,
-    /// How many of them are written.
+    /// The number of chunks already written.
     written: usize,
     bytes: usize,
 }
@@ -87,12 +87,12 @@ struct Shared {
     flushes: Option<Flushes>,
 }
 
-/// The stream takes nothing any more.
+/// The stream no longer accepts writes.
 #[derive(Debug)]
 struct Lost;
 
 impl Shared {
-    /// Writes what is queued, as far as the transport takes it at once.
+    /// Writes queued frames until the stream would block.
     fn poll_flush(&self, pipe: &mut Pipe, cx: &mut Context<'_>) -> Poll<Result<(), Lost>> {
         loop {
             if pipe.written == pipe.chunks.len() {
@@ -122,7 +122,7 @@ impl Shared {
         }
     }
 
-    /// Writes in the caller's task what the transport takes at once; the writer's does the rest.
+    /// Writes from the caller's task without blocking, and leaves the rest to the writer task.
     fn flush(&self) {
         let done = self.pipe.try_lock().is_some_and(|mut pipe| {
             let mut cx = Context::from_waker(Waker::noop());
@@ -135,14 +135,11 @@ impl Shared {
     }
 }
 
-/// The lanes that frames were queued for since they were last written.
-///
-/// Who queues frames writes them at the end of its step, without a detour through another task.
+/// Lanes with unflushed frames. The driver flushes them after each round to avoid a task switch.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Flushes(Arc<Mutex<Vec<Arc<Shared>>>>);
 
 impl Flushes {
-    /// Writes what is queued.
     pub(crate) fn flush(&self) {
         let lanes = std::mem::take(&mut *self.0.lock());
         for lane in lanes {
@@ -159,8 +156,8 @@ pub(crate) struct LaneSender {
 }
 
 impl LaneSender {
-    /// A sender that queues at most `max_bytes`, and what writes its lane: by itself, or where
-    /// there are `flushes`, when those are told to.
+    /// Creates a sender that queues at most `max_bytes`, and its writer. With `flushes`, writing
+    /// starts only when they are flushed.
     pub(crate) fn new(max_bytes: usize, flushes: Option<Flushes>) -> (Self, Writer) {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
@@ -190,8 +187,7 @@ impl LaneSender {
 
     /// Queues a frame.
     ///
-    /// Payloads leave an eighth of the room to frames that carry none, which are few and whose
-    /// loss would not be made good.
+    /// An eighth of the capacity is reserved for control frames, which are rare and never resent.
     pub(crate) fn send(&self, frame: Frame) -> Result<(), Full> {
         let payload = matches!(frame, Frame::Core { .. } | Frame::Sync { .. });
         let mut queue = self.shared.queue.lock();
@@ -201,7 +197,7 @@ impl LaneSender {
             } else {
                 0
             };
-        // A frame that is larger than all the room goes alone.
+        // An empty queue accepts even an oversized frame.
         if queue.bytes > 0 && queue.bytes + frame.len() > room {
             return Err(Full);
         }
@@ -230,12 +226,12 @@ impl Drop for LaneSender {
     }
 }
 
-/// Writes what a [`LaneSender`] queues and nobody has written.
+/// Writes the frames of a [`LaneSender`] that were not flushed inline.
 #[derive(Debug)]
 pub(crate) struct Writer(Arc<Shared>);
 
 impl Writer {
-    /// Writes until the sender is dropped or the lane is lost. Holds the link as long.
+    /// Writes until the sender is dropped or the lane is lost, keeping the link alive.
     pub(crate) async fn run(self, send: SendStream, link: Link) {
         let stopped = send.stopped();
         tokio::pin!(stopped);
@@ -243,10 +239,10 @@ impl Writer {
         let finished = loop {
             let flushed = tokio::select! {
                 biased;
-                // The peer reads no more.
+                // The peer has stopped reading.
                 _ = &mut stopped => break false,
                 flushed = poll_fn(|cx| self.0.poll_flush(&mut self.0.pipe.lock(), cx)) => flushed,
-                // Somebody else has tried to write, or the lane is cut.
+                // Another task tried to flush, or the lane was aborted.
                 () = self.0.wake.notified() => {
                     if self.is_cut() {
                         break false;
@@ -273,7 +269,7 @@ impl Writer {
             return;
         };
         if finished && send.finish().is_ok() {
-            // Until the peer has everything or is gone: dropping the link may close it.
+            // Wait until the peer has all data or is gone, since dropping the link may close it.
             let _ = stopped.await;
         } else if let Some(code) = self.0.queue.lock().cut {
             // Fails only when the stream has ended already.

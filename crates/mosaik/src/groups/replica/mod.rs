@@ -1,8 +1,8 @@
-//! [`Replica`]: a group's state on this node, and what brings it up to date.
+//! [`Replica`]: this node's copy of a group's state.
 //!
-//! The program's code runs here: its machine, its store of commands, and its state
-//! synchronisation. A panic in any of it is caught and ends the group on this node, or skips a
-//! command where the members have agreed to. Queues and tasks are the applier's.
+//! Calls user code: the state machine, the command store and the state sync. A panic is caught and
+//! halts the group on this node, or skips the command if the panic policy says so. The applier owns
+//! the queue and the task.
 
 mod catching_up;
 mod digests;
@@ -39,25 +39,25 @@ use {
 };
 pub(super) use {catching_up::CaughtUp, parts::Outlet, saving::Remake};
 
-/// Commands that are to be applied, and why there are no more of them.
+/// A run of decoded commands, and why it ended.
 type Decoded<C> = (Vec<Committed<C>>, End);
 
-/// Why no more commands are to be applied for now.
+/// Why decoding stopped.
 enum End {
-    /// There are no more.
+    /// All commands were decoded.
     Reached,
-    /// Those that follow are to be passed over.
+    /// The next commands must be skipped.
     Before,
-    /// So many, up to this one, are to be passed over; there is none before them.
+    /// The run starts with `count` commands to skip, ending at `last`.
     Unreadable { last: Cursor, count: u64 },
     /// The next one cannot be decoded.
     Undecodable(String),
 }
 
-/// A command, as far as it can be read.
+/// The result of decoding a command.
 enum Read<C> {
     Command(C),
-    /// Nobody ever could, whatever it says.
+    /// No member could ever decode this command.
     Never,
     Failed(String),
 }
@@ -68,17 +68,17 @@ pub(super) struct Replica<M: StateMachine> {
     sync: M::StateSync,
     provider: Provider<M::StateSync>,
     catching_up: Option<CatchingUp<M>>,
-    /// Whether a session has begun to change the state, and none has come to its end since.
+    /// Whether a sync session has left the state partially updated.
     is_partial: bool,
     policy: PanicPolicy,
     durability: Durability,
-    /// Whether the store of commands is filled.
+    /// Whether commands are appended to the command store.
     keeps_commands: bool,
-    /// Where states are compared.
+    /// Set if members compare state digests.
     digests: Option<Digests>,
     /// The state before the first command.
     initial: Initial<M>,
-    /// Whether it was told that commands were passed over.
+    /// Whether skipped commands have been reported.
     has_passed_over: bool,
 }
 
@@ -116,7 +116,7 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Sets what makes the machine anew, where the program has said it.
+    /// Sets the application's factory for the state machine.
     pub(super) fn remade_by(mut self, remake: Option<Remake<M>>) -> Self {
         self.initial.remake = remake;
         self
@@ -127,8 +127,7 @@ impl<M: StateMachine> Replica<M> {
         self.parts.applying.committed()
     }
 
-    /// Applies entries; says how many bytes they were. What a session has applied already is
-    /// passed over.
+    /// Applies entries and returns their size. Skips commands that a sync session has applied.
     pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<usize, Halted> {
         loop {
             let (mut commands, end) = self.decode(entries)?;
@@ -161,7 +160,7 @@ impl<M: StateMachine> Replica<M> {
         Ok(entries.iter().map(|one| one.entry.body.len()).sum())
     }
 
-    /// The commands that are to be applied next, and why there are no more of them.
+    /// Decodes the next run of commands to apply.
     fn decode(&self, entries: &[CommittedEntry]) -> Result<Decoded<M::Command>, Halted> {
         let mut commands = Vec::new();
         let mut unreadable = None;
@@ -203,7 +202,7 @@ impl<M: StateMachine> Replica<M> {
         Ok((commands, end))
     }
 
-    /// Goes on after commands that no member has ever applied.
+    /// Skips commands that no member has ever applied.
     fn pass_over(&mut self, last: Cursor, count: u64) {
         let applying = &self.parts.applying;
         let (network, group) = (*applying.network_id(), *applying.group_id());
@@ -221,7 +220,7 @@ impl<M: StateMachine> Replica<M> {
         shared.tell(Event::Quarantined { index, message });
     }
 
-    /// Whether commands are missing between the state and the entries that are to be applied.
+    /// Fails if commands are missing between the state and `entries`.
     fn check_gapless(&self, entries: &[CommittedEntry], is_known: bool) -> Result<(), Halted> {
         let applied = self.committed().index();
         let first = entries.first().map(|first| Index::from(first.before));
@@ -233,8 +232,8 @@ impl<M: StateMachine> Replica<M> {
         Err(Halted::Other(why.into()))
     }
 
-    /// Appends commands that are to be applied to the program's store. A store that outlives the
-    /// process has some of them already, and maybe others that were never committed.
+    /// Appends commands to the application's store. A persistent store may already hold some of
+    /// them, as well as others that were never committed.
     fn keep(&mut self, commands: &[Committed<M::Command>]) -> Result<(), Halted> {
         if !self.keeps_commands {
             return Ok(());
@@ -272,7 +271,7 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// Applies commands, in the way that the members have agreed to.
+    /// Applies commands under the group's panic policy.
     fn run_all(&mut self, commands: Vec<Committed<M::Command>>) -> Result<(), Halted> {
         match self.policy {
             PanicPolicy::Halt => self.run(commands)?,
@@ -305,7 +304,7 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// A command is passed over.
+    /// Reports a command that was skipped because it panicked.
     fn quarantine(&self, panicked: &Halted) {
         let Halted::Panicked { index, message } = panicked else {
             return;
@@ -319,7 +318,7 @@ impl<M: StateMachine> Replica<M> {
         });
     }
 
-    /// Tells the provider how far the state is.
+    /// Notifies the sync provider of the committed position.
     fn tell_provider(&mut self) -> Result<(), Halted> {
         let (provider, parts) = (&mut self.provider, &mut self.parts);
         let committed = parts.applying.committed();
@@ -328,7 +327,7 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// Makes the state what it was before the first command, if it can be.
+    /// Resets the machine to its initial state, if possible.
     pub(super) fn start_over(&mut self) -> Result<(), Halted> {
         let was_torn = self.is_torn() || self.is_partial && self.parts.touched;
         self.catching_up = None;
@@ -356,7 +355,6 @@ impl<M: StateMachine> Replica<M> {
         Err(Halted::CannotStartOver)
     }
 
-    /// Answers a query from the state as it is.
     pub(super) fn query(&self, query: M::Query) -> Result<QueryResultAt<M>, QueryError<M>> {
         let at_position = self.committed().index();
         let machine = &self.parts.machine;
@@ -369,13 +367,13 @@ impl<M: StateMachine> Replica<M> {
     }
 }
 
-/// Reads a command.
+/// Decodes a command.
 ///
-/// Earlier versions took commands of types that ask for names, which their encoding did not have, and
-/// every member stopped at the first of them. Those are told from commands that this member alone
-/// cannot read by who wrote them: since commands are read back, there are no such any more.
+/// Earlier versions accepted command types that need field names, which the encoding omitted, so no
+/// member could decode them. `is_read_back` rules that case out: the proposer checked that the
+/// command decodes, so a failure is specific to this member.
 fn decode<M: StateMachine>(bytes: &[u8], is_read_back: bool) -> Read<M::Command> {
-    // The program's code: the commands before the one at which it panics are applied all the same.
+    // If user code panics here, the preceding commands must still be applied.
     let read = catch_unwind(AssertUnwindSafe(|| match M::Command::decode(bytes) {
         Ok(command) => Read::Command(command),
         Err(_) if !is_read_back && M::Command::lacks_names(bytes) => Read::Never,
@@ -384,8 +382,8 @@ fn decode<M: StateMachine>(bytes: &[u8], is_read_back: bool) -> Read<M::Command>
     read.unwrap_or_else(|panic| Read::Failed(format!("decoding panicked: {}", panic_text(&*panic))))
 }
 
-/// Whether a store of commands that outlives the process holds the one that is to be applied.
-/// Terms alone do not tell: each side of a group that forms, or forms anew, counts them from one.
+/// Returns whether a stored command equals the committed one. Comparing terms is not enough,
+/// because they restart from one whenever a group is bootstrapped.
 fn is_same<C: Command>(held: Option<(C, Term)>, committed: &Committed<C>) -> bool {
     held.is_some_and(|(command, term)| {
         term == committed.term
@@ -396,25 +394,24 @@ fn is_same<C: Command>(held: Option<(C, Term)>, committed: &Committed<C>) -> boo
     })
 }
 
-/// Whether anybody ever looks into a store of type `S`.
+/// Returns whether a store of type `S` is ever read.
 ///
-/// Members that lag are fed from the group's own log, and get the state where that was cut. Nobody
-/// would look into a copy of it in memory, which would cost as much again.
+/// Log replay serves lagging members from the group's own log or a snapshot, so an in-memory copy
+/// of the commands would only double the memory use.
 fn is_looked_into<M: StateMachine, S: Storage<M::Command>>() -> bool {
     let is_own = TypeId::of::<S>() != TypeId::of::<InMemoryLogStore<M::Command>>();
     is_own || !LogReplaySync::<M>::is_that_of_machine()
 }
 
-/// What the program's code returns, or the end of the group on this node when it panics.
+/// Runs user code and converts a panic to [`Halted`].
 fn guarded<T>(what: &str, code: impl FnOnce() -> T) -> Result<T, Halted> {
-    // Nothing of what the code could have left half done is used after that.
+    // State that a panic leaves inconsistent is never used again.
     catch_unwind(AssertUnwindSafe(code)).map_err(|panic| {
         let why = format!("{what} panicked: {}", panic_text(&*panic));
         Halted::Other(why.into())
     })
 }
 
-/// What a panic said.
 pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
