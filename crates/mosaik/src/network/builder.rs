@@ -15,13 +15,13 @@ use {
 pub struct NetworkConfig {
     /// The network to be part of.
     pub network_id: NetworkId,
-    /// How far it reaches.
+    /// How far the network reaches.
     pub preset: Preset,
     /// Which relays to use. With `None`, the preset decides.
     pub relay_mode: Option<RelayMode>,
-    /// What relays are shown that the program names. With `None`, which network the node belongs to.
+    /// The token for custom relays. With `None`, it is derived from the network id.
     pub relay_token: Option<String>,
-    /// Certificates of authorities that relays are trusted by, besides the public ones.
+    /// Root certificates for verifying relays, in addition to the public roots.
     pub relay_roots: Vec<CertificateDer<'static>>,
     /// The addresses to bind. If there are none, the preset decides.
     pub addresses: BTreeSet<SocketAddr>,
@@ -83,25 +83,24 @@ impl NetworkBuilder {
 
     /// Which relays to use. Default: the preset's.
     ///
-    /// The node is reached through the nearest of them where it cannot be reached directly, and through
-    /// another one when that dies. It looks for its peers at all of them, so a peer's id is enough to find it
-    /// if both use the same relays.
+    /// Peers without a direct path reach the node through its nearest working relay. The node looks
+    /// for peers at all its relays, so an id is enough to find a peer that uses the same ones.
     pub fn with_relay_mode(mut self, value: RelayMode) -> Self {
         self.relay_mode = Some(value);
         self
     }
 
-    /// What the node shows to the relays that [`with_relay_mode`](Self::with_relay_mode) names: a ticket, or
-    /// whatever else they ask for. Default: which network the node belongs to, in a form that only those can
-    /// tell who know the network's name. Public relays are shown nothing. A running network takes another one
-    /// with [`Network::set_relay_token`].
+    /// Sets the token, such as a ticket, for the relays in
+    /// [`with_relay_mode`](Self::with_relay_mode).
+    ///
+    /// The default token identifies the network without revealing its name. Public relays receive
+    /// no token. Use [`Network::set_relay_token`] to replace it at run time.
     pub fn with_relay_token<VALUE: Into<String>>(mut self, value: VALUE) -> Self {
         self.relay_token = Some(value.into());
         self
     }
 
-    /// Certificates in PEM of authorities that may vouch for relays, besides the public ones: for relays
-    /// with a certificate of one's own.
+    /// Sets PEM root certificates for verifying relays, in addition to the public roots.
     pub fn with_relay_certificates<VALUE: Into<Vec<u8>>>(mut self, value: VALUE) -> Self {
         self.relay_certificates = Some(value.into());
         self
@@ -185,7 +184,7 @@ impl NetworkBuilder {
         self
     }
 
-    /// The configuration, checked.
+    /// Validates and returns the configuration.
     pub(super) fn config(self) -> Result<NetworkConfig, Error> {
         self.limits.validate()?;
         Ok(NetworkConfig {
@@ -223,7 +222,7 @@ impl NetworkBuilder {
     /// Returns when the socket is bound and the protocols are served. It waits for nothing outside
     /// the process: no relay, no DNS, no peer.
     pub async fn build(self) -> Result<Network, Error> {
-        // So that whoever awaits this holds no large future.
+        // Boxed to keep the caller's future small.
         Box::pin(Network::start(self.config()?)).await
     }
 }

@@ -62,7 +62,7 @@ pub enum Error {
     /// The value of `MOSAIK_PRESET` is not the name of a preset.
     #[error("Invalid preset: {0}")]
     Preset(#[from] UnknownPreset),
-    /// What the relays are shown, or trusted by, cannot be used.
+    /// The relay token or root certificates are invalid.
     #[error("Relay config error: {0}")]
     RelayConfig(String),
     /// Discovery could not start.

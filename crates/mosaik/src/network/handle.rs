@@ -40,7 +40,7 @@ use {
 };
 
 /// How long a drop waits for the network to close.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long closing waits for the transport to tell peers that their connections have ended.
 const HANG_UP: Duration = Duration::from_secs(3);
 
@@ -65,14 +65,13 @@ pub struct Network {
     functions: Functions,
     groups: Groups,
     set_aside: Option<PathBuf>,
-    /// Taken by whoever closes.
+    /// Taken by `close` or `drop`.
     running: Option<Arc<Running>>,
 }
 
-/// What has to be ended.
+/// The subsystems to shut down when the network closes.
 #[derive(Debug)]
 struct Running {
-    /// Where its tasks run.
     runtime: Handle,
     links: Links,
     relays: Relays,
@@ -101,7 +100,7 @@ impl Network {
         let functions_config = config.functions.clone().build()?;
         let groups_config = config.groups.clone().build()?;
         let departure_window = discovery_config.graceful_departure_window;
-        // The recorder comes before all that is counted.
+        // Install the recorder before any metric is registered.
         #[cfg(feature = "prometheus")]
         let exporter = match config.prometheus_addr {
             Some(address) => {
@@ -221,8 +220,7 @@ impl Network {
         self.local.reachable().await;
     }
 
-    /// How the node reaches its peers now, and how others reach it: directly or through a relay, in what
-    /// time, and why not directly.
+    /// Returns the node's addresses and relay, and the path and round-trip time to each peer.
     pub fn status(&self) -> NetworkStatus {
         match &self.running {
             Some(running) => NetworkStatus::of(&running.links, &running.relays, &self.discovery),
@@ -230,12 +228,11 @@ impl Network {
         }
     }
 
-    /// Replaces what the node shows to its relays, see
-    /// [`with_relay_token`](NetworkBuilder::with_relay_token): for a program that runs longer than a ticket is
-    /// good. Give the new one before the old one ends, and connections go on.
+    /// Replaces the [relay token](NetworkBuilder::with_relay_token). Connections are not
+    /// interrupted if you call this before the old token expires.
     ///
-    /// Resolves when the relays have answered. One that cannot be reached is shown the token when it can. If
-    /// some refuse it, the others have it all the same, and the error names one that does.
+    /// Resolves when the relays have responded. Unreachable relays get the token later. If some
+    /// relays reject it, the others still use it, and the error names one that rejected it.
     pub async fn set_relay_token(&self, token: &str) -> Result<(), RelayTokenError> {
         match &self.running {
             Some(running) => {
@@ -285,7 +282,7 @@ impl Network {
         let Some(running) = self.running.take() else {
             return;
         };
-        // What this handle holds of the transport goes first, or its socket would stay.
+        // Drop this handle's endpoint first, or the socket would stay open.
         drop(self);
         let sockets = running.close().await;
         released(&sockets).await;
@@ -293,11 +290,11 @@ impl Network {
 }
 
 impl Running {
-    /// Ends everything; answers which sockets the transport is about to let go.
+    /// Shuts everything down and returns the addresses that iroh is about to release.
     async fn close(&self) -> Vec<SocketAddr> {
-        // Others learn of the departure while subscribers that are slow still take what they
-        // are owed: no subscription ends because its producer has left the catalog. Those who have
-        // yet to come for the first items find it there.
+        // Slow subscribers keep draining while the departure is announced, since leaving the
+        // catalog ends no subscription. Consumers that are owed the first items must find us before
+        // we leave.
         self.functions.close();
         let drain = self.streams.close();
         let leave = async {
@@ -324,10 +321,9 @@ impl Running {
         sockets
     }
 
-    /// Whether the thread that this is called on may wait for the network's tasks.
+    /// Returns whether the current thread may block on the network's tasks.
     fn can_be_waited_for(&self) -> bool {
-        // A task that stands still would keep others from its worker's queue; outside of tasks, a
-        // runtime with threads of its own goes on.
+        // Blocking inside a task would stall the other tasks queued on its worker.
         self.runtime.runtime_flavor() == RuntimeFlavor::MultiThread
             && tokio::task::try_id().is_none()
     }
@@ -335,9 +331,8 @@ impl Running {
 
 /// Resolves when the sockets are closed.
 ///
-/// The transport closes them in a task of its own that it does not let one wait for; that the
-/// addresses can be bound again is what tells. Gives up after half a second: another process may
-/// have taken them.
+/// iroh closes them in a task that cannot be awaited, so this polls by binding the addresses. Gives
+/// up after half a second, because another process may have taken them.
 async fn released(sockets: &[SocketAddr]) {
     const LOOK: Duration = Duration::from_millis(1);
     const GIVE_UP: Duration = Duration::from_millis(500);
@@ -366,8 +361,8 @@ impl Drop for Network {
             running.close().await;
             drop(done);
         });
-        // The channel ends with the sender, also where the runtime has ended and takes no task.
-        let late = waits && closed.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout);
+        // The sender is dropped even if the runtime has shut down and never runs the task.
+        let late = waits && closed.recv_timeout(DROP_TIMEOUT) == Err(RecvTimeoutError::Timeout);
         let (consumers, items) = streams.backlog();
         if (late || one_thread) && items > 0 {
             tracing::warn!(

@@ -1,8 +1,7 @@
 //! The identity that a node keeps in its data directory.
 //!
-//! The file is the secret key and, so that damage shows, the public key that belongs to it. A
-//! damaged identity, or a lost one, is never replaced where the node has stored something: the
-//! groups' logs are those of the node that it was.
+//! The file holds the secret key and, to detect corruption, its public key. A damaged or missing
+//! identity is never replaced if a store exists, because the group logs belong to that identity.
 
 use {
     crate::util::IDENTITY_FILE,
@@ -15,11 +14,11 @@ use {
     },
 };
 
-/// The store's tables, which are there if anything was ever stored.
+/// The database file, which exists if anything was ever stored.
 const STORED: &str = "groups.redb";
 
-/// The key kept in `directory`, made where there is neither a key nor a store. The file is its
-/// owner's alone, and on disk before it is used.
+/// Loads the key in `directory`, or creates one if there is neither a key nor a store. A new file
+/// is private to its owner and synced before use.
 pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     let path = directory.join(IDENTITY_FILE);
     match File::open(&path) {
@@ -41,8 +40,7 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
         io::Error::new(error.kind(), format!("{}: {error}", directory.display()))
     })?;
     let key = SecretKey::generate();
-    // Of two processes that start at once, one makes the identity and both have it: each writes a
-    // file of its own, and the first to give it the name has done so.
+    // Racing processes each write a temporary file. All use the one that is linked first.
     let new = directory.join(format!("identity.{}", key.public().fmt_short()));
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);
@@ -52,10 +50,10 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     file.write_all(&key.to_bytes())?;
     file.write_all(key.public().as_bytes())?;
     file.sync_all()?;
-    // The name appears with the whole content or not at all.
+    // Linking publishes the complete file atomically.
     let named = fs::hard_link(&new, &path);
     let named = match named {
-        // A file system without links: nothing is better than a name that is taken over.
+        // Fall back to renaming on file systems without hard links.
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists && !path.try_exists()? => {
             fs::rename(&new, &path)
         }
@@ -85,14 +83,14 @@ pub(super) fn check(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes the directory's entries durable, and those that lead to it: all of it may be new.
+/// Syncs the directory and its ancestors, which may also have just been created.
 fn sync_up(directory: &Path) -> io::Result<()> {
     #[cfg(unix)]
     for directory in directory.canonicalize()?.ancestors() {
         match File::open(directory).and_then(|directory| directory.sync_all()) {
-            // Whoever may not open a directory has not made anything in it.
+            // We cannot have created anything in a directory that we may not open.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
-            // Some file systems do not sync directories, and say so.
+            // Some file systems cannot sync directories.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => break,
             synced => synced?,
         }
@@ -113,7 +111,7 @@ fn read(file: File) -> io::Result<SecretKey> {
     }
 }
 
-/// Another user's identity: nothing is wrong with it.
+/// Builds the error for an identity file that another user owns.
 fn not_ours(path: &Path, error: &io::Error) -> io::Error {
     let text = format!(
         "{}: {error}. Only the user that the directory belongs to can use it, and root",
@@ -122,7 +120,6 @@ fn not_ours(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), text)
 }
 
-/// What is wrong, and what to do.
 fn unusable(path: &Path, what: &dyn std::fmt::Display) -> io::Error {
     let path = path.display();
     io::Error::other(format!(

@@ -8,8 +8,7 @@ use {
     metrics::{Unit, describe_counter, describe_gauge, describe_histogram},
 };
 
-/// Describes the metrics to the process' recorder, which may have come since another network
-/// started.
+/// Registers metric descriptions on every start, since the recorder may be newly installed.
 pub(super) fn describe() {
     let with_units = [
         links::COUNTERS,

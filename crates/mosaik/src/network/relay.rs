@@ -11,25 +11,25 @@ use {
     std::sync::Arc,
 };
 
-/// Why a relay has not taken a new token. See [`Network::set_relay_token`](crate::Network::set_relay_token).
+/// The error of [`Network::set_relay_token`](crate::Network::set_relay_token).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RelayTokenError {
-    /// This is no token. No relay was shown it.
+    /// The token is malformed and was not sent to any relay.
     #[error("{0}")]
     Invalid(Error),
-    /// The program has named no relays, and others are shown nothing.
+    /// No custom relays are configured. Public relays never receive a token.
     #[error("this network has no relays that are shown a token")]
     NoRelays,
-    /// A relay refuses it, and goes by the former one.
+    /// A relay rejected the token and keeps using the previous one.
     #[error("the relay {relay} refuses the token: {why}")]
     Refused {
         /// The relay.
         relay: RelayUrl,
-        /// What it says.
+        /// The reason that the relay gave.
         why: String,
     },
-    /// A relay of another make takes a token only when a node connects to it for the first time.
+    /// The relay is not a mosaik relay and accepts a token only when a node first connects.
     #[error("the relay {relay} goes by the token that this node has started with")]
     Unsupported {
         /// The relay.
@@ -47,10 +47,9 @@ impl From<ShowError> for RelayTokenError {
     }
 }
 
-/// Which relays a node uses, each with what it is to be shown.
+/// Returns the relays to use, with their tokens.
 ///
-/// Relays that the program names see which members belong to one network, and can so keep networks apart.
-/// Public ones learn nothing.
+/// Custom relays can tell which nodes share a network. Public relays receive no token.
 pub(super) fn mode(config: &NetworkConfig) -> RelayMode {
     let map = match (&config.relay_mode, config.preset) {
         (Some(RelayMode::Custom(map)), _) => map,
@@ -70,7 +69,7 @@ pub(super) fn mode(config: &NetworkConfig) -> RelayMode {
     RelayMode::Custom(with_token.collect())
 }
 
-/// Text that can be shown to a relay, as people save it in files.
+/// Parses a relay token, which may have been read from a file.
 pub(super) fn token(text: &str) -> Result<String, Error> {
     let token = text.trim_start_matches('\u{feff}').trim();
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -80,7 +79,7 @@ pub(super) fn token(text: &str) -> Result<String, Error> {
     Ok(token.to_owned())
 }
 
-/// The certificates in a file, as people save it.
+/// Parses the certificates in a PEM file.
 pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
     let wrong = |why: String| Error::RelayConfig(format!("relay certificates: {why}"));
@@ -94,7 +93,7 @@ pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, E
     Ok(read)
 }
 
-/// What a relay is shown by the members of a network that have no ticket for it.
+/// Derives the default relay token from the network id.
 fn pass(network: &NetworkId) -> String {
     mosaik_primitives::relay::pass(network).to_string()
 }

@@ -25,7 +25,7 @@ pub struct NetworkStatus {
     pub peers: Vec<PeerStatus>,
 }
 
-/// How it stands with a node's relay.
+/// The state of a node's connection to its relay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RelayHealth {
@@ -33,7 +33,7 @@ pub struct RelayHealth {
     pub url: RelayUrl,
     /// Whether the node is connected to it.
     pub is_connected: bool,
-    /// Why not, if a reason is known.
+    /// Why the node is not connected, if known.
     pub problem: Option<String>,
 }
 
@@ -43,7 +43,7 @@ pub struct RelayHealth {
 pub struct PeerStatus {
     /// The peer.
     pub id: PeerId,
-    /// What packets to it take now.
+    /// The current path to the peer.
     pub path: PeerPath,
     /// The round trip on that path.
     pub rtt: Duration,
@@ -55,7 +55,7 @@ pub struct PeerStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NotDirect {
-    /// The peer has told no address of its own.
+    /// The peer has advertised no direct address.
     NoAddress,
     /// Nothing has come back from these addresses of the peer. The usual reasons are firewalls that block
     /// UDP, and routers that give a node another address for each peer. In the first seconds of a connection,

@@ -1,6 +1,4 @@
-//! The store in a node's data directory: opened, refused where it is damaged, or set aside.
-//!
-//! Nothing is repaired here: what is damaged is left as it is, or moved as it is.
+//! Opens a node's store. A damaged store is refused or moved aside, never repaired.
 
 use {
     super::error::Error,
@@ -46,13 +44,13 @@ pub enum DamagedData {
 /// An open store.
 pub(super) struct Opened {
     pub(super) store: DiskStore,
-    /// The data directory as an absolute path: the program may go elsewhere.
+    /// Absolute, because the program may change its working directory.
     pub(super) directory: PathBuf,
-    /// Where another one was put that had stood in its place.
+    /// Where the previous, damaged store was moved.
     pub(super) set_aside: Option<PathBuf>,
 }
 
-/// Opens the store of a data directory, in a thread that may wait for the disk.
+/// Opens the store of a data directory on a blocking thread.
 pub(super) async fn open(
     directory: PathBuf,
     damaged: DamagedData,
@@ -104,7 +102,7 @@ fn open_now(
     })
 }
 
-/// The store, with every group checked: what a crash left behind is not at opening.
+/// Opens the store and checks every group, which opening alone does not do after a crash.
 fn checked(directory: &Path, observer: &SyncObserver) -> Result<DiskStore, OpenError> {
     let mut store = DiskStore::open_observed(directory, observer)?;
     store.claim()?;

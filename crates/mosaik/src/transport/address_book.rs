@@ -22,8 +22,7 @@ use {
 
 static BOOK: LazyLock<Mutex<Book>> = LazyLock::new(Mutex::default);
 
-/// Where each id listens, by listing: one that starts again with its key may overlap with what it
-/// was before.
+/// The listings of each id. A restarted node may overlap with its previous incarnation.
 #[derive(Default)]
 struct Book {
     listings: u64,

@@ -90,7 +90,7 @@ close_reasons! {
     Cancelled = 102;
     /// The connection ended without a reason.
     UnexpectedClose = 103;
-    /// All that was wanted is done.
+    /// The operation completed normally.
     Success = 200;
     /// The other side is shutting down.
     GracefulShutdown = 204;
@@ -114,13 +114,13 @@ close_reasons! {
     NoCapacity = 10509;
 }
 
-/// Why a bond of a group ends, or cannot be.
+/// Reasons for closing or refusing a group's bond.
 pub(crate) mod groups {
     use super::{ApplicationClose, CloseReason, Error, Reason, VarInt, fmt};
 
     close_reasons! {
         GROUPS:
-        /// What was said does not fit the handshake.
+        /// The handshake message is invalid.
         InvalidHandshake = 30400;
         /// The group does not let this peer in.
         NotAllowed = 30403;
@@ -147,7 +147,7 @@ pub(crate) mod functions {
         FunctionNotFound = 11404;
         /// The handler's types are not the caller's.
         DifferentType = 11406;
-        /// The handler has to know what the caller's types are made of.
+        /// The handler needs the shapes of the caller's types.
         UnknownType = 11407;
         /// The idempotency key was used for another request.
         KeyReused = 11409;

@@ -1,4 +1,4 @@
-//! The transport under the links: the endpoint's settings for each preset.
+//! Configures and binds the iroh endpoint for each preset.
 
 use {
     super::{
@@ -29,8 +29,8 @@ use {
 
 /// Bytes written to a connection and not yet acknowledged, all sub-streams together.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
-/// Bytes received on a connection that nobody has read, but for what the sub-streams of a link
-/// make room for that this side has opened or accepted: what a stranger can make us hold.
+/// Base receive window of a connection, which bounds what an unadmitted peer can make us buffer.
+/// Sub-streams that this side opens or accepts extend it.
 pub(super) const UNREAD_BYTES: u64 = 4 << 20;
 /// Datagrams received on a connection that nobody has read; the oldest go first. Probes have nine
 /// bytes and are read at once, but gossip connections read none.
@@ -38,11 +38,10 @@ const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
 /// Sub-streams of protocols that keep a connection of their own (gossip); a link on which one is
 /// opened is closed.
 const UNI_STREAMS: u32 = 256;
-/// A connection that hears nothing at all ends by then, used or not.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Round trip assumed before one was measured: what a lost first packet waits for, and how long
-/// closing waits for a peer that is gone (some three times this, three times).
+/// Returns the RTT assumed before one is measured. It determines the first retransmission delay,
+/// and how long closing waits for a dead peer (about nine times this value).
 const fn initial_rtt(preset: Preset) -> Duration {
     Duration::from_millis(match preset {
         Preset::Isolated | Preset::Local => 30,
@@ -52,7 +51,6 @@ const fn initial_rtt(preset: Preset) -> Duration {
     })
 }
 
-/// The settings of the endpoint.
 pub(crate) struct Settings<'w> {
     pub(crate) secret_key: &'w SecretKey,
     pub(crate) preset: Preset,
@@ -61,13 +59,13 @@ pub(crate) struct Settings<'w> {
     pub(crate) relay_roots: &'w [CertificateDer<'static>],
     pub(crate) mode: &'w RelayMode,
     pub(crate) relays: &'w Relays,
-    /// The way to the relays.
+    /// The relay proxy.
     pub(crate) gate: Option<&'w Gate>,
     pub(crate) others: &'w Others,
 }
 
-/// Binds the endpoint; where no address is given, to a port that follows from the node's key if that
-/// is free. So a node that starts again with its key is found where it was.
+/// Binds the endpoint. Without explicit addresses, prefers a port derived from the node's key, so
+/// that a restarted node keeps its address.
 pub(crate) async fn bind<E>(settings: &Settings<'_>) -> Result<Endpoint, E>
 where
     E: From<BindError> + From<InvalidSocketAddr>,
@@ -81,7 +79,7 @@ where
     bind_to(settings, 0).await
 }
 
-/// A port above those that Linux gives to sockets that ask for none in particular.
+/// Derives a port above Linux's ephemeral range.
 fn port_of(peer: &PeerId) -> u16 {
     const FIRST: u16 = 61_000;
     let [high, low, ..] = *mosaik_primitives::Digest::hash(peer.as_bytes()).as_bytes();
@@ -92,7 +90,7 @@ async fn bind_to<E>(settings: &Settings<'_>, port: u16) -> Result<Endpoint, E>
 where
     E: From<BindError> + From<InvalidSocketAddr>,
 {
-    // The same map, so that it can be seen and changed which are used.
+    // Share the map with iroh, so that we can inspect and change the relays in use.
     let relays = match settings.mode {
         RelayMode::Disabled => RelayMode::Disabled,
         _ => RelayMode::Custom(settings.relays.used().clone()),
@@ -125,7 +123,7 @@ where
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         builder = builder.clear_ip_transports().bind_addr(address)?;
     } else {
-        // As the transport does by itself: IPv6 where there is any.
+        // IPv6 is optional, as in iroh's defaults.
         let optional = BindOpts::default().set_is_required(false);
         builder = builder
             .bind_addr(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))?
@@ -141,7 +139,7 @@ fn portmapper(preset: Preset) -> PortmapperConfig {
     }
 }
 
-/// Looks for packets as large as the transport takes in: fewer packets for the same bytes.
+/// Probes for the largest packet size that iroh can receive.
 fn mtu_discovery() -> MtuDiscoveryConfig {
     let mut config = MtuDiscoveryConfig::default();
     config.upper_bound(1472);
@@ -155,15 +153,14 @@ fn mtu_discovery() -> MtuDiscoveryConfig {
 /// panics where it has none.
 fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
     let window = VarInt::from_u32(limits.substream_window_bytes);
-    // More than a peer may have: one that is too many is refused by name, and would wait for ever
-    // otherwise. The transport grants new ones when an eighth of them has ended.
+    // Allow more than the peer's quota, so that an excess sub-stream is refused instead of hanging.
+    // QUIC grants new streams only after an eighth of them have ended.
     let substreams = limits.substreams_per_peer;
     let substreams = substreams.saturating_add(substreams / 4 + 16);
     QuicTransportConfig::builder()
         .stream_receive_window(window)
-        // Links add the window of every sub-stream that this side has opened or accepted, so that
-        // one which stands still slows no other. It bounds all else: sub-streams that wait to be
-        // accepted, and those that nobody looks at.
+        // Bounds unaccepted sub-streams. Links add a window for each opened or accepted one, so
+        // that a stalled sub-stream slows no other.
         .receive_window(VarInt::from_u64(UNREAD_BYTES).unwrap_or(VarInt::MAX))
         .datagram_receive_buffer_size(Some(UNREAD_DATAGRAM_BYTES))
         .send_window(SEND_WINDOW_BYTES)

@@ -6,10 +6,10 @@ use {
     std::sync::{Arc, LazyLock},
 };
 
-/// What the endpoint encrypts with: the usual provider, but it exchanges keys by X25519 first.
+/// Returns the default crypto provider, changed to prefer X25519 for key exchange.
 ///
-/// The provider's own first choice is P-384, which took an eighth of the processor time in which a network forms.
-/// It makes no connection safer: nodes prove who they are with Ed25519, on the same curve as X25519.
+/// The default, P-384, costs an eighth of the CPU time of forming a network. It adds no security,
+/// because nodes authenticate with Ed25519, which uses the same curve as X25519.
 pub(crate) fn crypto() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = CryptoProvider::clone(&default_provider());

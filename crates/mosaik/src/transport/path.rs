@@ -5,15 +5,15 @@ use {
     iroh::{RelayUrl, TransportAddr},
 };
 
-/// The way to a peer.
+/// The network path to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PeerPath {
-    /// To an address of the peer, or of the router before it.
+    /// Directly to an address of the peer or its NAT router.
     Direct(SocketAddr),
     /// Through a relay.
     Relay(RelayUrl),
-    /// None has answered yet.
+    /// No path has been confirmed yet.
     Unknown,
 }
 

@@ -14,7 +14,7 @@ use {
 pub(crate) struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
-    /// Where the network was built: programs may drop what ends by a task on any thread.
+    /// The network's runtime. Destructors that spawn tasks may run on any thread.
     runtime: Option<Handle>,
 }
 
@@ -41,7 +41,7 @@ impl Tasks {
         });
     }
 
-    /// As [`Tasks::spawn`], and dropped with the handle as well.
+    /// Like [`Tasks::spawn`], but dropping the returned handle also cancels the task.
     pub(crate) fn spawn_owned(
         &self,
         future: impl Future<Output = ()> + Send + 'static,

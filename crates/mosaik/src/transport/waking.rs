@@ -1,12 +1,9 @@
-//! Notices that the machine has slept or that its addresses have changed, and makes everybody try again.
+//! Detects system sleep and address changes, and triggers reconnection.
 //!
-//! While a machine sleeps, the monotonic clock of some systems stands still. Timers then do not notice, and
-//! afterwards the interfaces look as before, so nothing would happen until the next timeout. The wall clock
-//! goes on, which tells.
+//! On some systems the monotonic clock stops during sleep, so only the wall clock reveals it.
 //!
-//! What is done then: peers are asked for a sign of life, so that dead connections end; and whoever waits
-//! before another attempt stops waiting ([`Links::chances`]). Tickets need nothing: their end is judged by the wall
-//! clock.
+//! After waking, peers are pinged to find dead connections, and retry delays are cut short
+//! ([`Links::chances`]). Tickets need no handling, because they expire by the wall clock.
 
 use {
     super::{links::Links, relay},
@@ -22,16 +19,14 @@ use {
 
 /// How often the clocks are compared.
 const LOOK: Duration = Duration::from_secs(1);
-/// Peers give up a silent connection after less than this. A process that stood still for so long has to
-/// look after its connections.
+/// After a pause this long, peers may have timed out our connections.
 const SLEPT: Duration = Duration::from_secs(2);
 
-/// Peers that are slow themselves have given up a connection by then as well. Whoever does not answer in
-/// time then has.
+/// After a pause this long, even slow peers have, so unresponsive connections are closed.
 const GIVEN_UP: Duration = Duration::from_secs(5);
 const ANSWER: Duration = Duration::from_millis(700);
 
-/// What both clocks said when they were looked at last.
+/// A reading of the monotonic and wall clocks.
 struct Clocks {
     monotonic: Instant,
     wall: SystemTime,
@@ -45,11 +40,11 @@ impl Clocks {
         }
     }
 
-    /// For how long the process stood still, if it wanted to look after `wanted`. A wall clock that was
-    /// set forward looks the same, and costs a few packets.
+    /// Returns how long the process was paused beyond the intended sleep, `wanted`. Setting the
+    /// wall clock forward also counts, which only costs a few packets.
     fn stood_still(&self, now: &Self, wanted: Duration) -> Duration {
         let monotonic = now.monotonic.saturating_duration_since(self.monotonic);
-        // One that was set back says nothing.
+        // Ignore a wall clock that was set back.
         let wall = now.wall.duration_since(self.wall).unwrap_or_default();
         monotonic.max(wall).saturating_sub(wanted)
     }
@@ -80,8 +75,8 @@ pub(crate) async fn watch(links: Links) {
                 let is_new = !now.is_subset(&known);
                 known = now;
                 if is_new {
-                    // The transport looks after its relays itself where interfaces change. Some routers
-                    // show another address each time it looks, which must not make it look again.
+                    // iroh rechecks its relays when interfaces change. Forcing a check here could
+                    // loop, because some routers report a new address on every check.
                     tracing::debug!(?known, "has a new address");
                     links.try_again();
                 }

@@ -1,8 +1,7 @@
 //! Backups of a node: its store and its identity, in a directory of their own.
 //!
-//! A backup is complete or no backup, and a data directory is made from it the same way. What a member
-//! holds after that may be less than it had acknowledged, so it counts as a copy: the store says so,
-//! whatever is done with its files, and the member joins its groups as a new one.
+//! Backups and restores are all-or-nothing. A restored store may lack acknowledged writes, so it is
+//! marked internally as a copy, and the node joins its groups as a new member.
 
 use {
     super::{Refused, stopped},
@@ -19,18 +18,18 @@ pub struct BackUp {
     pub groups: u64,
     /// Size of what they have stored, in bytes.
     pub bytes: u64,
-    /// Whether the node's identity is there too. It is not if the program brings its own.
+    /// Whether the identity was copied. `false` if the program supplies its own key.
     pub identity: bool,
 }
 
-/// Copies a store and the identity beside it into a new directory, for as long as that is wanted.
+/// Copies a store and its identity into a new directory, unless cancelled.
 pub(super) fn write(
     store: &DiskStore,
     from: &Path,
     to: &Path,
     wanted: &dyn Fn() -> bool,
 ) -> Result<BackUp, Refused> {
-    // As a start would: a copy of what cannot be used is none.
+    // Refuse to copy an identity that a node could not start with.
     identity::check(from).map_err(Refused::new)?;
     done(
         store.back_up_while(to, &[crate::util::IDENTITY_FILE], wanted),

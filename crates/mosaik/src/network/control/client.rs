@@ -1,5 +1,4 @@
-//! The operator's side: asks the program that uses a directory, or looks into the directory where none
-//! does.
+//! The control client: queries a running node, or reads a stopped node's data directory.
 
 use {
     super::{
@@ -22,9 +21,9 @@ use {
     tokio::time::timeout,
 };
 
-/// A program that works gives a sign of life every second.
+/// Response timeout. A busy node sends a heartbeat every second.
 const SILENCE: Duration = Duration::from_secs(30);
-/// The same when all nodes are asked, so that a suspended one does not hold the command up.
+/// Response timeout when querying all nodes, short because some may be suspended.
 const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
 /// Nodes that are asked at the same time.
 const CONCURRENT: usize = 64;
@@ -87,7 +86,7 @@ pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
         .await
 }
 
-/// What a node's groups are doing, or what is stored of them if no program uses the directory.
+/// Returns the live state of a node's groups, or their stored state if the node is stopped.
 pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
     let asked = request(message::STATUS, None, None);
     let target = Target::Directory(directory.to_owned());
@@ -97,8 +96,7 @@ pub async fn status(directory: &Path) -> Result<NodeOverview, Refused> {
     }
 }
 
-/// Writes a backup of a node's data into a new directory, for as long as that is `wanted`. Its groups go
-/// on meanwhile.
+/// Backs up a node, which may be running, into a new directory. Aborts if `wanted` returns false.
 pub async fn back_up(
     directory: &Path,
     to: &Path,
@@ -121,12 +119,12 @@ pub async fn back_up(
     )))
 }
 
-/// Has a member go on alone that has lost the majority of its group for good.
+/// Continues a group from this member after the permanent loss of its majority.
 pub async fn recover(directory: &Path, group: GroupId) -> Result<GroupOverview, Refused> {
     Target::Directory(directory.to_owned()).recover(group).await
 }
 
-/// Makes a new data directory from a backup, for as long as that is `wanted`.
+/// Restores a backup into a new data directory. Aborts if `wanted` returns false.
 pub async fn restore(
     from: &Path,
     directory: &Path,
@@ -161,7 +159,7 @@ async fn blocking<T: Send + 'static>(
     done.map_err(Refused::new)?
 }
 
-/// The answer of a node; `None` if it does not run, as far as the socket tells.
+/// Sends a request. Returns `None` if no node listens on the socket.
 #[cfg(unix)]
 async fn ask<D: Datum>(
     target: &Target,
@@ -176,7 +174,7 @@ async fn ask<D: Datum>(
     };
     let mut stream = match Socket::connect(&socket).await {
         Ok(stream) => stream,
-        // Nobody was there, or nobody is any more. The store's lock tells for sure.
+        // The node is probably stopped. Only the store's lock can confirm that.
         Err(error)
             if matches!(
                 error.kind(),
@@ -202,7 +200,7 @@ async fn ask<D: Datum>(
             let next = Arrived::read(&mut stream, message::ANSWER_BYTES);
             let arrived = timeout(silence, next).await??;
             match arrived.kind {
-                // The program notices that nobody listens any more.
+                // Disconnecting cancels the request on the node.
                 Kind::Working if !wanted() => return Ok(Err(Refused::new("it was given up"))),
                 Kind::Working => {}
                 Kind::Done => return Ok(Ok(Some(arrived.value()?))),
@@ -225,7 +223,7 @@ async fn ask<D: Datum>(
     })
 }
 
-/// Without such sockets, a node can be looked after only while it is stopped.
+/// Without Unix sockets, only stopped nodes can be administered.
 #[cfg(not(unix))]
 async fn ask<D: Datum>(
     _: &Target,

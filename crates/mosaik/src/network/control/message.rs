@@ -1,4 +1,4 @@
-//! What goes over the control socket: one request, then answers until one is the last.
+//! The control socket protocol: one request, any number of heartbeats, then one response.
 //!
 //! The tool may be of another version than the program. So every value comes with the shape of its
 //! type, and is read by the names of its fields; new fields have defaults.
@@ -14,15 +14,14 @@ use {
     tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
 };
 
-/// Bytes of a request.
+/// Maximum request size.
 pub(super) const REQUEST_BYTES: u32 = 64 << 10;
-/// Bytes of an answer: thousands of groups with many members each.
+/// Maximum response size, enough for thousands of large groups.
 pub(super) const ANSWER_BYTES: u32 = 64 << 20;
 
-/// What is asked of a running node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Request {
-    /// One of the names below. Another one is refused, not misunderstood.
+    /// The operation: one of the constants below. Unknown names are refused.
     pub(super) ask: String,
     pub(super) group: Option<GroupId>,
     /// An absolute path, as the system's bytes.
@@ -37,14 +36,13 @@ pub(super) const BACK_UP: &str = "backup";
 pub(super) const RECOVER: &str = "recover";
 pub(super) const REMOVE_MEMBER: &str = "remove-member";
 
-/// What an answer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Not the last one: it takes time.
+    /// A heartbeat: the request is still running.
     Working,
-    /// What was asked for.
+    /// The payload is the result.
     Done,
-    /// A text that says why not.
+    /// The payload is an error message.
     Refused,
 }
 
@@ -70,7 +68,7 @@ pub(super) async fn write<D: Datum>(
     to.flush().await
 }
 
-/// A value as it arrived.
+/// A received message, not yet decoded.
 pub(super) struct Arrived {
     pub(super) kind: Kind,
     shape: Vec<u8>,
@@ -78,7 +76,7 @@ pub(super) struct Arrived {
 }
 
 impl Arrived {
-    /// Reads one of at most `max` bytes.
+    /// Reads a message of at most `max` bytes.
     pub(super) async fn read(from: &mut (impl AsyncRead + Unpin), max: u32) -> io::Result<Self> {
         let kind = match from.read_u8().await? {
             0 => Kind::Working,
@@ -90,7 +88,7 @@ impl Arrived {
         if lens.iter().any(|len| *len > max) {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        // Room is made for what comes, not for what is announced.
+        // Allocate as data arrives instead of trusting the declared lengths.
         let mut parts = lens.map(|_| Vec::new());
         for (part, len) in parts.iter_mut().zip(lens) {
             let read = from.take(len.into()).read_to_end(part).await?;
@@ -102,7 +100,7 @@ impl Arrived {
         Ok(Self { kind, shape, value })
     }
 
-    /// The value, as far as the two types have it in common.
+    /// Decodes the value, matching the sender's fields by name.
     pub(super) fn value<D: Datum>(&self) -> io::Result<D> {
         let writer = Shape::from_wire(&self.shape).ok().map(Arc::new);
         let reading = match (Shape::of::<D>(), writer) {
@@ -117,7 +115,7 @@ impl Arrived {
 mod tests {
     use super::*;
 
-    /// As [`Request`] may be one day.
+    /// A hypothetical future version of [`Request`].
     #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
     struct Later {
         #[serde(default)]

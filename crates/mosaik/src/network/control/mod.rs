@@ -1,10 +1,9 @@
-//! Looking after a node from outside its program: what `mosaik group` does.
+//! Node administration from another process, as used by `mosaik group`.
 //!
-//! The operator names the node's data directory. A program that uses it serves a Unix domain socket in
-//! it, which only the directory's owner (and root) can connect to. So whoever may read the data may ask,
-//! and there are no ports and no keys. Where no program uses the directory, its store is opened directly.
-//! A node that has joined a group also serves a socket in the user's runtime directory, so that it can be
-//! found with or without a data directory.
+//! A running node serves a Unix socket in its data directory. Only the owner and root can connect,
+//! so no ports or keys are needed. A stopped node's store is opened directly. A node that has
+//! joined a group also listens in the user's runtime directory, to be found without a data
+//! directory.
 //!
 //! The functions of this module are for the command-line tool, and no part of the public API.
 
@@ -36,7 +35,7 @@ pub use {
     settings::OtherSettings,
 };
 
-/// Why something was not done, in words for the operator.
+/// An error message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Refused(pub String);
@@ -47,7 +46,7 @@ impl Refused {
     }
 }
 
-/// Starts the node's side, which runs until the network closes.
+/// Starts the control server, which runs until the network closes.
 pub(super) fn start(links: &Links, groups: &Groups, disk: Option<Opened>) {
     let tasks = links.tasks();
     if let Some(disk) = &disk {
@@ -69,8 +68,7 @@ pub(super) fn start(links: &Links, groups: &Groups, disk: Option<Opened>) {
     );
 }
 
-/// Runs what waits for the disk. The network's close waits for its end, so that nothing holds the
-/// store when it is over.
+/// Runs blocking disk I/O. Shutdown waits for it, so that the store is released afterwards.
 async fn blocking<T: Send + 'static>(
     tasks: &Tasks,
     work: impl FnOnce() -> Result<T, Refused> + Send + 'static,
@@ -78,7 +76,7 @@ async fn blocking<T: Send + 'static>(
     let (done, result) = tokio::sync::oneshot::channel();
     let running = tokio::task::spawn_blocking(work);
     tasks.spawn_to_end(async move {
-        // Whoever asked may have left.
+        // The caller may have been cancelled.
         let _ = done.send(running.await);
     });
     match result.await {

@@ -12,8 +12,7 @@ use {
     std::{fs, path::Path},
 };
 
-/// The least time after which a voter that does not answer counts as lost: a node that has just
-/// started may need as long to find the others.
+/// Minimum silence before a voter counts as lost. Discovery can take this long after a start.
 const LEAST_SILENCE: Duration = Duration::from_secs(10);
 
 /// A node, as its operator sees it.
@@ -42,9 +41,9 @@ pub struct NodeOverview {
 pub struct GroupOverview {
     /// The group.
     pub id: GroupId,
-    /// Whether the program has joined it. Otherwise this is what is stored.
+    /// Whether the program has joined the group. If not, the other fields come from the store.
     pub joined: bool,
-    /// What the member does, in a word.
+    /// The member's role, as one word.
     pub role: String,
     /// See [`GroupStatus::lineage`].
     pub lineage: Option<Digest>,
@@ -109,12 +108,12 @@ pub struct MemberOverview {
     /// How long this node has had no connection to it in this group, in milliseconds. `None` while
     /// there is one, for the node itself, and where no program runs.
     pub silent_ms: Option<u64>,
-    /// Whether the node has come back without what it had as this member.
+    /// Whether the node has restarted without this member's data.
     pub is_lost: bool,
 }
 
 impl MemberOverview {
-    /// Whether it is a voter that can be counted on.
+    /// Returns whether this member is an available voter.
     fn answers(&self) -> bool {
         self.silent_ms.is_none() && !self.is_lost
     }
@@ -148,7 +147,7 @@ const fn standing(standing: Standing) -> &'static str {
 }
 
 impl GroupOverview {
-    /// A group that no program has joined here, of which only the length of the log was looked at.
+    /// Describes a stored group that is not joined, given only its log length.
     pub(super) fn unused(id: GroupId, log_entries: u64) -> Self {
         Self {
             log_entries,
@@ -237,15 +236,14 @@ impl GroupOverview {
         self.members.iter().filter(|member| member.is_voter())
     }
 
-    /// Why the member must not go on alone, if that is so. `death` is the silence after which the
-    /// group takes a voter for dead.
+    /// Returns the reason to refuse recovery, if any. `death` is the group's dead-voter timeout.
     fn objection(&self, death: Duration) -> Option<String> {
         let patience = death.max(LEAST_SILENCE);
         let voters = self.voters().count();
         let is_stalled = self.stall.is_some();
         let majority = voters / 2 + 1;
         let answering = self.voters().filter(|voter| voter.answers()).count();
-        // Those that may only be late.
+        // Voters that fell silent too recently to count as lost.
         let recent = self.voters().filter_map(|voter| {
             let silence = Duration::from_millis(voter.silent_ms?);
             (!voter.is_lost && silence < patience).then_some(patience.checked_sub(silence)?)
@@ -318,7 +316,7 @@ mod tests {
                 vec![me(), voter(Some(60), false), voter(Some(60), false)],
                 None,
             ),
-            // They are there, but without what they had.
+            // Both peers are connected but have lost their data.
             (vec![me(), voter(None, true), voter(None, true)], None),
             (
                 vec![me(), voter(None, false), voter(Some(60), false)],

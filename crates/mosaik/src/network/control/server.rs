@@ -1,4 +1,4 @@
-//! The program's side: answers what the command-line tool asks.
+//! The control server: handles requests from the command-line tool.
 
 use {
     super::{
@@ -33,16 +33,14 @@ use {
     },
 };
 
-/// Tools that are served at the same time. Others wait.
+/// Maximum number of concurrent clients. Others wait.
 const CONNECTIONS: usize = 8;
-/// How long a tool may take to ask, and to take an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How often a tool that waits is told that the work goes on.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
-/// How long a member may take to go on alone: it stores that first.
-const RECOVERY: Duration = Duration::from_secs(30);
+/// Timeout for reading a request or writing a response.
+const IO_TIMEOUT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout for recovering a group, which includes a disk write.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What can be asked for.
 pub(super) struct Control {
     pub(super) network: NetworkId,
     pub(super) local: PeerId,
@@ -50,8 +48,7 @@ pub(super) struct Control {
     pub(super) disk: Option<Opened>,
 }
 
-/// Serves a node's control sockets until the network closes. Where there can be none, the log says so, and
-/// the node works without.
+/// Serves the control sockets until the network closes. Failure to listen is only logged.
 pub(super) fn serve(control: Control, tasks: &Tasks) {
     let control = Arc::new(control);
     if let Some(Opened { directory, .. }) = &control.disk
@@ -98,7 +95,7 @@ fn spawn(
 
 async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, tasks: Tasks) {
     let room = Arc::new(Semaphore::new(CONNECTIONS));
-    // Goes before the store does, which `control` holds: whoever opens that next makes its own socket.
+    // Dropped before `control` releases the store, whose next owner creates its own socket.
     let _socket = socket;
     while let Ok(place) = Arc::clone(&room).acquire_owned().await {
         match listener.accept().await {
@@ -106,7 +103,6 @@ async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, t
                 let control = Arc::clone(&control);
                 let tracked = tasks.clone();
                 tasks.spawn(async move {
-                    // A tool that leaves, or says what makes no sense, costs nobody else anything.
                     if let Err(error) = control.serve(stream, &tracked).await {
                         tracing::debug!(%error, "a request at the control socket came to nothing");
                     }
@@ -115,7 +111,7 @@ async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, t
             }
             Err(error) => {
                 tracing::warn!(%error, "the control socket accepts no connection");
-                sleep(SIGN_OF_LIFE).await;
+                sleep(HEARTBEAT_INTERVAL).await;
             }
         }
     }
@@ -124,7 +120,7 @@ async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, t
 impl Control {
     async fn serve(self: Arc<Self>, mut stream: UnixStream, tasks: &Tasks) -> io::Result<()> {
         let arrived = Arrived::read(&mut stream, message::REQUEST_BYTES);
-        let request: Request = timeout(PATIENCE, arrived).await??.value()?;
+        let request: Request = timeout(IO_TIMEOUT, arrived).await??.value()?;
         match &*request.ask {
             message::STATUS => reply(&mut stream, self.overview(tasks)).await,
             message::RECOVER => reply(&mut stream, self.recover(request.group)).await,
@@ -203,7 +199,7 @@ impl Control {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        let after = timeout(RECOVERY, goes_on).await;
+        let after = timeout(RECOVERY_TIMEOUT, goes_on).await;
         after.map_err(|_| {
             Refused::new(
                 "the member was told to continue alone, and does not lead yet; see `status`",
@@ -231,7 +227,7 @@ impl Control {
             return Err(Refused::new("the node has no data directory"));
         };
         let (store, from) = (disk.store.clone(), disk.directory.clone());
-        // Until this future is dropped: the tool has left, or the network closes.
+        // Dropped with this future, when the client disconnects or the network closes.
         let asked = Arc::new(());
         let wanted = Arc::downgrade(&asked);
         let written = blocking(tasks, move || {
@@ -243,17 +239,16 @@ impl Control {
     }
 }
 
-/// Sends what comes of `work`, and a sign of life now and then until it does. Gives `work` up when the
-/// tool has left.
+/// Sends heartbeats until `work` ends, then its result. Cancels `work` if the client disconnects.
 async fn reply<D: Datum>(
     stream: &mut UnixStream,
     work: impl Future<Output = Result<D, Refused>>,
 ) -> io::Result<()> {
     let mut work = pin!(work);
     let result = loop {
-        match timeout(SIGN_OF_LIFE, &mut work).await {
+        match timeout(HEARTBEAT_INTERVAL, &mut work).await {
             Ok(result) => break result,
-            Err(_) => timeout(PATIENCE, message::write(stream, Kind::Working, &())).await??,
+            Err(_) => timeout(IO_TIMEOUT, message::write(stream, Kind::Working, &())).await??,
         }
     };
     let reply = async {
@@ -262,5 +257,5 @@ async fn reply<D: Datum>(
             Err(Refused(why)) => message::write(stream, Kind::Refused, &why).await,
         }
     };
-    timeout(PATIENCE, reply).await?
+    timeout(IO_TIMEOUT, reply).await?
 }

@@ -1,4 +1,4 @@
-//! Looking into the directory of a node that does not run.
+//! Inspects the data directory of a stopped node.
 
 use {
     super::{
@@ -11,7 +11,7 @@ use {
     std::{fs, io, path::Path},
 };
 
-/// Refuses what can hold no store, and says what it is.
+/// Fails with an explanation if `path` is not a directory.
 pub(super) fn expect_directory(path: &Path) -> Result<(), Refused> {
     let what = match fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => return Ok(()),
@@ -22,7 +22,7 @@ pub(super) fn expect_directory(path: &Path) -> Result<(), Refused> {
     Err(Refused::new(format_args!("{}: {what}", path.display())))
 }
 
-/// Opens the store of a node that does not run, and changes nothing in it.
+/// Opens a stopped node's store without modifying it.
 pub(super) fn look_into(directory: &Path) -> Result<DiskStore, Refused> {
     expect_directory(directory)?;
     DiskStore::open_read_only(directory).map_err(|error| match error {
@@ -39,7 +39,6 @@ pub(super) fn look_into(directory: &Path) -> Result<DiskStore, Refused> {
     })
 }
 
-/// What is stored.
 pub(super) fn overview(directory: &Path) -> Result<NodeOverview, Refused> {
     let mut store = look_into(directory)?;
     let (mut groups, mut node) = (Vec::new(), None);

@@ -1,4 +1,4 @@
-//! The accepting side: connections, then sub-streams, each bounded before it costs anything.
+//! Accepts connections and sub-streams, checking limits before spending resources on them.
 
 use {
     super::{
@@ -41,19 +41,17 @@ pub(crate) struct Incoming {
     send: SendStream,
     recv: RecvStream,
     link: LinkUse,
-    /// How long the peer may take to take in the answer.
+    /// Timeout for delivering the answer.
     patience: Duration,
-    /// Its place among those that are not answered yet.
+    /// Counts against the peer's quota of unanswered sub-streams.
     _place: OwnedSemaphorePermit,
 }
 
 impl Incoming {
-    /// Whether the connection is still there that it came on.
     pub(crate) fn is_connected(&self) -> bool {
         self.link.conn().is_open()
     }
 
-    /// The link that it came on.
     #[cfg(feature = "tdx")]
     pub(crate) const fn link(&self) -> &LinkUse {
         &self.link
@@ -76,8 +74,8 @@ impl Incoming {
         }
     }
 
-    /// Gives back its place among those that are not answered yet, for work that takes long. The
-    /// first thing to be written is what [`accepted`] returns.
+    /// Releases the unanswered-sub-stream permit before long-running work. The response must start
+    /// with the output of [`accepted`].
     pub(crate) fn begin(self) -> Begun {
         Begun {
             send: self.send,
@@ -88,7 +86,7 @@ impl Incoming {
         }
     }
 
-    /// Refuses, and waits until the peer has the reason, is gone, or has had its time.
+    /// Refuses the sub-stream and waits, with a timeout, for the peer to receive the reason.
     pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
         let Self {
             greeting,
@@ -106,7 +104,7 @@ impl Incoming {
     }
 }
 
-/// How long a sub-stream is kept whose peer makes no more requests. Peers let go of it earlier.
+/// Idle timeout between requests on a sub-stream. Clients use a shorter one.
 const UNUSED: Duration = Duration::from_secs(10);
 
 /// A sub-stream that is worked on before it is answered.
@@ -114,25 +112,23 @@ const UNUSED: Duration = Duration::from_secs(10);
 pub(crate) struct Begun {
     pub(crate) send: SendStream,
     pub(crate) recv: Reader,
-    /// A link that has sub-streams is not closed as unused: what was answered has to arrive.
+    /// Keeps the link from being closed as idle before the answer arrives.
     link: LinkUse,
     patience: Duration,
-    /// Requests that were begun on it.
+    /// Number of requests started on this sub-stream.
     requests: u32,
 }
 
 impl Begun {
-    /// Whether the connection is still there that it came on.
     pub(crate) fn is_connected(&self) -> bool {
         self.link.conn().is_open()
     }
 
-    /// Waits for the next request on a sub-stream that has answered the last: its greeting, of at most
-    /// `max` bytes. `None` when there is none, or none in time.
+    /// Reads the next request's greeting (at most `max` bytes). Returns `None` on close or timeout.
     pub(crate) async fn next(mut self, max: usize) -> Option<(Self, Bytes)> {
         let len = match timeout(UNUSED, self.recv.take(4)).await {
             Ok(Ok(len)) => len.as_ref().get_u32() as usize,
-            // The peer needs it no more.
+            // The peer closed the sub-stream.
             Ok(Err(_)) => return None,
             Err(_) => {
                 self.let_go();
@@ -152,7 +148,7 @@ impl Begun {
         Some((self, greeting))
     }
 
-    /// Ends the sub-stream. A request that is under way has not begun, which the peer sees by the number.
+    /// Resets the sub-stream with the request count, so the peer knows which requests started.
     fn let_go(mut self) {
         let unused = Ended::new(Success::REASON, self.requests);
         // Fails only where the stream has ended already.
@@ -166,7 +162,7 @@ impl Begun {
     }
 }
 
-/// What begins the answer on a sub-stream that was [begun](Incoming::begin).
+/// Encodes the start of the response for use after [`Incoming::begin`].
 pub(crate) fn accepted(reply: Bytes) -> Bytes {
     Answer::Accepted(reply).encode()
 }
@@ -180,7 +176,7 @@ async fn refuse(mut send: SendStream, reason: Reason, patience: Duration) {
             .is_ok()
             && send.finish().is_ok()
         {
-            // The peer has it, or does not care; either end is fine.
+            // An error only means that the peer has stopped listening.
             let _ = send.stopped().await;
         }
     };
@@ -189,7 +185,7 @@ async fn refuse(mut send: SendStream, reason: Reason, patience: Duration) {
     }
 }
 
-/// Lets go of an answer that the peer does not take.
+/// Resets a sub-stream whose peer does not read the answer.
 fn give_up(send: &mut SendStream) {
     // Fails only where the stream has ended already.
     let _ = send.reset(VarInt::from_u32(HandshakeTimeout::REASON.code));
@@ -310,8 +306,8 @@ impl Links {
                     Err(error) => break error,
                 },
                 () = &mut silence, if !conn.is_greeted() => {
-                    // It may have spoken since this began to wait. A second connection of a peer that
-                    // speaks on another one may stay silent.
+                    // A header may have arrived meanwhile. A connection may also stay silent if the
+                    // peer is active on another one.
                     if conn.is_greeted() || self.speaks_elsewhere(&conn) {
                         conn.set_greeted();
                     } else {
@@ -330,14 +326,14 @@ impl Links {
             let reason = TooManyConnections::REASON;
             self.0.meter.refused_substream(reason.text);
             let answer = Answer::Refused(reason).encode();
-            // Said where it can be at once; there is no room to wait in. The streams end here.
+            // Best effort: the peer is over its quota, so do not wait for the write.
             let _ = send.write_chunk(answer).now_or_never();
             return;
         };
         let links = self.clone();
         let link = LinkUse::new(Arc::clone(conn));
         if conn.is_retired() {
-            // What is closed as unused has served nothing: the peer relies on it.
+            // Serve nothing on a retired connection, so the peer can retry safely.
             return;
         }
         self.0.tasks.spawn(async move {
@@ -377,8 +373,7 @@ impl Links {
         }
     }
 
-    /// Reads a header. Its greeting is read when there is a place for the sub-stream among those
-    /// of its protocol that are not answered yet.
+    /// Reads a header, acquiring the protocol's permit before reading the greeting.
     async fn header(
         &self,
         link: &LinkUse,

@@ -1,9 +1,8 @@
-//! A request and its answer, for whoever has to know whether the request was carried out.
+//! At-most-once requests, for callers that must know whether a request was executed.
 //!
-//! [`Links::open`] begins a conversation: where the answer is lost, it begins another one. A request
-//! that changes something must not be sent twice like that. It goes out whole, in one go, and whoever
-//! serves it begins only when it has all of it ([`Incoming::begin`]). So this side can tell three
-//! ends without an answer apart: see [`Unanswered`].
+//! [`Links::open`] retries if the answer is lost, which is unsafe for requests with side effects.
+//! Here the server starts only once it has the whole request ([`Incoming::begin`]), so the client
+//! can distinguish the three failures in [`Unanswered`].
 //!
 //! A sub-stream carries one request at a time. When it has been answered, the sub-stream can be kept as
 //! a [`Line`] for the next one, which spares opening another.
@@ -14,8 +13,7 @@
 //! answer            length u32 BE │ 0 │ reply                 │ whatever the protocol says
 //! ```
 //!
-//! Dropping the future, or the [`Answering`], stops the sub-stream, by which the other side knows
-//! that nobody waits any more.
+//! Dropping the future or the [`Answering`] stops the sub-stream, which signals cancellation.
 //!
 //! [`Incoming::begin`]: super::Incoming::begin
 
@@ -42,20 +40,18 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Requests on a sub-stream after which it is looked at whether its link is still the preferred one.
+/// Number of requests between checks that a sub-stream's link is still the preferred one.
 const LOOK_EVERY: u32 = 64;
 
-/// What is asked of a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Request<'c> {
     pub(crate) protocol: Protocol,
     pub(crate) resource: Digest,
-    /// What the peer sees before it decides whether it takes the request.
+    /// The data on which the peer decides whether to accept the request.
     pub(crate) greeting: Bytes,
-    /// Follows without waiting for the decision.
+    /// Sent without waiting for that decision.
     pub(crate) body: Bytes,
-    /// Set as soon as the peer may have all of it. Whoever gives up before then knows that the peer has
-    /// not begun.
+    /// Set once the peer may have the whole request. Until then, it cannot have started.
     pub(crate) is_sent: &'c AtomicBool,
 }
 
@@ -65,7 +61,7 @@ pub(crate) enum Unanswered {
     /// The peer has not got all of the request, and has not begun.
     #[error("not sent: {0}")]
     NotSent(LinkError),
-    /// The peer has not begun, and says why.
+    /// The peer refused the request without starting it.
     #[error("refused: {0:?}")]
     Refused(Reason),
     /// The peer may have begun, or even have done everything.
@@ -77,7 +73,7 @@ pub(crate) enum Unanswered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ended {
     code: u32,
-    /// Requests that were begun on it, modulo 2^30.
+    /// Number of requests started on the sub-stream, modulo 2^30.
     requests: u32,
 }
 
@@ -104,8 +100,8 @@ impl Ended {
         }
     }
 
-    /// Whether the request of this number was not begun. One that is refused is not, also where the
-    /// refusal was not taken in time.
+    /// Returns whether request number `request` never started. That includes a refused request,
+    /// even if delivering the refusal timed out.
     const fn is_before(self, request: u32) -> bool {
         let is_unused =
             self.code == Success::REASON.code && self.requests != request % Self::MODULUS;
@@ -126,23 +122,23 @@ pub(crate) struct Line {
 /// A request that the peer answers.
 #[derive(Debug)]
 pub(crate) struct Answering {
-    /// What it said first.
+    /// The first part of the response.
     pub(crate) reply: Bytes,
     line: Line,
 }
 
 impl Answering {
-    /// What follows.
+    /// Returns the reader for the rest of the response.
     pub(crate) const fn rest(&mut self) -> &mut Reader {
         &mut self.line.recv
     }
 
-    /// The same, for a peer that has much to say. The link is kept until the answer is there.
+    /// Returns the reader for a long response, and a guard that keeps the link open.
     pub(crate) fn into_rest(self) -> (Reader, LinkUse) {
         (self.line.recv, self.line.link.with_window())
     }
 
-    /// For the next request, once the whole answer was read.
+    /// Returns the sub-stream for reuse. The whole response must have been read.
     pub(crate) fn into_line(self) -> Line {
         self.line
     }
@@ -211,7 +207,7 @@ impl Links {
         line.exchange(greeting.freeze(), request, reply_bytes).await
     }
 
-    /// Whether a sub-stream is on the link that new ones would use. Looked at now and then.
+    /// Returns whether `line` uses the preferred link. Checks only periodically.
     pub(crate) fn is_current(&self, line: &Line) -> bool {
         if !line.requests.is_multiple_of(LOOK_EVERY) {
             return true;
@@ -236,7 +232,7 @@ impl Line {
                 request.is_sent.store(true, Ordering::Relaxed);
                 true
             }
-            // Whoever has refused reads no more of it, and has said why.
+            // A peer that refuses stops reading, and sends its reason in the answer.
             Err(WriteError::Stopped(_)) => false,
             Err(error) => {
                 let lost = LinkError::Lost(error.to_string().into());
@@ -251,7 +247,7 @@ impl Line {
         }
     }
 
-    /// What a request has come to of which nothing was heard after it was sent.
+    /// Classifies a failure to read the response to a sent request.
     fn lost(&self, error: &ReadBodyError) -> Unanswered {
         let closed = match error {
             ReadBodyError::Ended(ReadExactError::ReadError(ReadError::ConnectionLost(closed))) => {
@@ -269,8 +265,7 @@ impl Line {
         };
         if let ConnectionError::ApplicationClosed(close) = &closed {
             let reason = close::known(close.error_code.into_inner());
-            // A peer closes a link as unused only if it serves nothing on it, and turns away those that
-            // it never served anything on.
+            // A peer closes a link as idle, or rejects it, only when serving nothing on it.
             if reason == Success::REASON {
                 return Unanswered::NotSent(closed.into());
             }
@@ -294,7 +289,7 @@ async fn answer(reader: &mut Reader, reply_bytes: usize) -> Result<Answer, ReadB
         return Err(ReadBodyError::TooLarge { len, max });
     }
     let body = reader.take(len).await?;
-    // What is no answer is as good as none.
+    // Treat a malformed answer as a missing one.
     Answer::decode(&body).ok_or(ReadBodyError::Ended(ReadExactError::FinishedEarly(0)))
 }
 

@@ -1,4 +1,4 @@
-//! One connection and the count of what uses it.
+//! A connection and its usage count.
 
 use {
     super::share::Share,
@@ -26,19 +26,19 @@ pub(crate) struct Conn {
     peer: PeerId,
     /// Whether this side dialled it.
     dialled: bool,
-    /// What the peer has of this node, this connection and its others together.
+    /// The peer's quotas, shared with its other connections.
     share: Arc<Share>,
     windows: Mutex<Windows>,
-    /// Sub-streams and holds, both sides' that this side knows of.
+    /// Number of known sub-streams and holds, from either side.
     users: AtomicUsize,
     idle_since: Mutex<Instant>,
     /// Set when the peer was found silent.
     lost: AtomicBool,
     /// Set once the first valid header arrived, or from the start when this side dialled.
     greeted: AtomicBool,
-    /// How many have the connection wait, see [`Hold`](super::each::Hold).
+    /// Number of [`Hold`](super::each::Hold)s pausing the connection.
     pub(super) holds: watch::Sender<usize>,
-    /// Bytes sent and received that the metrics have.
+    /// Bytes sent and received that were already added to the metrics.
     counted: Mutex<(u64, u64)>,
 }
 
@@ -90,7 +90,7 @@ impl Conn {
         self.users.load(Ordering::Acquire) & !RETIRED > 0
     }
 
-    /// Says that nothing is served on the connection any more, if nothing uses it.
+    /// Retires the connection if it is unused. A retired connection serves nothing.
     pub(super) fn retire(&self) -> bool {
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         self.users
@@ -102,7 +102,7 @@ impl Conn {
         self.users.load(Ordering::Acquire) & RETIRED != 0
     }
 
-    /// Since when nothing uses it; meaningless while [`Conn::in_use`].
+    /// Returns when the connection became idle. Meaningless while [`Conn::in_use`].
     pub(super) fn idle_since(&self) -> Instant {
         *self.idle_since.lock()
     }
@@ -118,7 +118,7 @@ impl Conn {
         )
     }
 
-    /// What its packets take now, and the round trip there.
+    /// Returns the current path and its round-trip time.
     pub(super) fn path(&self) -> (PeerPath, Duration) {
         let paths = self.connection.paths();
         let selected = paths.iter().find(iroh::endpoint::Path::is_selected);
@@ -144,17 +144,15 @@ impl Conn {
     }
 }
 
-/// How many sub-streams have room within the connection's own receive window: those that this side
-/// has opened or accepted.
+/// Counts opened and accepted sub-streams to size the connection's receive window.
 ///
-/// The window never shrinks: QUIC takes nothing back that was granted, so what is granted anew
-/// after shrinking would come on top.
+/// The window never shrinks: QUIC cannot revoke credit, so regrowing would grant it twice.
 #[derive(Debug)]
 struct Windows {
-    /// Bytes that one takes.
+    /// Window size per sub-stream, in bytes.
     each: u32,
     used: u32,
-    /// The most there ever were at one time, for which room has been made.
+    /// Peak number of concurrent sub-streams.
     most: u32,
 }
 
@@ -187,7 +185,7 @@ impl Drop for Window {
 #[derive(Debug)]
 pub(crate) struct LinkUse {
     conn: Arc<Conn>,
-    /// That of the sub-stream it is for, if it is for one.
+    /// The receive window reservation, if this guard belongs to a sub-stream.
     window: Option<Arc<Window>>,
 }
 
@@ -197,7 +195,7 @@ impl LinkUse {
         Self { conn, window: None }
     }
 
-    /// The same, for a sub-stream whose unread bytes are to hold up no other.
+    /// Reserves receive window for a sub-stream, so that its unread bytes block no other.
     pub(crate) fn with_window(mut self) -> Self {
         self.window = Some(Arc::new(Window::open(Arc::clone(&self.conn))));
         self

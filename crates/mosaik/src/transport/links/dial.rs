@@ -1,4 +1,4 @@
-//! Dialling: one attempt a peer at a time, shared by all who wait for it.
+//! Dials peers. Concurrent callers share one attempt per peer.
 
 use {
     super::{
@@ -23,11 +23,11 @@ use {
 
 /// Handshakes begun for one dial at most.
 const HANDSHAKES: usize = 3;
-/// When another one is begun, after the one before: at the earliest, and in times that handshakes take at
-/// present. On a machine that is busy they take long, and more of them would make it busier.
+/// The delay before a parallel handshake: a minimum, and a multiple of the current handshake time.
+/// Scaling the delay avoids adding load to a busy machine.
 const AGAIN: Duration = Duration::from_secs(2);
 const AGAIN_AFTER: u32 = 4;
-/// The time until then passes in steps, so that a machine on which timers come late waits for longer.
+/// The delay is slept in steps, so that it grows when timers fire late.
 const STEP: Duration = Duration::from_millis(50);
 
 type Outcome = Result<Arc<Conn>, LinkError>;
@@ -41,11 +41,10 @@ pub(super) struct Dials {
 }
 
 impl Dials {
-    /// Notes how long a handshake took that succeeded.
+    /// Records the duration of a successful handshake.
     fn took(&self, time: Duration) {
         let mut pace = self.pace.lock();
-        // One whose first packets were lost takes long too, and says nothing of the next: after a laptop has
-        // slept, other handshakes have to be begun as early as ever.
+        // Limit the effect of outliers caused by packet loss, such as after system sleep.
         *pace = if pace.is_zero() {
             time
         } else {
@@ -104,7 +103,7 @@ impl Links {
     async fn attempt(&self, addr: EndpointAddr) -> Outcome {
         let peer = addr.id;
         let endpoint = self.endpoint().ok_or(LinkError::Shutdown)?;
-        // The transport looks for other ways only once it has noticed that the last one is gone.
+        // Add all relays now: iroh tries other paths only after the last one has failed.
         let addr = relay::everywhere(self.relays()).fold(addr, EndpointAddr::with_relay_url);
         let connecting = connect(&self.0.dials, &endpoint, addr);
         let outcome = tokio::time::timeout(self.0.limits.handshake_timeout, connecting).await;
@@ -125,8 +124,8 @@ impl Links {
     }
 }
 
-/// Connects. Whoever has the first packets of a handshake lost waits longer and longer before it sends them
-/// again, so another one is begun now and then: it finds a way that has appeared meanwhile at once.
+/// Connects with staggered handshakes. Retransmissions back off, so a fresh handshake finds a newly
+/// available path sooner.
 async fn connect(
     dials: &Dials,
     endpoint: &Endpoint,

@@ -1,4 +1,4 @@
-//! For whoever has to know something about each connection with a peer, and not only about the peer.
+//! Access to a peer's individual connections, for checks such as attestation.
 
 use {
     super::conn::Conn,
@@ -19,13 +19,13 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Is told of every new connection, before anything is served on it. It must not block.
+/// A callback for every new connection, run before anything is served. It must not block.
 ///
 /// If the peer has other connections, the new one can be held.
 pub(crate) type Watcher = dyn Fn(&PeerId, Option<&Hold>) + Send + Sync;
 
-/// As long as somebody has one, nothing happens on a connection but requests for evidence. Sub-streams that the
-/// peer opens wait, and this side opens its own on other connections.
+/// A guard that pauses a connection, except for attestation requests. Incoming sub-streams wait,
+/// and outgoing ones use other connections.
 #[derive(Debug)]
 pub(crate) struct Hold(Arc<Conn>);
 
@@ -58,19 +58,18 @@ impl Conn {
         *self.holds.borrow() > 0
     }
 
-    /// Waits while the connection is held. Whether it still exists then.
+    /// Waits until all holds are released, and returns whether the connection is still open.
     pub(super) async fn is_let_go(&self) -> bool {
         if !self.is_held() {
             return true;
         }
         let mut holds = self.holds.subscribe();
-        // The sender is this connection's.
         let let_go = holds.wait_for(|holds| *holds == 0).await.is_ok();
         let_go && self.is_open()
     }
 }
 
-/// Those who are told, as long as somebody keeps them.
+/// Weak references to the registered watchers.
 #[derive(Default)]
 pub(super) struct Watchers(Mutex<Vec<Weak<Watcher>>>);
 
@@ -93,7 +92,7 @@ impl Watchers {
 
 #[cfg(feature = "tdx")]
 impl LinkUse {
-    /// Ends the connection, and all that happens on it.
+    /// Closes the connection and all its sub-streams.
     pub(crate) fn cut(&self, reason: impl Into<Reason>) {
         close(self.connection(), reason.into());
     }
@@ -101,12 +100,12 @@ impl LinkUse {
 
 #[cfg(feature = "tdx")]
 impl Links {
-    /// Calls `watcher` for every new connection, as long as somebody keeps it.
+    /// Calls `watcher` for every new connection until the watcher is dropped.
     pub(crate) fn watch(&self, watcher: &Arc<Watcher>) {
         self.0.watchers.add(watcher);
     }
 
-    /// Every connection with a peer on which something may be served: those that are open and not held.
+    /// Returns the peer's connections that are open and not held.
     pub(crate) fn each(&self, peer: &PeerId) -> Vec<LinkUse> {
         let table = self.0.table.lock();
         let theirs = table.links.get(peer).into_iter().flatten();

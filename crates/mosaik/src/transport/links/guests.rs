@@ -1,11 +1,7 @@
-//! Guests: connections of other application protocols than ours.
+//! Guests: incoming connections with another ALPN, such as gossip.
 //!
-//! A protocol that is not multiplexed gets its connections whole and keeps them as long as it
-//! likes. Here they are counted, within the same limits as links, and watched for those that
-//! come and say nothing.
-//!
-//! Not here: the connections that such a protocol dials itself; how many these are is its own
-//! affair.
+//! Their protocol owns them. This module counts them against the link limits and closes those that
+//! never send anything. Outgoing connections are not counted.
 
 use {
     super::table::{Links, close},
@@ -22,24 +18,22 @@ use {
     std::{collections::HashMap, sync::Arc},
 };
 
-/// Who serves the connections of one protocol.
 pub(crate) struct AlpnServer {
     /// Takes a connection over.
     pub(crate) take: Box<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
-    /// Whether the protocol talks to this peer, be it over another connection: one of both
-    /// sides' that dialled at once stays silent for long.
+    /// Returns whether the protocol talks to this peer on any connection. After simultaneous dials,
+    /// one of the two connections may stay silent.
     pub(crate) knows: Box<dyn Fn(&PeerId) -> bool + Send + Sync>,
 }
 
-/// All connections of other protocols, whoever dialled them.
+/// All incoming and outgoing connections of other protocols.
 ///
-/// The transport sends to where it last reached a peer as long as any connection with it is open. One that
-/// nobody watches would keep new ones from finding the peer anywhere else.
+/// iroh keeps a peer's last path while any connection is open, so a stale one blocks new paths.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Others(Arc<Mutex<HashMap<PeerId, Vec<WeakConnectionHandle>>>>);
 
 impl Others {
-    /// Ends them all, for a peer that is silent.
+    /// Closes all connections to a silent peer.
     pub(super) fn end(&self, peer: &PeerId) {
         let all = self.0.lock().remove(peer).unwrap_or_default();
         for connection in all.iter().filter_map(WeakConnectionHandle::upgrade) {
@@ -77,7 +71,7 @@ impl Guests {
     }
 }
 
-/// One guest's place; gives it back when dropped.
+/// A guest connection's permit, released on drop.
 struct Place {
     links: Links,
     peer: PeerId,
@@ -107,7 +101,7 @@ impl Links {
             return;
         };
         self.0.meter.opened.increment(1);
-        // A handle of our own would keep open what its protocol has let go of.
+        // A strong handle would keep the connection open after its protocol drops it.
         let weak = connection.weak_handle();
         let closed = weak.closed();
         tokio::pin!(closed);

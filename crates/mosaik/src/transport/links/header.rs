@@ -28,11 +28,11 @@ pub(crate) enum Protocol {
     Discovery = 1,
     /// One subscription of a consumer to a producer.
     Stream = 2,
-    /// One direction of what two nodes' common groups have to say.
+    /// One direction of the traffic of all groups that two nodes share.
     Groups = 3,
     /// One call of a function.
     Function = 4,
-    /// Evidence of what a peer runs, made for the connection.
+    /// Attestation evidence bound to the connection.
     Attestation = 5,
 }
 
@@ -45,7 +45,7 @@ impl Protocol {
         Self::Attestation,
     ];
 
-    /// Its place in [`Self::ALL`].
+    /// Returns the index in [`Self::ALL`].
     pub(super) const fn index(self) -> usize {
         self as usize - 1
     }
@@ -63,7 +63,7 @@ pub(crate) struct Header {
     pub(crate) protocol: Protocol,
     pub(crate) network: Digest,
     pub(crate) resource: Digest,
-    /// What the protocol itself says first, opaque here.
+    /// The protocol's handshake payload, opaque to this layer.
     pub(crate) greeting: Bytes,
 }
 
@@ -118,8 +118,7 @@ impl Header {
         })
     }
 
-    /// Reads the part of a header that is of the same length in each, and says how long the
-    /// greeting is that follows.
+    /// Reads the fixed-size part of a header, including the length of the greeting.
     pub(super) async fn read_start(
         recv: &mut RecvStream,
         greeting_bytes: usize,
@@ -156,7 +155,7 @@ impl Answer {
         bytes.freeze()
     }
 
-    /// Decodes what follows the length; `None` is not an answer.
+    /// Decodes the bytes after the length prefix. Returns `None` if they are malformed.
     pub(crate) fn decode(body: &Bytes) -> Option<Self> {
         match body.split_first()? {
             (0, _) => Some(Self::Accepted(body.slice(1..))),
@@ -179,7 +178,7 @@ pub(crate) enum ReadBodyError {
 }
 
 impl ReadBodyError {
-    /// The reason for which the other side gave the sub-stream up, where it said one.
+    /// Returns the peer's reason for resetting the sub-stream, if any.
     pub(super) fn reset(&self) -> Option<Reason> {
         match self {
             Self::Ended(ReadExactError::ReadError(ReadError::Reset(code))) => {
@@ -215,7 +214,7 @@ async fn read_len(recv: &mut RecvStream, max: usize) -> Result<usize, ReadBodyEr
     Ok(len)
 }
 
-/// Reads as many bytes, which the caller has bounded.
+/// Reads `len` bytes. The caller must bound `len`.
 pub(super) async fn read_exact(recv: &mut RecvStream, len: usize) -> Result<Bytes, ReadBodyError> {
     let mut body = BytesMut::zeroed(len);
     recv.read_exact(&mut body).await?;

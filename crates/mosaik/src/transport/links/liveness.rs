@@ -1,10 +1,9 @@
 //! Finds silent peers and unused connections.
 //!
-//! A killed process sends no reset over UDP: only silence tells. Every connection in use is
-//! asked for a sign of life (a one-byte datagram, which the peer's transport acknowledges)
-//! when nothing arrived for [`ASK_AFTER`], and is lost after [`SILENCE`]. Time during which this
-//! process itself did not run does not count, and one that runs late is more patient, so a paused
-//! or starved process does not take its peers for dead.
+//! A killed process sends no reset over UDP. A connection in use is therefore pinged with a
+//! one-byte datagram after [`ASK_AFTER`] without traffic, and is lost after [`SILENCE`]. Local
+//! pauses do not count and scheduling delays extend the timeout, so a starved process keeps its
+//! peers.
 
 use {
     super::{
@@ -25,29 +24,28 @@ use {
     tokio::time::{Instant, MissedTickBehavior},
 };
 
-/// How often connections are looked at.
+/// Interval between liveness checks.
 const TICK: Duration = Duration::from_millis(250);
-/// Silence after which the peer is asked for a sign of life.
+/// Silence after which the peer is pinged.
 const ASK_AFTER: Duration = Duration::from_millis(450);
 /// Silence after which the peer is lost.
 pub(super) const SILENCE: Duration = Duration::from_millis(1_700);
-/// How often whoever waits for an answer looks whether the peer is silent.
+/// Polling interval of [`Links::silence`].
 const LOOK: Duration = Duration::from_millis(100);
-/// Looks in a row at which nothing had arrived, after which the peer is silent to who waits.
+/// Consecutive polls without traffic after which [`Links::silence`] resolves.
 const SILENT_LOOKS: u32 = 4;
 /// A connection that nothing uses is closed after this long.
 const IDLE: Duration = Duration::from_secs(30);
 /// The connection that lost a dial race is closed when unused for this long.
 const SECOND_IDLE: Duration = Duration::from_secs(2);
 
-/// What is known of one connection's silence.
 struct Watched {
     received: u64,
     /// Silence so far, counted in time during which this process ran.
     silent: Duration,
 }
 
-/// Looks at all connections until the network closes.
+/// Monitors all connections until the network closes.
 pub(super) async fn watch(links: Links) {
     let mut watched: HashMap<usize, Watched> = HashMap::new();
     let mut ticks = tokio::time::interval(TICK);
@@ -73,7 +71,7 @@ pub(super) async fn watch(links: Links) {
                     next.insert(id, state);
                 } else {
                     links.0.meter.lost.increment(1);
-                    // The peer may have come back by another way before this.
+                    // The peer may already have reconnected over another path.
                     links.end_astray(&conn.peer(), |_| false);
                 }
             } else {
@@ -85,8 +83,7 @@ pub(super) async fn watch(links: Links) {
 }
 
 impl Links {
-    /// Asks all peers for a sign of life, and ends the connections on which none comes in time: for a process
-    /// that stood still for longer than its peers wait.
+    /// Pings all peers and closes unresponsive connections. Used after a long local pause.
     pub(crate) async fn end_dead(&self, patience: Duration) {
         let received = |conn: &Conn| conn.connection.stats().udp_rx.datagrams;
         let before: Vec<_> = self
@@ -106,11 +103,10 @@ impl Links {
         }
     }
 
-    /// Ends all connections with a peer that the transport looks for where it is not: at a relay that has
-    /// ended.
+    /// Closes all connections to a peer if iroh still routes to it through a dead relay.
     ///
-    /// It sends to where it last reached a peer as long as any connection with it is open, also what belongs
-    /// to a new connection that the peer has made by another way. That one then has no path that is selected.
+    /// iroh keeps a peer's last path while any connection to it is open. A new connection that the
+    /// peer makes over another path then has no selected path.
     pub(crate) fn end_astray(&self, peer: &PeerId, is_dead: impl Fn(&PeerPath) -> bool) {
         let mut conns = self.connections();
         conns.retain(|conn| conn.peer() == *peer && !conn.is_lost());
@@ -124,19 +120,19 @@ impl Links {
         }
     }
 
-    /// Resolves when nothing has arrived from a peer for nearly half a second, though it was asked to
-    /// give a sign of life. Its link may yet recover; it is lost after [`SILENCE`].
+    /// Resolves when a peer has ignored pings for nearly half a second. The link may still recover
+    /// until [`SILENCE`] has passed.
     pub(crate) async fn silence(&self, peer: &PeerId) {
         let (mut heard, mut silent) = (None, 0);
         loop {
             let before = Instant::now();
             tokio::time::sleep(LOOK).await;
             let Some(conn) = self.best(peer) else {
-                // Whoever waits for an answer is told.
+                // The caller's pending request reports the failure.
                 return std::future::pending().await;
             };
             let received = Some(conn.connection.stats().udp_rx.datagrams);
-            // A late look means that this process did not run, and so did not listen.
+            // A late poll means that this process was paused and could not receive.
             if heard != received || before.elapsed() > 2 * LOOK {
                 (heard, silent) = (received, 0);
                 continue;
@@ -150,7 +146,7 @@ impl Links {
     }
 }
 
-/// Looks at one connection in use; `None` when it is lost.
+/// Checks a connection in use. Returns `None` if it is lost.
 fn look(
     conn: &Arc<Conn>,
     before: Option<Watched>,
@@ -174,7 +170,7 @@ fn look(
     Some(Watched { received, silent })
 }
 
-/// Asks a peer for a sign of life.
+/// Pings the peer.
 pub(super) fn ask(conn: &Conn) {
     let ping = Bytes::from_static(&[DatagramKind::Ping as u8]);
     // A full datagram buffer means that packets are under way, which serves as well.

@@ -1,24 +1,19 @@
-//! Links: one QUIC connection a peer pair, and typed sub-streams on it for everything.
+//! Links: one QUIC connection per pair of peers, multiplexed into typed sub-streams.
 //!
-//! A link is made when something first needs the peer, and closed when nothing has used it for
-//! a while. Whoever needs a peer opens a sub-stream ([`Links::open`]); whoever offers something
-//! serves its [`Protocol`] ([`Links::serve`]). Whoever asks for something that may be done only once
-//! sends the request whole, and is told whether it was begun ([`Links::ask`]). Admission (tickets,
-//! predicates) is the serving protocol's: it sees the authenticated peer and its greeting before it
-//! accepts.
+//! Links are dialled on demand and closed when idle. Clients call [`Links::open`], or
+//! [`Links::ask`] for at-most-once requests. Servers register a [`Protocol`] with [`Links::serve`],
+//! and decide on admission from the authenticated peer and its greeting.
 //!
 //! When both sides dial at once there are two connections for a while. Both work; new
 //! sub-streams go to the one that the lower id dialled, and the other closes once it is unused.
 //! No sub-stream is ever cut by that.
 //!
-//! Links that are in use are watched: a peer from which nothing arrives for
-//! [`liveness::SILENCE`] although it was asked is lost, and everything on the link ends.
+//! A link in use is closed if its peer ignores pings for [`liveness::SILENCE`].
 //!
-//! What a peer can make this node hold unread: 4 MiB a connection, and
-//! [`Limits::substream_window_bytes`] more for each sub-stream that was accepted, or opened by this
-//! side, as many as there were at one time; those of a peer are at most
-//! [`Limits::substreams_per_peer`], all its connections together. Sub-streams that are not accepted
-//! yet share the 4 MiB, and one that its peer delays ends with the handshake timeout.
+//! Unread data is limited to 4 MiB per connection, plus [`Limits::substream_window_bytes`] times
+//! the peak number of sub-streams that this side has accepted or opened. A peer may open
+//! [`Limits::substreams_per_peer`] across all its connections. Unaccepted sub-streams share the 4
+//! MiB and are subject to the handshake timeout.
 //!
 //! [`Limits::substream_window_bytes`]: mosaik_primitives::Limits::substream_window_bytes
 //! [`Limits::substreams_per_peer`]: mosaik_primitives::Limits::substreams_per_peer
@@ -26,7 +21,7 @@
 //! Protocols that keep connections of their own (gossip) get them whole, counted within the same
 //! limits: see [`guests`].
 //!
-//! Not here: who the peers are (discovery), retries (their callers know what is worth retrying).
+//! Discovery and retries are left to the callers.
 
 mod accept;
 mod ask;

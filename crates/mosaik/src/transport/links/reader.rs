@@ -5,20 +5,20 @@ use {
     iroh::endpoint::{ReadError, ReadExactError, RecvStream},
 };
 
-/// Taken from the transport at a time; it gives no more than a packet's payload.
+/// Maximum size of one read. iroh returns at most one packet's payload.
 const PIECE_BYTES: usize = 64 << 10;
-/// Packets taken at a time of what is longer than a few of them.
+/// Chunks fetched per read for large values.
 const PIECES: usize = 64;
-/// Room that is made for what has yet to arrive, whatever its length is said to be.
+/// Maximum preallocation, regardless of the declared length.
 const AHEAD_BYTES: usize = 64 << 10;
 
-/// Reads one sub-stream. What is in one piece is not copied.
+/// Reads one sub-stream, without copying values that lie within a single chunk.
 #[derive(Debug)]
 pub(crate) struct Reader {
     recv: RecvStream,
-    /// Arrived and not taken yet, the last first.
+    /// Unconsumed chunks, in reverse order.
     pieces: Vec<Bytes>,
-    /// The front of what is being taken. Grows with what arrives.
+    /// The received prefix of a value that spans chunks.
     partial: BytesMut,
 }
 
@@ -45,7 +45,7 @@ impl Reader {
         }
     }
 
-    /// Takes from what has arrived.
+    /// Returns the next `len` bytes if they are already buffered.
     fn taken(&mut self, len: usize) -> Option<Bytes> {
         if len == 0 {
             return Some(Bytes::new());
@@ -71,7 +71,7 @@ impl Reader {
         None
     }
 
-    /// Waits for more; `false` where there is none.
+    /// Waits for more data. Returns `false` at the end of the stream.
     async fn fetch(&mut self, missing: usize) -> Result<bool, ReadError> {
         if missing <= PIECE_BYTES {
             let piece = self.recv.read_chunk(PIECE_BYTES).await?;

@@ -1,4 +1,4 @@
-//! [`Share`]: what one peer may have of this node, over all its connections.
+//! [`Share`]: a peer's quotas, shared by all its connections.
 
 use {
     super::header::Protocol,
@@ -10,14 +10,11 @@ use {
     tokio::sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-/// Sub-streams of one protocol that a peer may have in the hands of its server and neither
-/// accepted nor refused; those that follow wait their turn with their greetings unread.
+/// Maximum unanswered sub-streams per peer and protocol. Others wait with their greetings unread.
 ///
-/// Each protocol has its own: to admit a subscription a node may have to ask the subscriber who it
-/// is, while the other side does the same.
+/// A common quota could deadlock: two nodes may query each other to admit subscriptions.
 const UNANSWERED: usize = 64;
 
-/// What one peer has taken of its bounds.
 #[derive(Debug)]
 pub(super) struct Share {
     substreams: Arc<Semaphore>,
@@ -32,25 +29,23 @@ impl Share {
         }
     }
 
-    /// A place for one more sub-stream, if there is one.
+    /// Acquires a sub-stream permit, if one is available.
     pub(super) fn substream(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.substreams).try_acquire_owned().ok()
     }
 
-    /// Waits for a place among those of `protocol` that are not answered yet.
+    /// Waits for a permit for an unanswered sub-stream of `protocol`.
     pub(super) async fn unanswered(&self, protocol: Protocol) -> OwnedSemaphorePermit {
         let places = Arc::clone(&self.unanswered[protocol.index()]);
         places.acquire_owned().await.expect("is never closed")
     }
 }
 
-/// The shares of all peers that have any.
 #[derive(Default)]
 pub(super) struct Shares(HashMap<PeerId, Weak<Share>>);
 
 impl Shares {
-    /// A peer's share. It lasts as long as whatever is on any of its connections, so that no peer
-    /// has it anew by connecting anew.
+    /// Returns a peer's quotas. They live as long as any user, so reconnecting cannot reset them.
     pub(super) fn of(&mut self, peer: PeerId, substreams: u32) -> Arc<Share> {
         if let Some(share) = self.0.get(&peer).and_then(Weak::upgrade) {
             return share;

@@ -1,4 +1,4 @@
-//! [`Links`]: the table of connections and the door to it.
+//! [`Links`]: the connection table and its API.
 
 use {
     super::{
@@ -66,7 +66,6 @@ pub(crate) struct Opened {
 
 type DatagramServer = Arc<dyn Fn(PeerId, Bytes) + Send + Sync>;
 
-/// Every connection that there is.
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) links: HashMap<PeerId, Vec<Arc<Conn>>>,
@@ -85,8 +84,7 @@ impl Table {
 
 pub(super) struct Inner {
     local_id: PeerId,
-    /// Let go when the network closes: the transport keeps its socket as long as there is a
-    /// handle, and programs keep theirs to producers and consumers.
+    /// Cleared on close. Otherwise a surviving producer or consumer would keep the socket open.
     endpoint: RwLock<Option<Endpoint>>,
     pub(super) network_id: NetworkId,
     pub(super) limits: Limits,
@@ -97,7 +95,7 @@ pub(super) struct Inner {
     pub(super) alpns: RwLock<HashMap<Vec<u8>, Arc<AlpnServer>>>,
     datagrams: RwLock<HashMap<u8, DatagramServer>>,
     events: broadcast::Sender<LinkEvent>,
-    /// Counts how often it became worth a try to connect.
+    /// Incremented when connectivity may have returned.
     chances: watch::Sender<u64>,
     relays: RelayMap,
     pub(super) others: Others,
@@ -168,20 +166,18 @@ impl Links {
         &self.0.relays
     }
 
-    /// Changes when peers that could not be reached may be again: this machine woke up or has another
-    /// address, or there is a connection after there was none. Whoever waits before another attempt then
-    /// makes it at once.
+    /// Notifies retry loops that connectivity may have returned: after system sleep, an address
+    /// change, or a new connection when there was none.
     pub(crate) fn chances(&self) -> watch::Receiver<u64> {
         self.0.chances.subscribe()
     }
 
-    /// Resolves when it is worth a try to reach a peer at once: at the next of the [`chances`](Self::chances),
-    /// or when the peer itself connects.
+    /// Resolves when [`chances`](Self::chances) changes or `peer` connects.
     pub(crate) async fn chance(&self, peer: &PeerId) {
         let (mut chances, mut events) = (self.chances(), self.events());
         loop {
             tokio::select! {
-                // Neither ends before whoever waits for it.
+                // Both senders outlive this borrow of `self`.
                 _ = chances.changed() => return,
                 event = events.recv() => if event == Ok(LinkEvent::Up(*peer)) {
                     return;
@@ -269,7 +265,7 @@ impl Links {
         conn.connection.send_datagram(datagram.freeze()).is_ok()
     }
 
-    /// News of links, from now on.
+    /// Subscribes to link events.
     pub(crate) fn events(&self) -> broadcast::Receiver<LinkEvent> {
         self.0.events.subscribe()
     }
@@ -290,13 +286,12 @@ impl Links {
         (path != PeerPath::Unknown).then_some(rtt)
     }
 
-    /// What packets to a linked peer take now, and the round trip there.
+    /// Returns the current path to a linked peer and its round-trip time.
     pub(crate) fn path(&self, peer: &PeerId) -> Option<(PeerPath, Duration)> {
         Some(self.best(peer)?.path())
     }
 
-    /// Makes everybody try again who waits to reach a peer, and asks all peers that are linked for a sign
-    /// of life.
+    /// Wakes all retry loops and pings all linked peers.
     pub(crate) fn try_again(&self) {
         for conn in self.connections() {
             liveness::ask(&conn);
@@ -353,7 +348,7 @@ impl Links {
         let exchange = async {
             let (mut send, mut recv) = link.connection().open_bi().await?;
             match send.write_chunk(header).await {
-                // Who has refused reads no more of it, and has said why.
+                // A peer that refuses stops reading, and sends its reason in the answer.
                 Ok(()) | Err(WriteError::Stopped(_)) => {}
                 Err(_) => return Err(ended(&link)),
             }
@@ -453,8 +448,7 @@ impl Links {
         self.announce(event, &table);
     }
 
-    /// Tells of a change while the table is still locked: the last that is told of a peer is then
-    /// what is so.
+    /// Sends an event under the table lock, so that events are ordered like the changes.
     fn announce(&self, event: LinkEvent, _changed: &MutexGuard<'_, Table>) {
         // Nobody listening is fine: listeners read the table when they start.
         let _ = self.0.events.send(event);

@@ -1,4 +1,4 @@
-//! The table of links and what is told of it.
+//! Tests of the link table and its events.
 
 use {
     super::{LinkEvent, Links, Others},
@@ -33,7 +33,7 @@ async fn endpoint() -> Endpoint {
         .unwrap()
 }
 
-/// Is woken, in the midst of it, by whoever tells of a change.
+/// A waker that runs synchronously while an event is being sent.
 struct Listener {
     links: Links,
     told_under_lock: AtomicUsize,
@@ -47,7 +47,7 @@ impl Wake for Listener {
     }
 }
 
-/// What happens to the table while somebody waits for news of it, and the news.
+/// Changes the table while a listener waits, and captures the event.
 fn told(
     listener: &Arc<Listener>,
     events: &mut broadcast::Receiver<LinkEvent>,
@@ -64,8 +64,8 @@ fn told(
     }
 }
 
-/// Were the table free while a change is told, the end of a peer's last connection could be told
-/// after the beginning of its next one, and discovery would believe in that end for good.
+/// Without the lock, a disconnect event could follow the next connect event, and discovery would
+/// consider the peer disconnected forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_end_is_never_told_after_the_beginning_that_followed_it() {
     let tasks = Tasks::default();
@@ -104,7 +104,7 @@ async fn an_end_is_never_told_after_the_beginning_that_followed_it() {
     tasks.wait().await;
 }
 
-/// Whoever sent a request on a link that was closed as unused relies on it that nobody has begun with it.
+/// Callers assume that a request on a link closed as idle was never started.
 #[tokio::test]
 async fn a_link_that_is_closed_as_unused_has_nothing_under_way_and_takes_nothing_on() {
     let (here, there) = (endpoint().await, endpoint().await);

@@ -1,4 +1,4 @@
-//! [`Relays`]: those that a node is configured with, and what is known of them.
+//! [`Relays`]: the configured relays and their state.
 
 use {
     crate::transport::tasks::Tasks,
@@ -12,29 +12,28 @@ use {
 #[derive(Clone, Debug)]
 pub(crate) struct Relays {
     all: Arc<Vec<Relay>>,
-    /// Those that the transport uses now: it has the same map.
+    /// The relays in use. iroh shares this map.
     used: RelayMap,
-    /// Counts how often one died or came back.
+    /// Incremented when a relay dies or recovers.
     changes: watch::Sender<u64>,
-    /// What keeps the way to them open. The transport says goodbye by that way when all else has ended.
+    /// The proxy's tasks. They end last, because iroh closes its connections through the proxy.
     tasks: Tasks,
 }
 
-/// One that the node is configured with.
 #[derive(Debug)]
 pub(super) struct Relay {
     pub(super) url: RelayUrl,
-    /// What the transport is told of it when it begins to use it.
+    /// The configuration passed to iroh when it starts using this relay.
     config: Mutex<Arc<RelayConfig>>,
     is_dead: watch::Sender<bool>,
-    /// Whether it has a ticket that the transport does not show: one that was given while the network runs.
+    /// A ticket set at run time, which iroh does not present by itself.
     ticket: Mutex<Option<Ticket>>,
 }
 
 #[derive(Clone, Debug)]
 struct Ticket {
     text: Arc<str>,
-    /// A relay forgets what it was shown when it ends.
+    /// Whether the relay has the ticket. Relays lose tickets when they restart.
     is_known: bool,
 }
 
@@ -56,7 +55,7 @@ impl Relays {
         }
     }
 
-    /// Closes the way to them, once the transport has closed.
+    /// Stops the proxy. Call this after closing the endpoint.
     pub(crate) async fn close(&self) {
         self.tasks.cancel();
         self.tasks.wait().await;
@@ -66,23 +65,21 @@ impl Relays {
         &self.tasks
     }
 
-    /// All that the node is configured with.
     pub(super) fn all(&self) -> &[Relay] {
         &self.all
     }
 
-    /// Those that the transport uses now.
+    /// Returns the relays that iroh currently uses.
     pub(crate) const fn used(&self) -> &RelayMap {
         &self.used
     }
 
-    /// Whether a relay is known to be of no use now.
     pub(crate) fn is_dead(&self, url: &RelayUrl) -> bool {
         let mut all = self.all.iter();
         all.any(|relay| relay.url == *url && relay.is_dead())
     }
 
-    /// The relay that is where a URL leads, if the node is configured with it.
+    /// Returns the configured relay that `url` points to.
     pub(super) fn at(&self, url: &RelayUrl) -> Option<&Relay> {
         let place = |url: &RelayUrl| (url.host_str().map(str::to_owned), port(url));
         self.all
@@ -95,7 +92,7 @@ impl Relays {
         self.changes.subscribe()
     }
 
-    /// Notes whether a relay is of use. Answers whether that is new.
+    /// Marks a relay as dead or alive, and returns whether its state changed.
     pub(super) fn set_dead(&self, relay: &Relay, is_dead: bool) -> bool {
         let is_new = relay.is_dead.send_if_modified(|was| {
             let is_new = *was != is_dead;
@@ -108,13 +105,13 @@ impl Relays {
         is_new
     }
 
-    /// Makes the transport use those that are alive. If none is, it keeps those that it has.
+    /// Restricts iroh to the live relays. Changes nothing if all are dead.
     pub(super) async fn leave_out_dead(&self, endpoint: &Endpoint) {
         let (unused, used): (Vec<_>, Vec<_>) = self.all.iter().partition(|relay| relay.is_dead());
         if used.is_empty() {
             return;
         }
-        // In this order it always has one.
+        // Add before removing, so that iroh always has a relay.
         for relay in used {
             if !self.used.contains(&relay.url) {
                 endpoint
@@ -129,7 +126,6 @@ impl Relays {
         }
     }
 
-    /// Gives a relay another token from now on.
     pub(super) async fn set_token(
         &self,
         relay: &Relay,
@@ -158,9 +154,9 @@ impl Relay {
         *self.is_dead.borrow()
     }
 
-    /// Resolves when it is dead, or no longer.
+    /// Waits until the relay's state matches `is_dead`.
     pub(super) async fn until(&self, is_dead: bool) {
-        // The sender is here.
+        // Cannot fail: `self` owns the sender.
         let _ = self
             .is_dead
             .subscribe()
@@ -168,14 +164,14 @@ impl Relay {
             .await;
     }
 
-    /// The ticket that it has yet to be shown before the transport connects.
+    /// Returns the ticket to present before iroh connects, if the relay lacks it.
     pub(super) fn unknown_ticket(&self) -> Option<Arc<str>> {
         let ticket = self.ticket.lock();
         let unknown = ticket.as_ref().filter(|ticket| !ticket.is_known);
         unknown.map(|ticket| Arc::clone(&ticket.text))
     }
 
-    /// Notes that it was shown a ticket.
+    /// Records that the relay has received the ticket.
     pub(super) fn knows_ticket(&self, text: &str) {
         let mut ticket = self.ticket.lock();
         if let Some(ticket) = ticket.as_mut().filter(|ticket| *ticket.text == *text) {
@@ -183,7 +179,7 @@ impl Relay {
         }
     }
 
-    /// Notes that it has ended a connection, and perhaps itself.
+    /// Marks the ticket for resending after a disconnect, since the relay may have restarted.
     pub(super) fn forgets_ticket(&self) {
         if let Some(ticket) = self.ticket.lock().as_mut() {
             ticket.is_known = false;

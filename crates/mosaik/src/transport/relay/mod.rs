@@ -1,14 +1,11 @@
-//! Relays: which are used, what they are shown, and what happens when one dies.
+//! Relay selection, tokens and failover.
 //!
-//! A node is reached through its home relay, the nearest of those that it is configured with. The
-//! transport notices by itself that another one is nearer, but looks only every half minute. Here it is
-//! made to look at once when the home relay dies, and only among those that are alive. Others find the node
-//! at its next relay because they try all relays that they know themselves ([`Everywhere`]): nobody could
-//! tell them while the path to them is gone.
+//! A node is reached through its home relay, the nearest configured one. iroh reselects it only
+//! every half minute, so this module forces a selection among the live relays when the home relay
+//! dies. Peers cannot be notified without a path, so they try all their relays ([`Everywhere`]).
 //!
-//! The parts: `known` is what is known of each relay, `scout` connects to them and finds out which are of
-//! use, `gate` is the transport's way to them and keeps one that has ended from holding up the others,
-//! `request` is what the transport asks there, and `ticket` shows them new tickets.
+//! `known` holds relay state, `scout` checks health, and `ticket` renews tickets. `gate` is a proxy
+//! that keeps a dead relay from blocking the others, and `request` parses iroh's requests to it.
 
 mod gate;
 mod known;
@@ -41,12 +38,12 @@ use {
     tokio::sync::broadcast,
 };
 
-/// The transport may connect to its home relay again before another one is looked for.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// How long to wait between two looks for another one: at first, and at most.
+/// Time for iroh to reconnect to its home relay before failover starts.
+const FAILOVER_DELAY: Duration = Duration::from_millis(500);
+/// Initial and maximum interval between failover attempts.
 const LOOK_MIN: Duration = Duration::from_secs(2);
 const LOOK_MAX: Duration = Duration::from_secs(20);
-/// More relays than this are not tried for every peer.
+/// Maximum number of relays at which to look for every peer.
 const EVERYWHERE: usize = 8;
 
 /// Why [`Relays::show`] failed.
@@ -57,7 +54,7 @@ pub(crate) enum ShowError {
 }
 
 impl Relays {
-    /// The way to them. Without it, one that ends may hold up the others.
+    /// Creates the relay proxy, which keeps a dead relay from blocking the others.
     pub(crate) async fn gate(&self) -> Option<Gate> {
         if self.all().is_empty() {
             return None;
@@ -70,8 +67,7 @@ impl Relays {
             .ok()
     }
 
-    /// Shows another token to all relays that the program has named. Those that cannot be reached are shown it
-    /// when they can.
+    /// Sends a new token to all custom relays. Unreachable relays get it when they recover.
     pub(crate) async fn show(&self, links: &Links, text: &str) -> Result<(), ShowError> {
         let named = |relay: &&known::Relay| relay.config().auth_token.is_some();
         let named: Vec<_> = self.all().iter().filter(named).collect();
@@ -114,7 +110,7 @@ impl Relays {
 #[derive(Debug)]
 pub(crate) struct Everywhere(RelayMap);
 
-/// The relays at which peers are looked for. Only those that the program names are shown anything.
+/// Returns the relays at which to look for peers: the custom ones, which have a token.
 pub(super) fn everywhere(relays: &RelayMap) -> impl Iterator<Item = RelayUrl> {
     let named = relays.relays::<Vec<Arc<RelayConfig>>>().into_iter();
     let named = named.filter(|relay| relay.auth_token.is_some());
@@ -122,7 +118,7 @@ pub(super) fn everywhere(relays: &RelayMap) -> impl Iterator<Item = RelayUrl> {
 }
 
 impl Everywhere {
-    /// `None` where that would be too much to ask of the relays.
+    /// Returns `None` if such lookups would put too much load on the relays.
     pub(crate) fn new(mode: &RelayMode) -> Option<Self> {
         match mode {
             RelayMode::Custom(map) if map.len() <= EVERYWHERE => Some(Self(map.clone())),
@@ -145,8 +141,7 @@ impl AddressLookup for Everywhere {
     }
 }
 
-/// Serves the way to the relays, and finds another home relay when the present one dies, until the network
-/// closes.
+/// Runs the relay proxy and home relay failover until the network closes.
 pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     let Some(endpoint) = links.endpoint() else {
         return;
@@ -163,7 +158,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     let mut changes = relays.changes();
     let mut events = links.events();
     let mut refused = None;
-    let mut wait = PATIENCE;
+    let mut wait = FAILOVER_DELAY;
     let mut was_down = false;
     loop {
         let home = status.get().into_iter().next();
@@ -173,7 +168,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
         let is_dead = home.as_ref().is_some_and(|home| relays.is_dead(home.url()));
         let is_down = is_dead || home.as_ref().is_some_and(|home| !home.is_connected());
         if was_down && !is_down && home.is_some() {
-            // Perhaps nothing could be reached until now.
+            // Peers may have been unreachable without the relay.
             links.try_again();
         }
         was_down = is_down;
@@ -183,10 +178,9 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
                     return;
                 }
                 if status.get().iter().any(RelayStatus::is_connected) {
-                    wait = PATIENCE;
+                    wait = FAILOVER_DELAY;
                 }
             }
-            // The sender is here.
             _ = changes.changed() => {
                 let Some(endpoint) = links.endpoint() else {
                     return;
@@ -198,7 +192,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
                 }
                 relays.leave_out_dead(&endpoint).await;
             }
-            // While it is dead, the transport looks whenever another one dies or lives.
+            // With a dead home relay, iroh already reselects whenever another changes state.
             () = tokio::time::sleep(wait), if is_down && !is_dead && has_others => {
                 wait = (wait * 2).clamp(LOOK_MIN, LOOK_MAX);
                 look_again(&links).await;
@@ -217,7 +211,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     }
 }
 
-/// The home relay, if it refuses this node now. It goes on refusing until somebody does something.
+/// Returns the home relay if it refuses this node, which retrying will not fix.
 fn refusal(home: Option<&RelayStatus>, told: &mut Option<String>) -> Option<RelayUrl> {
     let home = home?;
     let (relay, why) = (home.url(), home.auth_denied_reason()?);
@@ -231,7 +225,7 @@ fn refusal(home: Option<&RelayStatus>, told: &mut Option<String>) -> Option<Rela
 /// Makes the transport measure its relays now, and choose the nearest of those that answer.
 pub(super) async fn look_again(links: &Links) {
     let relays: Vec<Arc<RelayConfig>> = links.relays().relays();
-    // It looks whenever the relays change, be it to what they were.
+    // Any update to the relay map, even a no-op, makes iroh measure again.
     if let (Some(endpoint), Some(config)) = (links.endpoint(), relays.first()) {
         tracing::debug!("looking for the nearest relay");
         endpoint

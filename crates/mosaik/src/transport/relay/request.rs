@@ -1,4 +1,4 @@
-//! [`Request`]: what the transport asks of a proxy.
+//! [`Request`]: parses iroh's HTTP proxy requests.
 
 use {
     data_encoding::BASE64,
@@ -7,28 +7,28 @@ use {
     tokio::io::{AsyncRead, AsyncReadExt},
 };
 
-/// Bytes of a request's headers.
+/// Maximum size of a request's headers.
 const HEAD_BYTES: usize = 8 << 10;
-/// The name that goes with the password.
+/// The user name for proxy authentication.
 pub(super) const USER: &str = "mosaik";
 
 /// A request to a proxy (RFC 9110, section 9.3.6, and RFC 9112, section 3.2.2).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Request {
-    /// To be connected with a relay, for as long as that goes or just to measure it.
+    /// A tunnel to a relay: either a lasting connection or a latency probe.
     Connect { to: RelayUrl, is_lasting: bool },
-    /// Any other that is not encrypted, as it is to be sent to the server.
+    /// A plain HTTP request, with the head to forward to the server.
     Other { to: RelayUrl, head: Vec<u8> },
 }
 
 impl Request {
-    /// Reads one that shows the password.
+    /// Reads a request and checks its password.
     pub(super) async fn read(
         from: &mut (impl AsyncRead + Unpin),
         password: &str,
     ) -> io::Result<Self> {
         let mut head = Vec::new();
-        // Nothing follows before there is an answer, and whoever asks is this process.
+        // The client is this process, and sends nothing more until it gets a response.
         while !head.ends_with(b"\r\n\r\n") {
             let left = HEAD_BYTES.saturating_sub(head.len()) as u64;
             if from.take(left).read_buf(&mut head).await? == 0 {
@@ -53,7 +53,7 @@ impl Request {
             return None;
         }
         if method == "CONNECT" {
-            // Nothing else tells them apart.
+            // Only this header distinguishes lasting connections from probes.
             let is_lasting = headers.to_ascii_lowercase().contains("proxy-connection:");
             let to = format!("https://{target}").parse().ok()?;
             return Some(Self::Connect { to, is_lasting });

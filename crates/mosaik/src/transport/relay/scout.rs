@@ -1,4 +1,4 @@
-//! [`Scout`]: connects to relays, and finds out which of them are of use.
+//! [`Scout`]: connects to relays and checks their health.
 
 use {
     super::{
@@ -16,20 +16,20 @@ use {
     tokio::{net::TcpStream, time::timeout},
 };
 
-/// For a name to be looked up.
-const LOOKUP: Duration = Duration::from_secs(3);
-/// Addresses of one relay that are tried, and how long each has before the next is tried as well.
+/// DNS lookup timeout.
+const DNS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum addresses tried per relay, and the delay between the staggered attempts.
 const ADDRESSES: usize = 8;
 const HEAD_START: Duration = Duration::from_millis(250);
-/// A relay that accepts no connection for so long is taken for dead.
-const ANSWERS: Duration = Duration::from_millis(1_500);
-/// Between two looks whether a dead relay accepts connections: at first, and at most.
+/// A relay that accepts no connection within this time is considered dead.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Initial and maximum interval between probes of a dead relay.
 const LOOK_MIN: Duration = Duration::from_millis(500);
 const LOOK_MAX: Duration = Duration::from_secs(8);
 /// After so long, a relay that has refused the node is tried again.
 const REFUSED: Duration = Duration::from_mins(10);
 
-/// Knows the way to relays. Cheap to clone.
+/// The relay health checker. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Scout {
     relays: Relays,
@@ -59,7 +59,7 @@ impl Scout {
         self.relays.tasks()
     }
 
-    /// Connects to a relay as soon as it is of use, and shows it what the transport does not.
+    /// Connects to a relay once it is usable, and presents any ticket that iroh does not have.
     pub(super) async fn reach_in_time(&self, to: &RelayUrl, known: Option<&Relay>) -> TcpStream {
         loop {
             let Some(relay) = known else {
@@ -73,7 +73,7 @@ impl Scout {
             if let Some(text) = relay.unknown_ticket() {
                 match ticket::show(self, &relay.url, &text).await {
                     Ok(()) | Err(ticket::NotTaken::Unsupported) => relay.knows_ticket(&text),
-                    // The transport hears what is wrong when it connects.
+                    // iroh gets the error itself when it connects.
                     Err(why) => tracing::debug!(relay = %relay.url, %why, "no ticket was taken"),
                 }
             }
@@ -84,7 +84,7 @@ impl Scout {
         }
     }
 
-    /// Finds out whether a relay has gone without a word.
+    /// Checks whether a relay has died silently.
     pub(super) async fn check(&self, url: &RelayUrl) {
         if let Some(relay) = self.relays.at(url)
             && self.reach(&relay.url).await.is_err()
@@ -93,7 +93,7 @@ impl Scout {
         }
     }
 
-    /// Notes that a relay accepts no connections, until it does.
+    /// Marks a relay as dead until it accepts connections again.
     pub(super) fn lost(&self, relay: &Relay) {
         if !self.relays.set_dead(relay, true) {
             return;
@@ -106,11 +106,10 @@ impl Scout {
             let mut changes = scout.relays.changes();
             let mut wait = Backoff::new(LOOK_MIN, LOOK_MAX);
             loop {
-                // Those that tell of changes are here.
                 tokio::select! {
                     () = tokio::time::sleep(wait.delay()) => wait.double(),
                     _ = chances.changed() => wait.reset(),
-                    // This one may be needed more.
+                    // Another relay may have died, so probe this one sooner.
                     _ = changes.changed() => wait.reset(),
                 }
                 if scout.reach(&url).await.is_ok() {
@@ -122,7 +121,7 @@ impl Scout {
         });
     }
 
-    /// Notes that a relay refuses the node. Others are used for some time, as long as there is one.
+    /// Avoids a relay that refused this node for a while, unless no other is left.
     pub(super) fn refused(&self, url: &RelayUrl) {
         let Some(relay) = self.relays.at(url) else {
             return;
@@ -137,17 +136,15 @@ impl Scout {
             let mut changes = scout.relays.changes();
             let is_needed = async {
                 while !scout.relays.all().iter().all(Relay::is_dead) {
-                    // The sender is here.
                     let _ = changes.changed().await;
                 }
             };
-            // Whichever comes first.
             let _ = timeout(REFUSED, is_needed).await;
             scout.back(&url);
         });
     }
 
-    /// Notes that a relay has another token of the node, and may not refuse it any more.
+    /// Clears a relay's refusal after the token has changed.
     pub(super) fn forgiven(&self, relay: &Relay) {
         self.relays.set_dead(relay, false);
     }
@@ -158,10 +155,10 @@ impl Scout {
         }
     }
 
-    /// Tries the addresses of a relay, the later ones a little later.
+    /// Connects to a relay, staggering the attempts across its addresses.
     pub(super) async fn reach(&self, to: &RelayUrl) -> io::Result<TcpStream> {
         let port = port(to);
-        let found = self.names.resolve_host_all(to, LOOKUP);
+        let found = self.names.resolve_host_all(to, DNS_TIMEOUT);
         let mut found = pin!(found.take(ADDRESSES).enumerate());
         let mut attempts = FuturesUnordered::new();
         let mut failure = io::Error::from(io::ErrorKind::NotFound);
@@ -171,7 +168,7 @@ impl Scout {
                 next = found.next(), if !is_over => match next {
                     Some((number, Ok(address))) => attempts.push(async move {
                         tokio::time::sleep(HEAD_START * number as u32).await;
-                        timeout(ANSWERS, TcpStream::connect((address, port))).await?
+                        timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await?
                     }),
                     Some((_, Err(error))) => failure = io::Error::other(error),
                     None => is_over = true,

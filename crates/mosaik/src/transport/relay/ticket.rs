@@ -1,4 +1,4 @@
-//! Shows a new ticket to a relay, because the transport goes on showing the one that it has started with.
+//! Sends a renewed ticket to a relay, because iroh keeps presenting its initial one.
 
 use {
     super::{known::port, scout::Scout},
@@ -15,9 +15,9 @@ use {
     tokio_rustls::TlsConnector,
 };
 
-/// For a relay to answer.
+/// Timeout for the relay's response.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Bytes of an answer that are read.
+/// Maximum response size.
 const ANSWER_BYTES: u64 = 8 << 10;
 
 /// Why a relay has not taken a ticket.
@@ -67,7 +67,7 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> 
     stream.flush().await?;
     let mut answer = Vec::new();
     let read = stream.take(ANSWER_BYTES).read_to_end(&mut answer).await;
-    // Some end without saying so in TLS.
+    // Some servers close without a TLS `close_notify`.
     if answer.is_empty() {
         read?;
     }
