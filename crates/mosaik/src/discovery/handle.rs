@@ -140,6 +140,12 @@ impl Discovery {
             .has_rendezvous()
             .then(|| rendezvous::start(links, &introducer))
             .flatten();
+        if cfg!(not(unix)) && matches!(preset, Preset::Local) {
+            tracing::warn!(
+                "`Preset::Local` cannot find other processes, because this system has no runtime \
+                 directory; add a bootstrap peer or use `Preset::Lan`"
+            );
+        }
         if preset.has_mdns() {
             mdns::start(links, &introducer);
         }
