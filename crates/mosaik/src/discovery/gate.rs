@@ -21,7 +21,7 @@ use {
 /// Capacity of the validation queue. Dropped entries arrive again with the next sync.
 const WAITING: usize = 1_024;
 /// Maximum number of unknown peers being asked for their entries at once.
-const STRANGERS: usize = 4_096;
+const MAX_UNKNOWN_PEERS: usize = 4_096;
 /// Minimum interval between entry requests to the same peer, which may get its ticket later.
 pub(super) const PAUSE: Duration = Duration::from_millis(200);
 
@@ -112,10 +112,10 @@ impl Gate {
         if asked.get(&peer).is_some_and(|at| at.elapsed() < PAUSE) {
             return false;
         }
-        if asked.len() >= STRANGERS {
+        if asked.len() >= MAX_UNKNOWN_PEERS {
             asked.retain(|_, at| at.elapsed() < PAUSE);
         }
-        let is_room = asked.len() < STRANGERS;
+        let is_room = asked.len() < MAX_UNKNOWN_PEERS;
         if is_room {
             asked.insert(peer, Instant::now());
         }

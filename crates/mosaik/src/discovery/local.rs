@@ -1,5 +1,4 @@
-//! [`LocalEntry`]: the local peer's own entry, between what the program changed and what was
-//! signed.
+//! [`LocalEntry`]: the local peer's entry and its cached signature.
 
 use {
     crate::peer::{PeerEntry, PeerEntryVersion, SignedPeerEntry, version::unix_micros},
@@ -10,12 +9,12 @@ use {
     },
 };
 
-/// The local peer's entry. Changes are cheap; signing happens when somebody looks.
+/// The local peer's entry, signed lazily so that changes are cheap.
 #[derive(Debug)]
 pub(super) struct LocalEntry {
     secret: SecretKey,
     began: Instant,
-    /// Taken only while a change is made to it.
+    /// `None` only during an update.
     entry: Option<PeerEntry>,
     signed: Arc<SignedPeerEntry>,
 }
@@ -31,7 +30,7 @@ impl LocalEntry {
         }
     }
 
-    /// Changes the entry; says whether that made a difference.
+    /// Applies `change`, and returns whether the entry changed.
     ///
     /// # Panics
     /// When the change makes it another peer's or another network's entry.
@@ -51,7 +50,7 @@ impl LocalEntry {
         changed
     }
 
-    /// Makes a version newer than `version`, which is that of something we signed.
+    /// Advances the version past `version`, which was signed with this node's key.
     pub(super) fn supersede(&mut self, version: PeerEntryVersion) {
         let entry = self
             .entry
@@ -61,20 +60,17 @@ impl LocalEntry {
         self.entry = Some(entry.succeeding(newest));
     }
 
-    /// For how long this node has been running.
     pub(super) fn uptime(&self) -> Duration {
         self.began.elapsed()
     }
 
-    /// Makes a new version because the clock was set: others may have refused the last one for its
-    /// date.
+    /// Creates a new version after a clock jump, since peers may have rejected the last timestamp.
     pub(super) fn redate(&mut self) {
         let uptime_ms = u64::try_from(self.uptime().as_millis()).unwrap_or(u64::MAX);
         let started_ms = (unix_micros() / 1_000).saturating_sub(uptime_ms);
         self.update(|entry| entry.redated(started_ms));
     }
 
-    /// The entry, signed.
     pub(super) fn signed(&mut self) -> &Arc<SignedPeerEntry> {
         let entry = self
             .entry

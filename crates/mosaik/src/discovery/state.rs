@@ -50,7 +50,7 @@ const COALESCE: Duration = Duration::from_millis(5);
 /// Well below the drift at which peers reject an entry.
 const REDATE_MS: i64 = 5_000;
 /// Delay before publishing that a consumer closed. Not urgent, and another may replace it.
-const FORGET: Duration = Duration::from_millis(250);
+const CONSUMER_LINGER: Duration = Duration::from_millis(250);
 
 /// What the driver has to do for the machine.
 #[derive(Debug)]
@@ -505,7 +505,7 @@ impl State {
     pub(super) fn consumer_closed(&self, stream: &StreamId) {
         let mut core = self.core.lock();
         if core.consumers.close(stream) && !std::mem::replace(&mut core.forgetting, true) {
-            core.actions.push_back(Action::ForgetConsumers(FORGET));
+            core.actions.push_back(Action::ForgetConsumers(CONSUMER_LINGER));
         }
         self.finish(core);
     }

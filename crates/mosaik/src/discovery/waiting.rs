@@ -1,5 +1,4 @@
-//! Says once, at `warn`, why something still waits for others: whom it waits for, and who is there
-//! instead.
+//! Logs one warning when a wait for peers takes long, listing the missing and the known peers.
 //!
 //! ```text
 //! producer   Waiting::for_consumers(&discovery, stream, online)   .begins() when a program waits
@@ -8,8 +7,7 @@
 //! group      waiting::for_members(&discovery, membership, ..)     when it is joined
 //! ```
 //!
-//! Each starts a task that ends quietly when what was waited for is there within three seconds, or
-//! when nobody waits any more.
+//! Each spawns a task, which logs nothing if the wait ends or is abandoned within three seconds.
 
 use {
     crate::{
@@ -28,12 +26,10 @@ use {
     tokio::sync::watch,
 };
 
-/// What takes longer is explained.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 /// Streams that are named in one explanation.
 const NAMED: usize = 8;
 
-/// What is waited for.
 #[derive(Clone, Copy, Debug)]
 enum Need {
     Consumers(StreamId),
@@ -42,8 +38,8 @@ enum Need {
     Members(Membership),
 }
 
-/// A producer that may have to wait for its first consumers. Most programs that produce without
-/// any do not wait, and have nothing explained.
+/// Warns about missing consumers, but only once the application waits for them. Producing without
+/// consumers is otherwise normal.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting(Arc<Waits>);
 
@@ -70,7 +66,7 @@ impl Waiting {
         }))
     }
 
-    /// A program waits from now on, if the producer is offline.
+    /// Starts the warning timer if the producer is offline.
     pub(crate) fn begins(&self) {
         let Waits {
             begun,
@@ -87,7 +83,7 @@ impl Waiting {
     }
 }
 
-/// Tells others what a stream is called that is named by the type of its datum.
+/// Publishes a stream's name if its id is derived from the datum type.
 pub(crate) fn name_by_type<D: Datum>(discovery: &Discovery, stream: &StreamId) {
     if *stream == D::derived_stream_id() {
         discovery.name_stream(core::any::type_name::<D>());
@@ -122,7 +118,7 @@ pub(crate) fn for_handlers(
 /// A group waits for its members; `is_formed` says when there are enough. Nothing is logged during
 /// the `usual` time that forming takes, or if `is_forming` returns `false` afterwards.
 ///
-/// Others are told enough of the group that they can see in what theirs differs.
+/// Also publishes the group's description, so that peers can diagnose mismatches.
 pub(crate) fn for_members<T: Send + Sync + 'static>(
     discovery: &Discovery,
     membership: Membership,
@@ -146,7 +142,7 @@ fn explain<T: Send + Sync + 'static>(
     explain_if(discovery, move || Some(need), patience, state, is_met);
 }
 
-/// `need` is asked when the patience is over, and returns `None` if there is nothing to explain.
+/// Calls `need` after the timeout, and logs nothing if it returns `None`.
 fn explain_if<T: Send + Sync + 'static>(
     discovery: &Discovery,
     need: impl FnOnce() -> Option<Need> + Send + 'static,
@@ -154,14 +150,14 @@ fn explain_if<T: Send + Sync + 'static>(
     mut state: watch::Receiver<T>,
     is_met: fn(&T) -> bool,
 ) {
-    // A program may wait outside the runtime, where nothing can be started.
+    // The application may wait outside a runtime, where no task can be spawned.
     if is_met(&state.borrow()) || tokio::runtime::Handle::try_current().is_err() {
         return;
     }
     let catalog = discovery.catalog_watch();
     let (tasks, discovery) = (discovery.tasks().clone(), discovery.clone());
     tasks.spawn(async move {
-        // An error says that who waited has gone.
+        // An error means that the waiter was dropped.
         let met = state.wait_for(is_met);
         if tokio::time::timeout(patience, met).await.is_err()
             && let Some(need) = need()
@@ -173,7 +169,7 @@ fn explain_if<T: Send + Sync + 'static>(
     });
 }
 
-/// What is waited for, and what is seen instead.
+/// Describes the missing peers and the known ones.
 fn explanation(catalog: &Catalog, need: Need) -> String {
     let mut text = match need {
         Need::Consumers(stream) => format!("waiting for consumers of {}: ", name(catalog, &stream)),
@@ -202,7 +198,7 @@ fn explanation(catalog: &Catalog, need: Need) -> String {
     text
 }
 
-/// What stands between this node and others that it has found.
+/// Describes why connecting to discovered peers failed.
 fn obstacles(attempts: &[Attempt]) -> String {
     let failed = attempts.iter().filter_map(|attempt| {
         let obstacle = attempt.obstacle.as_ref()?;
@@ -319,7 +315,7 @@ fn found(others: usize) -> String {
     }
 }
 
-/// What anybody calls the stream, else its id.
+/// Returns a published name of the stream, or else its id.
 fn name(catalog: &Catalog, stream: &StreamId) -> String {
     let named = catalog.iter().find_map(|entry| entry.stream_name(stream));
     named.map_or_else(|| stream.short().to_string(), |name| format!("`{name}`"))
@@ -341,7 +337,7 @@ mod tests {
         PeerEntry::starting_now(NetworkId::from("net"), EndpointAddr::new(peer))
     }
 
-    /// What a node sees that knows these others.
+    /// Builds a catalog that contains `others`.
     fn sees(others: impl IntoIterator<Item = PeerEntry>) -> Catalog {
         let local = entry(0).sign(&SecretKey::from_bytes(&[0; 32])).unwrap();
         let mut catalog = Catalog::new(Arc::new(local));

@@ -6,13 +6,13 @@ use {
     std::borrow::Cow,
 };
 
-/// Bytes of a reason's text.
+/// Maximum length of a reason, in bytes.
 const MAX_TEXT: usize = 256;
 
 /// Why a peer is not admitted.
 ///
-/// It is for the operator of the node that refuses, who finds it in logs, events and metrics. The peer,
-/// which may be an attacker, is not told.
+/// The reason appears in the rejecting node's logs, events and metrics. It is not sent to the peer,
+/// which may be an attacker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
     label: &'static str,
@@ -23,8 +23,8 @@ impl Denial {
     pub(super) const MISSING: Self = Self::fixed("missing", "it has no ticket for it");
     pub(crate) const EXPIRED: Self = Self::fixed("expired", "its ticket has expired");
 
-    /// A reason: a word for its kind, by which refusals are counted, and what an operator should know. Of
-    /// a long text, only the beginning is kept: a peer may have written it.
+    /// Creates a denial from a one-word metric label and an explanation for operators. A long
+    /// explanation is truncated, since it may contain text from the peer.
     pub fn new(label: &'static str, why: impl Into<Cow<'static, str>>) -> Self {
         let mut why = why.into();
         if why.len() > MAX_TEXT {
@@ -42,7 +42,7 @@ impl Denial {
         }
     }
 
-    /// The word for its kind.
+    /// Returns the label under which metrics count this denial.
     pub const fn label(&self) -> &'static str {
         self.label
     }

@@ -1,21 +1,19 @@
-//! Runs the program's code that decides about a peer, where a panic must not end the task that
-//! asks: who could cause it could end what admits everyone.
+//! Catches panics in the application's admission callbacks, so that a peer that triggers one cannot
+//! kill the task that admits all peers.
 
 use std::{
     any::Any,
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// Whether a predicate of the program's is met. One that panics is not, and the log says so.
+/// Evaluates an application predicate. A panic is logged and counts as `false`.
 pub(crate) fn is_met(what: &'static str, predicate: impl FnOnce() -> bool) -> bool {
     ask(what, predicate).unwrap_or(false)
 }
 
-/// What the program's code says; `None`, and an error in the log, where it panics. Whoever asks
-/// takes that for a refusal.
+/// Runs a callback. On panic, logs an error and returns `None`, which callers treat as rejection.
 pub(crate) fn ask<T>(what: &'static str, code: impl FnOnce() -> T) -> Option<T> {
-    // The code is asked again, as after any panic that a program catches: what it has left half
-    // done is its own.
+    // The callback may be called again after a panic, and is responsible for its own state.
     let said = catch_unwind(AssertUnwindSafe(code));
     said.inspect_err(|panic| {
         let message = text(&**panic);
@@ -24,7 +22,7 @@ pub(crate) fn ask<T>(what: &'static str, code: impl FnOnce() -> T) -> Option<T> 
     .ok()
 }
 
-/// What a panic said.
+/// Extracts the message from a panic payload.
 fn text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))

@@ -1,8 +1,7 @@
-//! The threads in which the program's code decides about tickets.
+//! The thread pool that runs ticket validators.
 //!
-//! That code may take long, or for ever. There are [`JUDGES`] threads as long as each job takes a
-//! moment. Whoever takes longer than [`MOMENT`] does not count any more, so others go on beside it. All
-//! threads end when there is nothing to do.
+//! At most [`MAX_JOBS`] jobs run at once. Validators may block indefinitely, so a job that runs
+//! longer than [`SLOW_JOB_THRESHOLD`] stops counting towards that limit. Idle threads exit.
 
 use {
     parking_lot::{Condvar, Mutex, MutexGuard},
@@ -13,18 +12,16 @@ use {
     },
 };
 
-/// Jobs that are done at the same time.
-const JUDGES: usize = 2;
-/// What takes longer keeps nobody else waiting.
-const MOMENT: Duration = Duration::from_millis(20);
-/// A thread without anything to do ends.
-const IDLE: Duration = Duration::from_secs(10);
+const MAX_JOBS: usize = 2;
+/// A job that runs longer than this no longer delays other jobs.
+const SLOW_JOB_THRESHOLD: Duration = Duration::from_millis(20);
+/// A thread exits after being idle for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How much the threads give way to others, as nice(2) counts it. When many peers come at once, streams keep
-/// their rate; where there is processor time to spare, it changes nothing. On a machine that is busy with other
-/// things, peers still have to be judged in time.
+/// The threads' nice(2) value: high enough that a burst of validations does not slow streams, and
+/// low enough that validation finishes in time on a busy machine.
 #[cfg(target_os = "linux")]
-const GIVES_WAY: i32 = 10;
+const NICE_LEVEL: i32 = 10;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -32,7 +29,7 @@ struct Bench {
     jobs: VecDeque<Job>,
     /// Threads that wait for a job.
     idle: usize,
-    /// When each of the jobs that are being done was begun, by its number.
+    /// The id and start time of each running job.
     begun: Vec<(u64, Instant)>,
     number: u64,
 }
@@ -45,8 +42,8 @@ static BENCH: Mutex<Bench> = Mutex::new(Bench {
 });
 static NEWS: Condvar = Condvar::new();
 
-/// Runs `job` soon, and never in the caller's thread. Whoever calls it has at most one job here at a time,
-/// so that there are no more threads than there are callers.
+/// Runs `job` on the pool. Each caller must have at most one job outstanding, which bounds the
+/// number of threads.
 pub(super) fn run(job: impl FnOnce() + Send + 'static) {
     let mut bench = BENCH.lock();
     bench.jobs.push_back(Box::new(job));
@@ -54,7 +51,7 @@ pub(super) fn run(job: impl FnOnce() + Send + 'static) {
 }
 
 impl Bench {
-    /// Sees to it that somebody looks after the jobs that wait.
+    /// Wakes or spawns a thread for the queued jobs.
     fn call(&mut self) {
         if self.jobs.is_empty() {
             return;
@@ -68,21 +65,21 @@ impl Bench {
             .spawn(work);
         match started {
             Ok(_) => self.idle += 1,
-            // Peers are refused for it, and the next job tries again.
+            // Waiting peers are rejected. The next job retries the spawn.
             Err(error) => tracing::error!(%error, "there is no thread to check tickets in"),
         }
     }
 
-    /// How long the next job has to wait for those that are being done; `None` if there is none.
+    /// Returns how long the next job must wait for a slot, or `None` if the queue is empty.
     fn wait(&self) -> Option<Duration> {
         self.jobs.front()?;
         let left = self.begun.iter().filter_map(|(_, begun)| {
-            let left = MOMENT.saturating_sub(begun.elapsed());
+            let left = SLOW_JOB_THRESHOLD.saturating_sub(begun.elapsed());
             (!left.is_zero()).then_some(left)
         });
         let mut left: Vec<_> = left.collect();
         left.sort_unstable();
-        let excess = (left.len() + 1).saturating_sub(JUDGES);
+        let excess = (left.len() + 1).saturating_sub(MAX_JOBS);
         Some(if excess == 0 {
             Duration::ZERO
         } else {
@@ -92,16 +89,16 @@ impl Bench {
 }
 
 fn work() {
-    // Elsewhere this would count for the whole process.
+    // Only Linux applies the nice value per thread.
     #[cfg(target_os = "linux")]
-    if let Err(why) = rustix::process::nice(GIVES_WAY) {
+    if let Err(why) = rustix::process::nice(NICE_LEVEL) {
         tracing::debug!(%why, "tickets are checked with the priority of everything else");
     }
     let mut bench = BENCH.lock();
     loop {
         match bench.wait() {
             None => {
-                let idle = NEWS.wait_for(&mut bench, IDLE).timed_out();
+                let idle = NEWS.wait_for(&mut bench, IDLE_TIMEOUT).timed_out();
                 if idle && bench.jobs.is_empty() {
                     bench.idle -= 1;
                     return;

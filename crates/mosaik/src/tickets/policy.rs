@@ -1,13 +1,12 @@
-//! [`Policy`]: who is admitted, and until when. Whoever admits peers asks one, and nobody else calls a
-//! validator.
+//! [`Policy`]: decides which peers are admitted, and until when. All validator calls go through it.
 //!
-//! A validator is the program's code. It is asked in threads of its own, about one peer at a time, and what
-//! it says is kept for as long as it holds: for this version of the peer's entry, until the validator says
-//! that it has [changed](TicketValidator::changes), and until the peer's ticket expires by the wall clock,
-//! which goes on while a machine sleeps. So a stalled validator costs its own policy's peers their
-//! admission, and nobody else anything.
+//! Validators are application code, so they run on dedicated threads, one peer at a time per
+//! policy. A stalled validator therefore affects only its own policy.
 //!
-//! Each policy keeps its own answers. Two validators with the same signature may have other keys.
+//! A verdict is cached until the peer's entry changes, the validator reports a
+//! [change](TicketValidator::changes), or the ticket expires. Expiry uses the wall clock, which
+//! keeps running during suspend. Each policy has its own cache, because validators with the same
+//! signature may have different keys.
 
 use {
     super::{Changes, Denial, Expiration, TicketValidator, ask, is_met, judges, validator},
@@ -30,17 +29,17 @@ use {
     },
 };
 
-/// How long the program's code may take for one peer. The peers that wait then are refused.
+/// Time limit for validating one peer. Once it is exceeded, waiting peers are rejected.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an answer holds that may change without notice: refusals, since a ticket may become good, and
-/// all answers of validators that do not say when they change.
+/// Cache lifetime of verdicts that can change without notice: rejections (a ticket may become
+/// valid), and all verdicts of validators that do not report changes.
 const HOLDS: Duration = Duration::from_secs(2);
-/// How often whoever admits by tickets has to look again, news or not: clocks are set, machines sleep, and
-/// validators change their minds.
+/// Interval at which callers must recheck admitted peers even without a notification, to catch
+/// clock jumps, suspends and unreported validator changes.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// Peers whose answers are kept, and peers that may wait for one.
+/// Capacity of the verdict cache, and of the validation queue.
 const PEERS: usize = 65_536;
-/// Answers after which those who listen are told, while there are more to come.
+/// While the queue is busy, watchers are notified after this many verdicts.
 const NEWS: usize = 64;
 
 const NOT_REQUIRED: Denial = Denial::fixed("predicate", "it is not what `require` asks for");
@@ -52,46 +51,46 @@ pub(crate) type Verdict = Result<Expiration, Denial>;
 
 type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 
-/// Who is admitted: those who meet a predicate, and have a ticket that each of the validators accepts. All
-/// clones are one.
+/// Admits peers that meet a predicate and hold a valid ticket for each validator. Clones share
+/// state.
 #[derive(Clone)]
 pub(crate) struct Policy(Arc<Inner>);
 
 struct Inner {
-    /// Whose policy it is, for logs.
+    /// The policy's owner, for logs.
     whose: &'static str,
-    /// Whether a peer without a ticket is nothing to tell of.
+    /// Whether peers without a ticket are expected, and so not reported.
     is_optional: bool,
     require: Require,
     validators: Vec<Arc<dyn TicketValidator>>,
     changes: Changes,
-    /// Whether a validator may change without a word.
+    /// Whether any validator can change without notification.
     is_fickle: bool,
     desk: Mutex<Desk>,
     answered: Condvar,
     news: watch::Sender<()>,
-    /// Passes the validators' changes on as news.
+    /// Forwards validator changes to watchers.
     _listener: Arc<Listener>,
     refused: ByReason,
-    /// Programs' code may expect to run in their runtime.
+    /// Validators may expect a Tokio runtime context.
     runtime: Option<Handle>,
 }
 
 #[derive(Default)]
 struct Desk {
     answers: HashMap<PeerId, Answer>,
-    /// Peers that wait for an answer, and whoever waits for it.
+    /// Pending validations and their waiters.
     questions: HashMap<PeerId, Question>,
     order: VecDeque<PeerId>,
-    /// Whether a thread is at it.
+    /// Whether a thread is processing the queue.
     is_served: bool,
-    /// Since when the program's code has been at one peer.
+    /// When the running validation started.
     asked: Option<Instant>,
 }
 
 struct Answer {
     verdict: Verdict,
-    /// What it is about.
+    /// The entry version that was validated.
     entry: PeerEntryVersion,
     changes: u64,
     given: Instant,
@@ -109,7 +108,7 @@ impl Desk {
 }
 
 impl Policy {
-    /// `whose` names for the logs who admits by it, such as "a producer".
+    /// `whose` names the owner in logs, such as "a producer".
     pub(crate) fn new(
         network: &NetworkId,
         whose: &'static str,
@@ -119,7 +118,7 @@ impl Policy {
         Self::build(network, (whose, false), require, validators)
     }
 
-    /// Says which of the peers that are admitted already may write.
+    /// Creates the policy that decides which admitted peers may write.
     pub(crate) fn of_writers(
         network: &NetworkId,
         whose: &'static str,
@@ -165,7 +164,7 @@ impl Policy {
         }))
     }
 
-    /// Whether tickets decide. Where they do not, there is never any news.
+    /// Returns whether tickets are required. If not, watchers are never notified.
     pub(crate) fn needs_tickets(&self) -> bool {
         !self.0.validators.is_empty()
     }
@@ -175,7 +174,7 @@ impl Policy {
         is_met(self.0.whose, || (self.0.require)(peer))
     }
 
-    /// Until when a peer is admitted, once the program's code has said so.
+    /// Returns the verdict on a peer, waiting for the validators if necessary.
     pub(crate) async fn admit(&self, peer: &PeerInfo) -> Verdict {
         let (to, mut verdict) = oneshot::channel();
         if let Some(known) = self.look_up(peer, Some(to)) {
@@ -184,7 +183,7 @@ impl Policy {
         loop {
             match tokio::time::timeout(VERDICT_TIMEOUT, &mut verdict).await {
                 Ok(Ok(verdict)) => return verdict,
-                // Without a thread to ask it in, nobody answers.
+                // No validator thread is available.
                 Ok(Err(_)) => return Err(STALLED),
                 Err(_) if self.0.desk.lock().is_stalled() => return Err(STALLED),
                 Err(_) => {}
@@ -192,29 +191,29 @@ impl Policy {
         }
     }
 
-    /// As [`Policy::admit`], for callers that cannot await it. It keeps their thread waiting if the program's
-    /// code has to be asked, so this is for calls of the program, and for no task of ours.
+    /// Blocking version of [`Policy::admit`], for synchronous public APIs. Never call it from the
+    /// library's own tasks.
     pub(crate) fn admit_now(&self, peer: &PeerInfo) -> Verdict {
         loop {
             if let Some(known) = self.known(peer) {
                 return known;
             }
             let mut desk = self.0.desk.lock();
-            // It may have been answered since.
+            // The validation may have finished in the meantime.
             if desk.questions.contains_key(peer.id()) {
                 self.0.answered.wait_for(&mut desk, VERDICT_TIMEOUT);
             }
         }
     }
 
-    /// As [`Policy::admit`], at once. `None` if the program's code has to be asked, which it is; the answer
-    /// is there by the next [news](Policy::news) or a [while](LOOK_AGAIN) later. Whoever is admitted
-    /// stays so until then.
+    /// Non-blocking version of [`Policy::admit`]. On a cache miss, starts validation and returns
+    /// `None`. Retry after the next [notification](Policy::news) or [`LOOK_AGAIN`], and keep an
+    /// admitted peer until then.
     pub(crate) fn known(&self, peer: &PeerInfo) -> Option<Verdict> {
         self.look_up(peer, None)
     }
 
-    /// Changes when an answer may be another one than before.
+    /// Notifies when a verdict may have changed.
     pub(crate) fn news(&self) -> watch::Receiver<()> {
         self.0.news.subscribe()
     }
@@ -232,7 +231,7 @@ impl Policy {
             return Some(answer.verdict.clone());
         }
         if desk.is_stalled() {
-            // What was promised for longer counts, or one peer could have all others thrown out.
+            // Honour unexpired admissions, or one peer could get all others evicted.
             let promised = known.filter(|answer| self.0.is_promised(answer, peer));
             return Some(promised.map_or(Err(STALLED), |answer| answer.verdict.clone()));
         }
@@ -261,29 +260,29 @@ impl Policy {
 }
 
 impl Inner {
-    /// Whether an answer need not be asked for again.
+    /// Returns whether a cached verdict can be used without revalidating.
     fn holds(&self, answer: &Answer, peer: &PeerInfo) -> bool {
         let may_last = !self.is_fickle && self.is_promised(answer, peer);
         may_last || self.is_about(answer, peer) && answer.given.elapsed() < HOLDS
     }
 
-    /// Whether the program's code has admitted a peer for longer than until now.
+    /// Returns whether a cached verdict admits the peer and has not expired.
     fn is_promised(&self, answer: &Answer, peer: &PeerInfo) -> bool {
         answer.verdict.is_ok() && self.is_about(answer, peer)
     }
 
-    /// Whether an answer is about this entry and what the validators go by now, and is not over.
+    /// Returns whether a verdict is unexpired and matches the current entry and validator state.
     fn is_about(&self, answer: &Answer, peer: &PeerInfo) -> bool {
         let is_over = answer.verdict.as_ref().is_ok_and(Expiration::is_expired);
         !is_over && answer.entry == peer.update_version() && answer.changes == self.changes.count()
     }
 
-    /// Answers everybody who waits.
+    /// Validates all queued peers.
     fn serve(&self) {
         let _runtime = self.runtime.as_ref().map(Handle::enter);
         let mut untold = 0;
         while let Some(peer) = self.next() {
-            // Before the question: a change that comes while it is answered may or may not be in the answer.
+            // Read first: the verdict may not reflect a change made during validation.
             let changes = self.changes.count();
             let verdict = self.judge(&peer);
             self.answer(&peer, &verdict, changes);
@@ -305,7 +304,7 @@ impl Inner {
         peer
     }
 
-    /// What the program's code says.
+    /// Runs the validators on a peer.
     fn judge(&self, peer: &PeerInfo) -> Verdict {
         let mut until = Expiration::Never;
         for validator in &self.validators {
@@ -334,7 +333,7 @@ impl Inner {
         let before = desk.answers.insert(id, answer);
         let is_newer = |question: &Question| question.peer.update_version() > entry;
         let waiting = if desk.questions.get(&id).is_some_and(is_newer) {
-            // It has another entry by now, and so another question.
+            // The peer's entry changed during validation, so validate it again.
             desk.order.push_back(id);
             Vec::new()
         } else {
@@ -360,7 +359,7 @@ impl Inner {
             tracing::info!(%peer, %why, "not admitted by {whose}");
         }
         for one in waiting {
-            // Whoever asked may have stopped waiting.
+            // The caller may have stopped waiting.
             let _ = one.send(verdict.clone());
         }
     }

@@ -82,7 +82,7 @@ impl Backoff for ExponentialBackoff {
         self.current_interval = Duration::try_from_secs_f64(longer)
             .unwrap_or(self.max_interval)
             .min(self.max_interval);
-        // Uniform between the share less and the share more.
+        // Uniform in -1.0..=1.0.
         let random = f64::from(mosaik_primitives::Digest::random().as_bytes()[0]) / 127.5 - 1.0;
         let share = self.randomization_factor.clamp(0.0, 1.0);
         Some(turn.mul_f64(share.mul_add(random, 1.0)))
@@ -133,7 +133,7 @@ impl ExponentialBackoffBuilder {
         self
     }
 
-    /// The backoff.
+    /// Builds the backoff policy.
     pub fn build(&self) -> ExponentialBackoff {
         ExponentialBackoff {
             current_interval: self.0.initial_interval,

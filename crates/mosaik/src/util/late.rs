@@ -1,13 +1,11 @@
-//! Metrics that were looked up before there was a recorder.
+//! Buffers metrics until a recorder is installed.
 //!
-//! The `metrics` crate forgets what is counted before a recorder is installed, and its handles never
-//! find one that comes later. So networks that start first would be missing from the process'
-//! metrics. Handles from here remember what they count, and hand it over once the process has a
-//! recorder, whoever installs it. Nothing is installed here: which recorder there is, is the
-//! program's to say.
+//! Handles of the `metrics` crate that are created before the recorder stay no-ops forever, so a
+//! network that starts early would have no metrics. These handles buffer their values and flush
+//! them once the application installs a recorder. This module never installs one.
 //!
-//! Until then a count costs an atomic addition and a look for a recorder; from then on what it costs
-//! there. Not kept: single values of histograms, which would need room without a bound.
+//! Until then, an update costs an atomic addition and a check for a recorder. Histogram samples are
+//! not buffered, because that would take unbounded memory.
 
 use {
     core::sync::atomic::{AtomicU64, Ordering},
@@ -22,8 +20,7 @@ use {
     },
 };
 
-/// Looks metrics up with the macros of the `metrics` crate, so that they count although there is no
-/// recorder yet.
+/// Runs `look_up` so that the metric handles it creates work even without a recorder yet.
 pub(crate) fn metrics<T>(look_up: impl FnOnce() -> T) -> T {
     if has_recorder() {
         hand_over();
@@ -32,7 +29,7 @@ pub(crate) fn metrics<T>(look_up: impl FnOnce() -> T) -> T {
     metrics::with_recorder(|under| metrics::with_local_recorder(&Late { under }, look_up))
 }
 
-/// Counts the same for several reasons. There are as many counters as reasons.
+/// A counter with one series per reason.
 pub(crate) struct ByReason {
     name: &'static str,
     network: String,
@@ -58,10 +55,9 @@ impl ByReason {
     }
 }
 
-/// Whether there is a recorder.
+/// Returns whether a recorder is installed, relying on the no-op recorder being zero-sized.
 ///
-/// The one that stands in for none has no size. A program's own may have none either: handles from
-/// here pass everything on to it, and look for another in vain.
+/// A zero-sized application recorder goes undetected, but handles still forward updates to it.
 fn has_recorder() -> bool {
     metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
 }
@@ -73,7 +69,7 @@ static WAITING: Mutex<Waiting> = Mutex::new(Waiting {
     histograms: None,
 });
 
-/// Those of one kind, by their keys: handles of one key are one.
+/// Handles of one metric type, shared by key.
 type Handles<T> = Option<HashMap<Key, Weak<Handle<T>>>>;
 
 struct Waiting {
@@ -82,7 +78,7 @@ struct Waiting {
     histograms: Handles<Histogram>,
 }
 
-/// Gives what was counted to the recorder, and everything that is counted from now on.
+/// Flushes buffered values to the recorder, and routes later updates to it.
 pub(crate) fn hand_over() {
     let mut waiting = WAITING.lock();
     let (counters, gauges, histograms) = (
@@ -133,15 +129,15 @@ fn in_use<T>(handles: Handles<T>) -> impl Iterator<Item = Arc<Handle<T>>> {
 /// A metric that waits for its recorder.
 struct Handle<T> {
     key: Key,
-    /// What the recorder says that was there when it was looked up, if one was.
+    /// The handle from the recorder that was current at registration, possibly a no-op.
     under: T,
     real: OnceLock<T>,
-    /// What was counted and not handed over: a number, or the bits of a gauge's value.
+    /// The buffered count, or the bits of a gauge's value.
     kept: AtomicU64,
 }
 
 impl<T> Handle<T> {
-    /// The handle of a key, which is made where there is none.
+    /// Gets or creates the handle for `key`.
     fn of(handles: &mut Handles<T>, key: &Key, under: T) -> Arc<Self> {
         let handles = handles.get_or_insert_default();
         if let Some(known) = handles.get(key).and_then(Weak::upgrade) {
@@ -161,13 +157,13 @@ impl<T> Handle<T> {
     }
 
     fn found(&self, real: T) -> &Self {
-        // Another thread may have been as fast, with a handle of the same metric.
+        // Another thread may have already set an equivalent handle.
         let _ = self.real.set(real);
         self
     }
 
-    /// The recorder's handle, after something was kept. Whoever sets it takes what is kept by then,
-    /// and what is kept later sees that it is set.
+    /// Returns the recorder's handle. Call after buffering a value, so that either the thread that
+    /// sets the handle flushes the value or this call sees the handle.
     fn real(&self) -> Option<&T> {
         if self.real.get().is_none() && has_recorder() {
             hand_over();
@@ -219,7 +215,7 @@ impl Handle<Gauge> {
 
     fn add(&self, value: f64) {
         let add = |bits| Some((f64::from_bits(bits) + value).to_bits());
-        // The closure always has an answer.
+        // Cannot fail: the closure always returns `Some`.
         let _ = self
             .kept
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, add);
@@ -253,7 +249,7 @@ impl GaugeFn for Handle<Gauge> {
         self.under.set(value);
         self.kept.swap(value.to_bits(), Ordering::AcqRel);
         if let Some(real) = self.real() {
-            // It may have been handed over by somebody else, or not at all.
+            // The value may or may not have been flushed by another thread.
             self.kept.swap(0, Ordering::AcqRel);
             real.set(value);
         }
@@ -269,8 +265,7 @@ impl HistogramFn for Handle<Histogram> {
     }
 }
 
-/// Makes handles that wait. It is nobody's recorder: only what is looked up through [`metrics()`]
-/// sees it.
+/// A recorder that creates buffering handles. Active only inside [`metrics()`].
 struct Late<'r> {
     under: &'r dyn Recorder,
 }

@@ -1,4 +1,4 @@
-//! The short forms of values that programs log: ten hexadecimal characters of what identifies them.
+//! Short forms of values for logs: ten hexadecimal characters of their id.
 
 /// Shows a value, and a reference to it, the same way.
 macro_rules! show_short {

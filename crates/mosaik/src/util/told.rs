@@ -1,16 +1,16 @@
-//! [`Told`]: of whom the log has spoken, so that no peer can fill it.
+//! [`Told`]: deduplicates log messages by peer, so that no peer can flood the log.
 
 use {crate::util::PeerId, parking_lot::Mutex, std::collections::HashSet};
 
-/// Peers that are remembered; they are told of again when there are more.
+/// Number of peers remembered. Beyond it, a peer may be logged again.
 const PEERS: usize = 1_024;
 
-/// Peers of which the program was told.
+/// The peers that have already been logged.
 #[derive(Default)]
 pub(crate) struct Told(Mutex<HashSet<PeerId>>);
 
 impl Told {
-    /// Whether the program is to be told of a peer.
+    /// Records `peer`, and returns whether it should be logged.
     pub(crate) fn is_news(&self, peer: PeerId) -> bool {
         let mut told = self.0.lock();
         if told.len() >= PEERS {

@@ -1,5 +1,4 @@
-//! [`Attempts`]: whom this node has tried to meet, and what stands between them. For people who wonder why nodes
-//! do not find each other.
+//! [`Attempts`]: records connection attempts and their failures, for diagnostics.
 
 use {
     crate::{
@@ -17,14 +16,14 @@ use {
     std::collections::VecDeque,
 };
 
-/// Peers that are remembered, those who were tried last.
+/// Number of most recently tried peers to keep.
 const PEERS: usize = 256;
 
-/// How a node got to know of a peer.
+/// How a peer was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FoundBy {
-    /// The program named it.
+    /// The application supplied the peer's address.
     Address,
     /// It runs on the same machine, for the same user.
     Machine,
@@ -34,25 +33,25 @@ pub enum FoundBy {
     Dht,
 }
 
-/// What keeps this node and a peer from each other.
+/// Why this node and a peer cannot connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// No connection came about. Contains the transport's reason.
+    /// The connection failed. Contains the transport error.
     Unreachable(String),
-    /// It answered, and is in a network with another name.
+    /// The peer belongs to a different network.
     OtherNetwork,
-    /// It refused this node for another reason.
+    /// The peer refused this node for another reason.
     Refused(String),
-    /// This node does not accept its tickets. Contains the reason.
+    /// This node rejects the peer's tickets. Contains the reason.
     TicketRefusedHere(String),
-    /// It does not accept this node's tickets. Its log says why.
+    /// The peer rejects this node's tickets. The reason is in the peer's log.
     TicketRefusedThere,
-    /// The clocks differ so much that neither believes what the other says.
+    /// The clocks differ so much that the nodes reject each other's entries.
     Clocks {
-        /// What its clock showed.
+        /// The peer's time.
         theirs: DateTime<Utc>,
-        /// What this node's clock showed then.
+        /// The local time at the same moment.
         ours: DateTime<Utc>,
     },
 }
@@ -61,16 +60,16 @@ pub enum Obstacle {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Attempt {
-    /// The peer, and where it was said to be.
+    /// The peer's id and the addresses that were tried.
     pub address: EndpointAddr,
-    /// How this node got to know of it.
+    /// How the peer was found.
     pub found_by: FoundBy,
-    /// What the last attempt failed on; `None` while none has failed.
+    /// Why the last attempt failed, if it did.
     pub obstacle: Option<Obstacle>,
 }
 
 impl Attempt {
-    /// An attempt that is under way.
+    /// Creates an attempt that is still in progress.
     pub const fn new(address: EndpointAddr, found_by: FoundBy) -> Self {
         Self {
             address,
@@ -80,12 +79,11 @@ impl Attempt {
     }
 }
 
-/// The newest attempts, one a peer.
+/// The latest attempt for each peer.
 #[derive(Debug, Default)]
 pub(in crate::discovery) struct Attempts(Mutex<VecDeque<Attempt>>);
 
 impl Attempts {
-    /// An attempt begins.
     pub(in crate::discovery) fn begin(&self, address: &EndpointAddr, found_by: FoundBy) {
         let mut attempts = self.0.lock();
         let before = attempts.iter().position(|at| at.address.id == address.id);
@@ -98,7 +96,7 @@ impl Attempts {
         attempts.push_back(attempt);
     }
 
-    /// The last attempt to meet a peer ended: with an obstacle, or without.
+    /// Records the outcome of the latest attempt to reach `peer`.
     pub(in crate::discovery) fn ended(&self, peer: &PeerId, obstacle: Option<Obstacle>) {
         let mut attempts = self.0.lock();
         if let Some(attempt) = attempts.iter_mut().find(|at| at.address.id == *peer) {
@@ -122,7 +120,7 @@ impl Attempts {
 }
 
 impl Obstacle {
-    /// What an error of discovery says; `None` where it says nothing of the peer.
+    /// Classifies a discovery error. Returns `None` if the error is unrelated to the peer.
     pub fn of(error: &Error) -> Option<Self> {
         Some(match error {
             Error::DifferentNetwork { .. } => Self::OtherNetwork,

@@ -1,4 +1,4 @@
-//! Getting to know peers by their address: bootstrap, `dial`, the rendezvous directory, mDNS, the DHT.
+//! Contacts peers found through bootstrap, `dial`, the rendezvous directory, mDNS or the DHT.
 
 use {
     super::settling::{Settling, Step},
@@ -18,15 +18,15 @@ use {
     std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration},
 };
 
-/// Between attempts to reach a peer, at first and at most.
+/// Backoff bounds for reaching a peer.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Attempts to reach a peer that the program named once.
 const ATTEMPTS: usize = 8;
-/// Attempts to reach one that something else names as long as it is there: those who do not answer give way
-/// to others.
+/// Attempts for an automatically found peer. Its source reports it again, so an unresponsive peer
+/// need not hold a slot.
 const ATTEMPTS_AT_A_TIME: usize = 1;
-/// Peers named by others than the program that are being reached at one time.
+/// Maximum number of automatically found peers being contacted at once.
 const PENDING: usize = 64;
 
 /// Introduces this node to peers. Cheap to clone.
@@ -38,13 +38,12 @@ pub(in crate::discovery) struct Introducer {
     pub(in crate::discovery) hints: Hints,
     pub(in crate::discovery) tasks: Tasks,
     pub(in crate::discovery) settling: Settling,
-    /// Peers that others than the program named and that are being reached.
+    /// Automatically found peers that are being contacted.
     pub(in crate::discovery) pending: Arc<Mutex<HashSet<PeerId>>>,
 }
 
 impl Introducer {
-    /// Keeps a bootstrap peer known for as long as the network runs: one that comes late, or
-    /// comes back, is found as well.
+    /// Contacts a bootstrap peer whenever it is missing from the catalog, until shutdown.
     pub(in crate::discovery) fn keep(&self, address: EndpointAddr) {
         let introducer = self.clone();
         self.hints.put(address.clone());
@@ -80,9 +79,8 @@ impl Introducer {
         });
     }
 
-    /// As [`Introducer::try_to_reach`], for peers that others than the program named: each once
-    /// at a time, and not too many. Whoever names them does so again while they are not known.
-    /// Says whether this is an attempt.
+    /// Contacts an automatically found peer, with deduplication and bounded concurrency. Returns
+    /// whether an attempt started. Callers report the peer again while it remains unknown.
     pub(in crate::discovery) fn found(&self, address: EndpointAddr, by: FoundBy) -> bool {
         let peer = address.id;
         let mut pending = self.pending.lock();
@@ -108,8 +106,7 @@ impl Introducer {
         true
     }
 
-    /// Reaches a peer, unless it is known, within the given attempts. `first` lasts until the first
-    /// of them has ended.
+    /// Contacts an unknown peer, with retries. `first` is dropped after the first attempt.
     async fn reach(
         &self,
         address: &EndpointAddr,
@@ -140,8 +137,8 @@ impl Introducer {
         }
     }
 
-    /// This node was given its own id as that of a peer. A list of beacons is often the same for
-    /// all, themselves included; but at an address that is not this node's there is another process.
+    /// Handles a peer address with this node's own id. That is normal in a shared bootstrap list,
+    /// but indicates a duplicate identity if the address is not local.
     fn look_at_own(&self, address: &EndpointAddr) {
         let Some(endpoint) = self.transport.links().endpoint() else {
             return;
@@ -171,7 +168,7 @@ impl Introducer {
         self.state.attempts.ended(&peer, None);
         self.state.feed(entry);
         let compared = self.state.sync_with(&peer).await;
-        // Only now is it known how large the network is, and so whether that is urgent.
+        // Join after the sync, because the join delay depends on the network's size.
         self.state.want_neighbor(peer);
         match compared {
             Ok(true) => {
@@ -183,7 +180,7 @@ impl Introducer {
         }
     }
 
-    /// The entry of a peer that may be so new that only the peer itself can tell.
+    /// Fetches a peer's entry directly, since gossip may not have delivered it yet.
     pub(in crate::discovery) async fn resolve(&self, peer: PeerId) -> Result<(), Error> {
         let entry = self.who_are_you(peer.into()).await?;
         self.state.feed(entry);

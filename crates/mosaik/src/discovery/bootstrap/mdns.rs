@@ -1,12 +1,10 @@
 //! Finding first peers on the local network by multicast DNS.
 //!
 //! The service name is derived from the network's id, so that only nodes of one network answer
-//! each other. Multicast is best effort: where it is not allowed, the other ways remain. It runs
-//! while this machine has an address that others can reach: without one every question would fail,
-//! and be reported, once a second.
+//! each other. Multicast is best effort. It runs only while this machine has a reachable address,
+//! since otherwise a query would fail and be logged every second.
 //!
-//! A peer is named once, when it appears. So those who could not be met then are kept, and tried
-//! again for as long as they are there.
+//! mDNS reports a peer only once, so unreachable peers are retried until they disappear.
 
 use {
     super::{introduce::Introducer, settling},
@@ -35,18 +33,17 @@ use {
     },
 };
 
-/// Where questions are sent (RFC 6762, section 3).
+/// The multicast groups for queries (RFC 6762, section 3).
 const GROUP_V4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(224, 0, 0, 251)), 5353);
 const GROUP_V6: SocketAddr = SocketAddr::new(
     IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb)),
     5353,
 );
-/// Within this time of a node's start its neighbours are asked, and answer: the first question
-/// goes out after 0.7 to 1.4 s.
-const ANSWERS: Duration = Duration::from_millis(1_800);
-/// Between two looks at who is there and not known.
+/// How long to wait for responses after startup. The first query is sent after 0.7 to 1.4 s.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_800);
+/// Retry interval for peers that mDNS reported but that are not in the catalog.
 const RETRY: Duration = Duration::from_secs(2);
-/// Neighbours remembered. Whoever is met knows the others.
+/// Maximum number of mDNS peers tracked. The rest are found by catalog sync.
 const NEIGHBORS: usize = 1_024;
 
 /// Announces this node on the local network and meets those who do the same.
@@ -99,8 +96,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
     });
 }
 
-/// Whether multicast DNS leads anywhere: a machine may have addresses and no route for it. Nothing is
-/// sent to find out.
+/// Checks for a multicast route without sending anything. Having an address does not imply one.
 fn has_route() -> bool {
     let leads = |from: SocketAddr, to: SocketAddr| {
         let socket = UdpSocket::bind(from);
@@ -110,14 +106,14 @@ fn has_route() -> bool {
         (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), GROUP_V4),
         (SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)), GROUP_V6),
     ];
-    // Where there is a socket for IPv4, the questions go out on that.
+    // Queries use IPv4 if it is available.
     match UdpSocket::bind(v4.0) {
         Ok(_) => leads(v4.0, v4.1),
         Err(_) => leads(v6.0, v6.1),
     }
 }
 
-/// Meets whoever appears, as long as it is there and not known.
+/// Contacts each reported peer until it is in the catalog or disappears.
 async fn meet(mut events: impl Stream<Item = DiscoveryEvent> + Unpin, introducer: &Introducer) {
     let mut there: BTreeMap<PeerId, EndpointAddr> = BTreeMap::new();
     let mut retry = tokio::time::interval(RETRY);
@@ -138,7 +134,7 @@ async fn meet(mut events: impl Stream<Item = DiscoveryEvent> + Unpin, introducer
                 None => return,
             },
             _ = retry.tick() => {
-                // From another on each time: those who do not answer would take all the room.
+                // Start at a random peer, so that unresponsive ones cannot starve the rest.
                 if let Some(first) = there.keys().nth(random_below(there.len().max(1))).copied() {
                     let rest = there.range((Bound::Included(first), Bound::Unbounded));
                     for (_, address) in rest.chain(there.range(..first)) {
@@ -150,8 +146,7 @@ async fn meet(mut events: impl Stream<Item = DiscoveryEvent> + Unpin, introducer
     }
 }
 
-/// What the endpoint publishes its addresses to, and asks for those of others: multicast DNS, while
-/// it runs.
+/// An address lookup service that delegates to mDNS while mDNS is running.
 #[derive(Clone, Debug, Default)]
 struct Service(Arc<Mutex<Served>>);
 
@@ -185,8 +180,8 @@ impl AddressLookup for Service {
     }
 }
 
-/// Has the node count as settling until neighbours have had time to answer, or somebody is known
-/// who was there for long enough to know them.
+/// Delays settling until mDNS peers have had time to respond, or the catalog contains a peer that
+/// has run long enough to know them.
 fn answers(introducer: &Introducer) -> impl Future<Output = ()> + Send + 'static {
     let step = introducer.settling.begin();
     let mut catalog = introducer.state.watch();
@@ -195,8 +190,8 @@ fn answers(introducer: &Introducer) -> impl Future<Output = ()> + Send + 'static
             let mut peers = catalog.signed_peers();
             peers.any(|peer| peer.uptime() >= settling::WITHIN)
         };
-        // Nobody may answer, and the catalog ends with the network.
-        let _ = tokio::time::timeout(ANSWERS, catalog.wait_for(knows_others)).await;
+        // A timeout or a shutdown also ends the wait.
+        let _ = tokio::time::timeout(RESPONSE_TIMEOUT, catalog.wait_for(knows_others)).await;
         drop(step);
     }
 }

@@ -1,8 +1,7 @@
-//! [`Settling`]: whether a node that has just started knows who was there before.
+//! [`Settling`]: tracks whether a new node has finished its initial discovery.
 //!
-//! A producer that starts has to know whom to expect before it can say that nobody is missing its
-//! first items. Every way to first peers takes part: it holds a [`Step`] until whom it found has
-//! been asked, or could not be reached.
+//! A new producer must know the existing consumers, so that none misses its first items. Each
+//! bootstrap mechanism holds a [`Step`] until it has queried the peers it found, or failed to.
 
 use {
     std::{
@@ -18,21 +17,20 @@ use {
 /// After this a node counts as settled, whatever is still under way.
 pub(super) const WITHIN: Duration = Duration::from_secs(3);
 
-/// What is under way since the node started. Cheap to clone.
+/// Counts the bootstrap steps in progress. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(in crate::discovery) struct Settling {
     steps: Arc<watch::Sender<usize>>,
-    /// Whether any comparison of catalogs has worked.
+    /// Whether any catalog sync has succeeded.
     compared: Arc<AtomicBool>,
     until: Instant,
 }
 
-/// Something that is under way until this is dropped.
+/// Marks a bootstrap step as in progress until dropped.
 #[derive(Debug)]
 pub(in crate::discovery) struct Step(Arc<watch::Sender<usize>>);
 
 impl Settling {
-    /// The node starts now.
     pub(in crate::discovery) fn start() -> Self {
         Self {
             steps: Arc::default(),
@@ -41,23 +39,22 @@ impl Settling {
         }
     }
 
-    /// Something begins that may find others.
     pub(in crate::discovery) fn begin(&self) -> Step {
         self.steps.send_modify(|steps| *steps += 1);
         Step(Arc::clone(&self.steps))
     }
 
-    /// This node has compared its catalog with a peer's.
+    /// Records a successful catalog sync.
     pub(in crate::discovery) fn compared(&self) {
         self.compared.store(true, Ordering::Relaxed);
     }
 
-    /// Whether this node still settles, and has compared its catalog with nobody yet.
+    /// Returns whether this node is still settling and has not synced with any peer.
     pub(in crate::discovery) fn has_asked_nobody(&self) -> bool {
         !self.compared.load(Ordering::Relaxed) && Instant::now() < self.until
     }
 
-    /// Resolves when nothing is under way, and in any case some time after the start.
+    /// Waits until all steps finish or the settling deadline passes.
     pub(in crate::discovery) async fn settled(&self) {
         if Instant::now() < self.until {
             let mut steps = self.steps.subscribe();
@@ -65,9 +62,9 @@ impl Settling {
         }
     }
 
-    /// Waits for `work`, but not longer than a node settles.
+    /// Waits for `work` until the settling deadline.
     pub(in crate::discovery) async fn at_most(&self, work: impl Future) {
-        // Whether it was in time makes no difference: there is nothing more to wait for.
+        // Reaching the deadline is not an error.
         let _ = tokio::time::timeout_at(self.until, work).await;
     }
 }

@@ -1,14 +1,13 @@
 //! [`Lives`]: whether another process uses this node's key at the same time.
 //!
-//! A node that starts again with its key is a new life of the same peer, and its entries take the
-//! place of those of the last. Two lives at once, of a copied identity or a secret that was given
-//! twice, would do that to each other for ever, and each would get messages that are meant for the
-//! other. So an entry names another life that its own has seen: whoever finds itself named by
-//! another life knows that both are there, which no clock and no count could tell. The one that
-//! began later then leaves the field to the other, for a while at a time.
+//! Each restart with the same key is a new incarnation (`Life`), whose entries replace those of the
+//! previous one. Two concurrent incarnations would overwrite each other forever and receive each
+//! other's messages. To detect this without clocks, an entry names another incarnation that its
+//! signer has seen. A process that finds itself named knows that both are running. The later one
+//! then stops publishing for a while.
 //!
-//! A node that goes on from a data directory looks for the other before it publishes anything: see
-//! [`twin`](super::twin).
+//! A node that resumes from a data directory checks for a duplicate before it publishes anything:
+//! see [`twin`](super::twin).
 
 use {
     crate::peer::{Life, PeerEntry, PeerEntryVersion},
@@ -18,8 +17,7 @@ use {
     tokio::time::Instant,
 };
 
-/// How long the later of two lives keeps its entry to itself before it tries again: the other may
-/// have ended without a word.
+/// How long the later incarnation pauses publishing. It then retries, in case the other crashed.
 pub(in crate::discovery) const YIELD: Duration = Duration::from_mins(1);
 
 /// Another process that uses this node's key: an identity was copied, or a secret used twice.
@@ -34,45 +32,45 @@ pub struct SharedKey {
     pub was_first: bool,
 }
 
-/// This node's place among the processes that use its key.
+/// This node's start order among the processes that use its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// Nobody could be asked yet whether there is another.
+    /// The duplicate identity check has not finished.
     Unknown,
-    /// It was there first, or there is no other.
+    /// This node started first, or has no duplicate.
     First,
-    /// This one was there first, and goes on.
+    /// The given process started first and is still running.
     After(SharedKey),
 }
 
-/// This life, and what it knows of others.
+/// Tracks this incarnation and others with the same key.
 #[derive(Debug)]
 pub(in crate::discovery) struct Lives {
     mine: Life,
-    /// The last one seen, be it over or not.
+    /// The other incarnation seen last, which may have exited.
     other: Option<Life>,
-    /// The newest of its versions.
+    /// The newest entry version of `other`.
     latest: PeerEntryVersion,
-    /// Whether the own entry that names it was published.
+    /// Whether a local entry that names `other` has been published.
     named: bool,
     yields_until: Option<Instant>,
-    /// Whether this other life was first, as both have found out without their clocks.
+    /// An incarnation and whether it started first, as agreed by comparing uptimes.
     decided: Option<(Life, bool)>,
 }
 
-/// What an entry of this node's key, signed by another life, changes.
+/// The actions to take after seeing an entry signed by another incarnation.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::discovery) struct Reading {
-    /// The own entry has to name this life.
+    /// The incarnation that the local entry must name.
     pub(in crate::discovery) name: Option<Life>,
-    /// The own entry is to be published again in a while, and not before.
+    /// Whether to pause publishing the local entry.
     pub(in crate::discovery) yields: bool,
-    /// The other life goes on, which was not known.
+    /// A newly detected running duplicate.
     pub(in crate::discovery) shared: Option<SharedKey>,
 }
 
 impl SharedKey {
-    /// Reports it, each once.
+    /// Logs the duplicate. Call once for each.
     pub(in crate::discovery) fn warn(&self) {
         let addresses: Vec<_> = self.address.ip_addrs().collect();
         let peer = self.address.id.fmt_short();
@@ -124,7 +122,7 @@ impl Lives {
         }
     }
 
-    /// Notes which of the two lives was first.
+    /// Records which of the two incarnations started first.
     pub(in crate::discovery) const fn decide(&mut self, other: Life, was_first: bool) {
         self.decided = Some((other, was_first));
     }
@@ -136,12 +134,12 @@ impl Lives {
         }
     }
 
-    /// The newest version of a life that is known to go on.
+    /// Returns the newest entry version of the running duplicate.
     pub(in crate::discovery) const fn latest(&self) -> PeerEntryVersion {
         self.latest
     }
 
-    /// Takes note of an entry that another life has signed.
+    /// Processes an entry signed by another incarnation.
     pub(in crate::discovery) fn read(&mut self, entry: &PeerEntry, now: Instant) -> Reading {
         let life = entry.life();
         let mut reading = Reading::default();
@@ -157,7 +155,7 @@ impl Lives {
             self.latest = entry.update_version();
             let is_known = self.yields_until.is_some();
             reading.yields = self.is_after(life);
-            // Also where it does not yield: it tells that the other life is known to go on.
+            // Set even if this node does not yield: it also marks the duplicate as detected.
             self.yields_until = Some(now + YIELD);
             reading.shared = (!is_known).then(|| SharedKey {
                 address: entry.address().clone(),
@@ -167,12 +165,12 @@ impl Lives {
         reading
     }
 
-    /// The own entry, which names what it has to, was published.
+    /// Records that the local entry naming the other incarnation was published.
     pub(in crate::discovery) const fn published(&mut self) {
         self.named = self.other.is_some();
     }
 
-    /// Whether the own entry is not to be published, for the sake of a life that was there first.
+    /// Returns whether publishing is paused in favour of an earlier incarnation.
     pub(in crate::discovery) fn yields(&self, now: Instant) -> bool {
         let is_later = self.other.is_some_and(|other| self.is_after(other));
         is_later && self.named && self.yields_until.is_some_and(|until| now < until)
@@ -202,7 +200,7 @@ mod tests {
         let last = entry(life(1), None);
         assert_eq!(lives.read(&last, Instant::now()).name, Some(life(1)));
         lives.published();
-        // However often it comes back, and though it was seen by a third.
+        // A stale entry changes nothing, even if repeated or seen by a third incarnation.
         assert_eq!(lives.read(&last, Instant::now()), Reading::default());
         let third = entry(life(1), Some(life(9)));
         assert_eq!(lives.read(&third, Instant::now()), Reading::default());

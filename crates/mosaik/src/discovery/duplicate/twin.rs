@@ -1,17 +1,15 @@
-//! Two processes with one key that run at the same time: which of them was there first?
+//! Decides which of two running processes with the same key started first.
 //!
-//! A data directory that was copied holds the node's key, and on another machine nothing keeps the
-//! copy from starting. If it took part at once, it would get what is meant for the original, and
-//! take its place in their groups. So a node that goes on from a data directory says nothing and
-//! believes nothing, until the first peer that it meets has told it whom it takes for this node
-//! ([`Greeting::WhoAmI`]). If that is another process, the node calls it. Nobody else could answer:
-//! the transport authenticates the key. The two tell each other how long they have been running,
-//! which no clock that was set can falsify, and the later one stays out until the first has ended.
-//! The original notices nothing but the call.
+//! A copied data directory contains the node's key, and nothing stops the copy from starting on
+//! another machine. It would receive the original's messages and replace it in its groups. A node
+//! that resumes from a data directory therefore stays suspended until a peer reports the entry that
+//! it holds for this key ([`Greeting::WhoAmI`]). If the entry belongs to another process, the node
+//! connects to that process, whose key iroh authenticates. The two compare monotonic uptimes, and
+//! the later one stays suspended until the earlier one exits. The original is not disturbed.
 //!
-//! A node cannot connect to its own id, so the call is made under a key of its own. It needs a direct
-//! way, or a relay, from one process to the other. Where there is none, the two learn of each other
-//! from their entries (see [`life`](super::life)), after the later one has taken part.
+//! A node cannot dial its own id, so it connects with a temporary key. This needs a direct path or
+//! a relay. Without either, the two detect each other from their entries (see
+//! [`life`](super::life)), but only after the later one has joined.
 
 use {
     crate::{
@@ -35,31 +33,30 @@ use {
     tokio::sync::mpsc,
 };
 
-/// The longest a process may say of itself, bytes.
+/// Maximum encoded size of a process description.
 const MAX_BYTES: usize = 4 << 10;
-/// How long a process that is there may take to answer.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Calls without an answer after which nobody is there: of a process that never answered, ...
+/// Unanswered calls after which a process that never answered is considered gone.
 const ATTEMPTS: u32 = 2;
-/// ... and of one that did.
+/// Unanswered calls after which a process that answered before is considered gone.
 const ATTEMPTS_AGAIN: u32 = 3;
 /// How often the first process is asked whether it is still there.
-const AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long closing the endpoint of a call may take.
-const HANG_UP: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Label of the keying material that a claim is signed with (RFC 5705, §4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik discovery";
 
-/// What a process says of itself to another with the same key.
+/// The description that a process sends to its duplicate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::discovery) struct Twin {
     pub(in crate::discovery) life: Life,
     pub(in crate::discovery) address: EndpointAddr,
-    /// For how long it has been running, by a clock that is never set.
+    /// Measured with a monotonic clock.
     uptime_ms: u64,
 }
 
-/// A [`Twin`] with the caller's proof that it has the key. The proof is good on one connection.
+/// A [`Twin`] with the caller's proof of key possession, valid for one connection only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::discovery) struct Call {
     twin: Twin,
@@ -75,7 +72,7 @@ impl Twin {
         }
     }
 
-    /// Which of two was there first is the same on both sides: each compares what was said.
+    /// Returns whether `self` started first. Both sides compare the same values, so they agree.
     pub(in crate::discovery) fn was_before(&self, other: &Self) -> bool {
         let rank = |twin: &Self| (u64::MAX - twin.uptime_ms, twin.life);
         rank(self) < rank(other)
@@ -101,7 +98,7 @@ impl Call {
         Self { twin, proof }
     }
 
-    /// The caller, if it has the key of `me`.
+    /// Returns the caller's description if it proves possession of the key of `me`.
     pub(in crate::discovery) fn verify(
         bytes: &[u8],
         link: &LinkUse,
@@ -139,14 +136,14 @@ impl Caller {
                 }
                 Err(error) => tracing::debug!(%error, "cannot call"),
             }
-            // Another that is still to be called may be the first.
+            // A queued suspect may still turn out to have started first.
             if self.wanted.is_empty() {
                 self.state.comes_first();
             }
         }
     }
 
-    /// Resolves when there is no other process that was there first, or not any more.
+    /// Waits until no earlier process is running at `address`.
     async fn stay_out(&self, line: &Line, address: &EndpointAddr, secret: &SecretKey) {
         let (mut silent, mut attempts) = (0, ATTEMPTS);
         while silent < attempts {
@@ -159,7 +156,7 @@ impl Caller {
                 Some(theirs) if theirs.life == mine.life => return,
                 Some(theirs) if self.state.met_twin(&mine, &theirs) => {
                     (silent, attempts) = (0, ATTEMPTS_AGAIN);
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 Some(_) => return,
                 None => silent += 1,
@@ -168,11 +165,11 @@ impl Caller {
     }
 }
 
-/// An endpoint with a key of its own, for as long as another process is called.
+/// A temporary endpoint with its own key, used to contact a duplicate.
 struct Line {
     links: Links,
     tasks: Tasks,
-    /// The network's, which end with it.
+    /// The network's tasks.
     main: Tasks,
 }
 
@@ -200,7 +197,7 @@ impl Line {
             self.links
                 .open(address, Protocol::Discovery, Digest::zero(), greeting)
         };
-        // The proof is bound to a connection, so that has to be there first.
+        // Connect first, because the proof is bound to the connection.
         let there = open(Greeting::Probe).await.ok()?;
         let call = Call::new(mine, &there.link, secret, self.links.network_id());
         let call = codec::try_serialize(&call).expect("it always encodes");
@@ -213,19 +210,19 @@ impl Drop for Line {
     fn drop(&mut self) {
         let endpoint = self.links.close();
         self.tasks.cancel();
-        // Also where the network closes, which waits for it.
+        // Runs to completion even during network shutdown.
         self.main.spawn_to_end(async move {
             if let Some(endpoint) = endpoint {
                 // The peer may be gone, and then nobody acknowledges that the connection is closed.
-                let _ = tokio::time::timeout(HANG_UP, endpoint.close()).await;
+                let _ = tokio::time::timeout(CLOSE_TIMEOUT, endpoint.close()).await;
             }
         });
     }
 }
 
-/// Binds where the node is bound, to other ports.
+/// Binds to the node's IP addresses, on different ports.
 async fn bind(main: &Endpoint, to: &EndpointAddr, known: &RelayMap) -> Result<Endpoint, BindError> {
-    // Those that this node uses itself are shown the same.
+    // Reuse the node's configuration for relays that it knows.
     let config = |url: &RelayUrl| match known.get(url) {
         Some(config) => RelayConfig::clone(&config),
         None => url.clone().into(),
@@ -250,10 +247,10 @@ async fn bind(main: &Endpoint, to: &EndpointAddr, known: &RelayMap) -> Result<En
     builder.bind().await
 }
 
-/// Whether another process may be running at an address, where this node is at `own`.
+/// Returns whether a duplicate could be running at `address`, given the local address `own`.
 ///
-/// On Linux the store keeps two copies of it from running on one machine, so a node that was killed
-/// and starts again, at another port perhaps, has nobody to call.
+/// On Linux, the store prevents two copies from running on one machine. A local address with
+/// another port is then only left over from before a restart.
 pub(in crate::discovery) fn leads_elsewhere(address: &EndpointAddr, own: &EndpointAddr) -> bool {
     let is_here = |socket: &SocketAddr| {
         own.ip_addrs().any(|here| {

@@ -1,7 +1,7 @@
 //! [`Gossip`]: broadcasts to the whole network, on iroh-gossip.
 //!
-//! Its task takes broadcasts and peers to join from the driver and hands on what arrives. It
-//! decides nothing about content; what it loses, comparisons repair.
+//! A task relays commands from the driver and forwards received messages without inspecting them.
+//! Catalog syncs repair any loss.
 
 use {
     super::transport::Transport,
@@ -28,12 +28,12 @@ use {
     tokio::sync::{mpsc, oneshot},
 };
 
-/// What gossip's own framing adds to a message at most, bytes.
+/// Upper bound on iroh-gossip's framing overhead per message.
 const FRAMING_BYTES: usize = 1_024;
 /// Commands that wait for the gossip layer.
 const COMMANDS: usize = 256;
 
-/// News of the gossip overlay.
+/// A change in this node's gossip neighbours.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::discovery) enum Neighbor {
     Up(PeerId),
@@ -45,20 +45,20 @@ enum Command {
     Broadcast(Bytes),
     Join(Vec<PeerId>),
     Acknowledge(oneshot::Sender<()>),
-    /// A neighbour takes part no more.
+    /// A peer lost its admission.
     Part,
-    /// As if the layer had said that messages were missed.
+    /// Simulates a lagged subscription.
     #[cfg(test)]
     Lag,
 }
 
-/// Why a subscription is served no more.
+/// Why a subscription ended.
 enum End {
-    /// It has missed messages, and perhaps who is a neighbour.
+    /// The subscription missed messages, possibly including neighbour changes.
     Lagged,
     /// The layer ended it.
     Subscription,
-    /// A neighbour has to go, which only the end of the layer's connections brings about.
+    /// A peer must be evicted, which requires closing all gossip connections.
     Parting,
     /// The network closes.
     Discovery,
@@ -67,7 +67,7 @@ enum End {
 /// The handle to the gossip layer.
 #[derive(Clone)]
 pub(in crate::discovery) struct Gossip {
-    /// The present one.
+    /// Replaced when the layer restarts.
     layer: Arc<Mutex<Layer>>,
     commands: mpsc::Sender<Command>,
     state: Arc<State>,
@@ -75,7 +75,7 @@ pub(in crate::discovery) struct Gossip {
     talking: Talking,
 }
 
-/// The task's side.
+/// The background task behind [`Gossip`].
 pub(in crate::discovery) struct Task {
     layer: Layer,
     shared_layer: Arc<Mutex<Layer>>,
@@ -87,10 +87,10 @@ pub(in crate::discovery) struct Task {
     transport: Transport,
 }
 
-/// The present neighbours; as many as the overlay's active view holds at most.
+/// The current neighbours, bounded by the size of the overlay's active view.
 type Talking = Arc<Mutex<HashSet<PeerId>>>;
 
-/// Hands the layer its connections.
+/// Passes incoming connections to the gossip layer.
 fn server(layer: &Layer, talking: &Talking, transport: &Transport) -> AlpnServer {
     let (layer, talking) = (layer.clone(), Arc::clone(talking));
     let transport = transport.downgrade();
@@ -112,7 +112,7 @@ fn server(layer: &Layer, talking: &Talking, transport: &Transport) -> AlpnServer
     }
 }
 
-/// Starts a layer that takes its connections from now on.
+/// Starts a gossip layer and routes new connections to it.
 fn serve(links: &Links, endpoint: &Endpoint, talking: &Talking, transport: &Transport) -> Layer {
     let layer = Layer::builder()
         .max_message_size(links.limits().gossip_bytes + FRAMING_BYTES)
@@ -158,7 +158,7 @@ impl Gossip {
         )
     }
 
-    /// Broadcasts, unless too many broadcasts wait already.
+    /// Queues a broadcast, or drops it if the queue is full.
     pub(in crate::discovery) fn broadcast(&self, bytes: Bytes) {
         self.command(Command::Broadcast(bytes));
     }
@@ -177,20 +177,19 @@ impl Gossip {
         self.command(Command::Part);
     }
 
-    /// Has the subscription lag, `unnoticed` having been a neighbour that went meanwhile.
+    /// Simulates a lag during which the neighbour `unnoticed` left.
     #[cfg(test)]
     pub(in crate::discovery) fn lag(&self, unnoticed: PeerId) {
         self.talking.lock().insert(unnoticed);
         self.command(Command::Lag);
     }
 
-    /// The present neighbours.
     #[cfg(test)]
     pub(in crate::discovery) fn neighbors(&self) -> HashSet<PeerId> {
         self.talking.lock().clone()
     }
 
-    /// Tells when the layer has every broadcast made so far.
+    /// Signals `done` once all earlier broadcasts have reached the gossip layer.
     pub(in crate::discovery) fn acknowledge(&self, done: oneshot::Sender<()>) {
         self.command(Command::Acknowledge(done));
     }
@@ -201,10 +200,10 @@ impl Gossip {
         }
     }
 
-    /// Takes leave of the neighbours and ends the layer.
+    /// Disconnects from the neighbours and stops the layer.
     pub(in crate::discovery) async fn shutdown(&self) {
         let layer = self.layer.lock().clone();
-        // Fails only when it has ended before.
+        // Fails only if the layer has already stopped.
         let _ = layer.shutdown().await;
     }
 }
@@ -253,9 +252,9 @@ impl Task {
         }
     }
 
-    /// Ends all of the layer's connections, and begins with others. Whether there is a network to do so.
+    /// Restarts the layer, closing its connections. Returns `false` if the network has closed.
     async fn start_over(&mut self) -> bool {
-        // Fails only when it has ended before.
+        // Fails only if the layer has already stopped.
         let _ = self.layer.shutdown().await;
         let links = self.transport.links();
         let Some(endpoint) = links.endpoint() else {
@@ -266,8 +265,7 @@ impl Task {
         true
     }
 
-    /// A new subscription is told of every neighbour that there is; of those who went unnoticed
-    /// nobody tells.
+    /// Clears the neighbours. A new subscription reports current ones, but not missed departures.
     async fn forget_neighbors(&self) {
         let before = std::mem::take(&mut *self.talking.lock());
         for peer in before {
@@ -283,7 +281,7 @@ impl Task {
                         Some(Command::Broadcast(bytes)) => sender.broadcast(bytes).await,
                         Some(Command::Join(peers)) => sender.join_peers(peers).await,
                         Some(Command::Acknowledge(done)) => {
-                            // Whoever asked may have stopped waiting.
+                            // The caller may have stopped waiting.
                             let _ = done.send(());
                             continue;
                         }

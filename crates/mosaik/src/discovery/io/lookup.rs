@@ -18,17 +18,17 @@ use {
     tokio::sync::watch,
 };
 
-/// Addresses remembered of peers that are in no catalog yet; beyond it the oldest is forgotten.
+/// Maximum number of address hints. The oldest is evicted first.
 const HINTS: usize = 4_096;
 
-/// Resolves the ids of the catalog's peers, and of those that were named with an address.
+/// Resolves peer ids from the catalog and from address hints.
 #[derive(Clone, Debug)]
 pub(in crate::discovery) struct CatalogLookup {
     catalog: watch::Receiver<Catalog>,
     hints: Hints,
 }
 
-/// Where peers are said to be that are in no catalog yet.
+/// Unverified addresses of peers that are not in the catalog yet.
 #[derive(Clone, Debug, Default)]
 pub(in crate::discovery) struct Hints(Arc<Mutex<Hinted>>);
 
@@ -71,7 +71,7 @@ impl AddressLookup for CatalogLookup {
 }
 
 impl Hints {
-    /// Remembers where a peer is said to be, in place of what was said before.
+    /// Stores an address hint, replacing the peer's previous one.
     pub(in crate::discovery) fn put(&self, address: EndpointAddr) {
         if address.is_empty() {
             return;

@@ -1,7 +1,7 @@
-//! [`Buffer`]: room for messages that wait, of which no peer takes more than its share.
+//! [`Buffer`]: a memory budget for queued messages, with a quota per peer.
 //!
-//! What one peer sends, or does not read, keeps nothing of any other peer's from being taken. Room
-//! is for bytes that are here; none is kept for bytes that a peer has promised.
+//! A peer that floods or stops reading cannot block other peers' messages. Only bytes that have
+//! arrived are charged, not lengths that a peer announces.
 
 use {
     crate::util::{PeerId, Permit, Quota},
@@ -9,14 +9,14 @@ use {
     tokio::sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-/// One peer's share, unless its longest message is longer, KiB.
+/// Quota per peer, raised if needed to fit the largest message.
 const SHARE_KIB: u32 = 8 << 10;
-/// Shares that there is room for at one time.
+/// Total capacity, as a multiple of the per-peer quota.
 const SHARES: u32 = 4;
-/// What an item costs besides its bytes, KiB. A share of the smallest items fills half an inbox.
+/// Fixed cost per item, chosen so that one peer can fill only half of the inbox.
 const ITEM_KIB: u32 = 16;
 
-/// A bounded buffer's account. Cheap to clone.
+/// Tracks the memory used by queued messages. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(in crate::discovery) struct Buffer(Arc<Inner>);
 
@@ -29,7 +29,7 @@ struct Inner {
     shares: Arc<Quota<1>>,
 }
 
-/// Room that one item takes; it is free again when this is dropped.
+/// A permit for one item's memory, released on drop.
 #[derive(Debug)]
 pub(in crate::discovery) struct Room {
     share: Permit<1>,
@@ -37,7 +37,6 @@ pub(in crate::discovery) struct Room {
 }
 
 impl Buffer {
-    /// A buffer for messages of at most so many bytes each.
     pub(in crate::discovery) fn new(max_message_bytes: usize) -> Self {
         let share_kib = SHARE_KIB.max(kib(max_message_bytes));
         let total = share_kib.saturating_mul(SHARES) as usize;
@@ -48,7 +47,7 @@ impl Buffer {
         }))
     }
 
-    /// Room for an item of so many bytes that is a peer's or for a peer, if there is.
+    /// Charges `bytes` to `peer`. Returns `None` if that would exceed a limit.
     pub(in crate::discovery) fn take(&self, peer: PeerId, bytes: usize) -> Option<Room> {
         let kib = kib(bytes);
         let share = self.0.shares.try_acquire(peer, [kib as usize])?;
@@ -56,7 +55,7 @@ impl Buffer {
         Some(Room { share, permit })
     }
 
-    /// Resolves when nothing takes room; none is given from now to then.
+    /// Waits until all permits are released. No new permits are granted meanwhile.
     pub(super) async fn emptied(&self) {
         let all = self.0.share_kib.saturating_mul(SHARES);
         // The semaphore is never closed.
@@ -65,7 +64,7 @@ impl Buffer {
 }
 
 impl Room {
-    /// Makes it room for so many bytes in all, if there is.
+    /// Grows the permit to the given total size, if the limits allow it.
     #[must_use]
     pub(super) fn grow_to(&mut self, bytes: usize) -> bool {
         let held = self.permit.num_permits();

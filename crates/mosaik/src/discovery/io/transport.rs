@@ -1,7 +1,7 @@
 //! [`Transport`]: carries the catalog's messages and probes over the links.
 //!
-//! Nothing here decides anything: what arrives is queued for the driver within bounds, what is
-//! sent is one sub-stream or datagram each, and failures are reported.
+//! Incoming messages go to the driver through a bounded queue. Each outgoing message uses one
+//! sub-stream or datagram, and send failures are reported to the driver.
 
 use {
     super::{
@@ -39,20 +39,20 @@ use {
     tokio::{sync::mpsc, time::Instant},
 };
 
-/// Inputs that wait for the driver; what does not fit is dropped, and its sender tries again.
+/// Capacity of the driver's input queue. Excess messages are dropped, and their senders retry.
 const INBOX: usize = 1_024;
 /// A link to a probed peer is kept this long after the last probe.
 const HOLD: Duration = Duration::from_secs(10);
-/// Whatever is said on a sub-stream must have been said, and a long message have arrived, by then.
+/// Time limit for a whole sub-stream exchange, including a long message's body.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a message waits for its sender to be known.
+/// Attempts to identify a message's unknown sender.
 const QUESTIONS: usize = 4;
-/// Read from a stream at one time, at most.
+/// Maximum size of one stream read.
 const CHUNK_BYTES: usize = 64 << 10;
-/// A long message's stream is reset with this when the message was not taken.
+/// Stream reset code for a long message that was not accepted.
 const NOT_TAKEN: VarInt = VarInt::from_u32(1);
 
-/// An input on its way to the driver, with the room that it takes.
+/// An input for the driver, with its memory permit.
 #[derive(Debug)]
 pub(in crate::discovery) struct Arrived {
     input: Input,
@@ -60,7 +60,6 @@ pub(in crate::discovery) struct Arrived {
 }
 
 impl Arrived {
-    /// The input, and what gives its room back when dropped.
     pub(in crate::discovery) fn into_parts(self) -> (Input, Option<Room>) {
         (self.input, self.room)
     }
@@ -70,7 +69,7 @@ impl Arrived {
 #[derive(Clone)]
 pub(in crate::discovery) struct Transport(Arc<Inner>);
 
-/// A transport that may have ended.
+/// A weak reference to a [`Transport`].
 #[derive(Clone)]
 pub(in crate::discovery) struct WeakTransport(Weak<Inner>);
 
@@ -91,7 +90,7 @@ struct Inner {
 }
 
 impl Transport {
-    /// Starts serving discovery's protocol; what arrives comes out of the receiver.
+    /// Starts serving the discovery protocol. The returned receiver yields incoming messages.
     pub(in crate::discovery) fn start(
         links: &Links,
         state: Arc<State>,
@@ -106,13 +105,13 @@ impl Transport {
             outgoing: Buffer::new(max),
             held: Mutex::default(),
         }));
-        // The links outlive us and are held by us: without weak references neither would end.
+        // The links own this handler, so a strong reference would form a cycle.
         let server = Arc::downgrade(&transport.0);
         links.serve(Protocol::Discovery, move |incoming| {
             let server = server.upgrade().map(Self);
             async move {
                 if let Some(server) = server {
-                    // Whoever needs longer does not get what it asked for.
+                    // A request that times out is dropped.
                     let _ = tokio::time::timeout(EXCHANGE_TIMEOUT, server.serve(incoming)).await;
                 }
             }
@@ -126,7 +125,6 @@ impl Transport {
         (transport, arrivals)
     }
 
-    /// For whoever is held by the links.
     pub(in crate::discovery) fn downgrade(&self) -> WeakTransport {
         WeakTransport(Arc::downgrade(&self.0))
     }
@@ -135,12 +133,12 @@ impl Transport {
         &self.0.links
     }
 
-    /// Queues what became of something that was sent, or drops it where there is no room.
+    /// Queues the outcome of a send, or drops it if the queue is full.
     fn arrived(&self, input: Input) {
         self.queue(input, None);
     }
 
-    /// Queues an input that a peer caused, of so many bytes, within the peer's share.
+    /// Queues an input from `peer`, charging `bytes` to its quota.
     pub(super) fn received(&self, peer: PeerId, bytes: usize, input: Input) {
         match self.0.incoming.take(peer, bytes) {
             Some(room) => self.queue(input, Some(room)),
@@ -175,20 +173,20 @@ impl Transport {
                     bytes,
                 };
                 self.queue(input, Some(room));
-                // Nothing depends on the sender's learning it.
+                // The acknowledgement is best effort.
                 let _ = incoming.accept(Bytes::new()).await;
             }
             Some(Greeting::LongMessage { len }) => self.serve_long(incoming, len as usize).await,
             Some(Greeting::Probe) => {
-                // An asker that has gone needs no answer; so below.
+                // Here and below, replying fails only if the requester is gone.
                 let _ = incoming.accept(Bytes::new()).await;
             }
-            // Whoever asks looks for somebody who stays.
+            // A node that has left must not be rediscovered.
             Some(Greeting::WhoAreYou) if self.0.state.has_left() => {
                 incoming.refuse(GracefulShutdown).await;
             }
             Some(Greeting::WhoAreYou) => {
-                // Whoever is not known to be the first with its key does not pass for it.
+                // Answer only if no earlier process uses this key.
                 if self.0.state.takes_part().await.is_ok() {
                     let _ = incoming.accept(self.0.state.me().encode()).await;
                 }
@@ -207,7 +205,7 @@ impl Transport {
         }
     }
 
-    /// Another process that has this node's key says so, under another name.
+    /// Handles a call from a duplicate of this node, which connects with a temporary key.
     async fn serve_twin(&self, incoming: Incoming, call: &[u8]) {
         let mine = self.0.state.as_twin();
         let reply = mine.as_ref().map(Twin::encode).unwrap_or_default();
@@ -223,7 +221,7 @@ impl Transport {
             return;
         };
         if self.0.state.met_twin(&mine, &theirs) {
-            // To notice when it ends.
+            // Poll the duplicate to notice when it exits.
             self.0.state.call(theirs.address);
         }
     }
@@ -242,18 +240,18 @@ impl Transport {
             return;
         };
         let Some(bytes) = self.read_exactly(&mut recv, len, &mut room).await else {
-            // Otherwise the sender would take it for delivered; it may have gone.
+            // Reset, or the sender would assume delivery. Fails if the sender is gone.
             let _ = send.reset(NOT_TAKEN);
             return;
         };
         let from = node_key(&peer);
         self.queue(Input::Message { from, bytes }, Some(room));
-        // Tells the sender that it may let go of the stream; it may have gone.
+        // Acknowledge the message. Fails if the sender is gone.
         let _ = send.finish();
     }
 
-    /// Reads exactly `len` bytes and the stream's end, into room that is taken as they come; `None`
-    /// for anything else.
+    /// Reads a stream of exactly `len` bytes, charging the quota as they arrive. Returns `None` on
+    /// any failure.
     async fn read_exactly(
         &self,
         recv: &mut RecvStream,
@@ -279,7 +277,7 @@ impl Transport {
         match Datagram::decode(bytes) {
             Some(Datagram::Probe(nonce)) => {
                 let answer = Datagram::Answer(nonce).encode();
-                // A lost answer is asked for again.
+                // The peer probes again if the reply is lost.
                 self.0
                     .links
                     .send_datagram(&peer, DatagramKind::Discovery, &answer);
@@ -311,13 +309,13 @@ impl Transport {
         });
     }
 
-    /// Whether a peer is known to take part.
+    /// Returns whether a peer is already admitted.
     pub(in crate::discovery) fn talks_to(&self, peer: &PeerId) -> bool {
         self.0.state.talks_to(peer)
     }
 
-    /// Whether a peer takes part in discovery. One that is not known yet is asked who it is, and is known
-    /// then if it does.
+    /// Returns whether a peer is admitted to discovery. An unknown peer is first asked for its
+    /// entry, which is added to the catalog if valid.
     pub(in crate::discovery) async fn lets_in(&self, peer: PeerId) -> bool {
         let state = &self.0.state;
         if state.gate.is_open() {
@@ -384,7 +382,7 @@ impl Transport {
         let transport = self.clone();
         self.0.links.tasks().spawn(async move {
             let input = match transport.open(peer, Greeting::Probe).await {
-                // Its round trip would count the dial.
+                // No RTT sample, since it would include connection setup.
                 Ok(_) => {
                     transport.hold(peer);
                     Input::Heard(node_key(&peer))
@@ -445,8 +443,8 @@ impl Transport {
         Ok(entry)
     }
 
-    /// Asks a peer, in the background, what it takes for this node's entry. Another process with this
-    /// node's key may get all that is sent to it, but not the answer to this.
+    /// Asks a peer, in the background, for its copy of this node's entry. The reply reaches this
+    /// process even if a duplicate receives all other traffic for the key.
     pub(in crate::discovery) fn who_am_i(&self, peer: impl Into<EndpointAddr>) {
         let transport = self.clone();
         let address = peer.into();
@@ -496,7 +494,7 @@ impl Transport {
         self.0.outgoing.emptied().await;
     }
 
-    /// Lets go of everything that keeps links in use.
+    /// Releases all held links.
     pub(in crate::discovery) fn close(&self) {
         self.0.held.lock().clear();
     }

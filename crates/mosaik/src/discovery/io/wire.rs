@@ -1,4 +1,4 @@
-//! What discovery says on the links: messages of the catalog, probes, and "who are you?".
+//! The wire format of catalog messages, probes and identity requests.
 //!
 //! ```text
 //! sub-stream greeting   0 │ message                       a catalog message that fits
@@ -13,7 +13,7 @@
 //!                       1 │ nonce u64 BE                  its answer
 //! ```
 //!
-//! Every sub-stream carries one thing and ends. Probes are answered without the catalog.
+//! Each sub-stream carries one request. Probes are answered without involving the catalog.
 
 use {
     bytes::{BufMut, Bytes, BytesMut},
@@ -60,7 +60,7 @@ impl Greeting {
         }
     }
 
-    /// `None` for bytes that are no greeting.
+    /// Returns `None` for malformed input.
     pub(in crate::discovery) fn decode(bytes: &Bytes) -> Option<Self> {
         let (kind, rest) = bytes.split_first()?;
         match (kind, rest) {
@@ -97,7 +97,7 @@ impl Datagram {
         bytes
     }
 
-    /// `None` for bytes that are neither.
+    /// Returns `None` for malformed input.
     pub(in crate::discovery) fn decode(bytes: &[u8]) -> Option<Self> {
         let (kind, nonce) = bytes.split_first()?;
         let nonce = u64::from_be_bytes(nonce.try_into().ok()?);
