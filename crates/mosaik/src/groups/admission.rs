@@ -12,7 +12,7 @@ use {
     iroh::endpoint::ApplicationClose,
 };
 
-/// Who may be a member, and who of them may write.
+/// The ticket validators for membership and for write access.
 #[derive(Clone)]
 pub(crate) struct Admission {
     members: Policy,
@@ -22,9 +22,9 @@ pub(crate) struct Admission {
 /// What a peer may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rights {
-    /// Until when it is a member.
+    /// When membership expires.
     until: Expiration,
-    /// Until when it may write, if it may.
+    /// When write access expires. `None` for a read-only peer.
     writes: Option<Expiration>,
 }
 
@@ -36,13 +36,12 @@ impl Admission {
         }
     }
 
-    /// Whether tickets decide about anything.
     pub(crate) fn needs_tickets(&self) -> bool {
         self.members.needs_tickets() || self.writers.needs_tickets()
     }
 
-    /// What a peer may do, or why it may not even be a member. `None` if the program's code has to be
-    /// asked first, which [`Admission::asked`] waits for.
+    /// Returns a peer's rights or why it is denied. Returns `None` if the validators must run
+    /// first, see [`Admission::asked`].
     pub(crate) fn of(&self, peer: &PeerInfo) -> Option<Result<Rights, Denial>> {
         let writes = self.writers.known(peer);
         let until = match self.members.known(peer)? {
@@ -53,15 +52,15 @@ impl Admission {
         Some(Ok(Rights { until, writes }))
     }
 
-    /// Resolves when it is known what a peer may do.
+    /// Waits until the peer's tickets have been validated.
     pub(crate) async fn asked(&self, peer: &PeerInfo) {
         let (members, writers) = (self.members.admit(peer), self.writers.admit(peer));
-        // What they say is known from now on.
+        // The results are cached.
         drop(tokio::join!(members, writers));
     }
 
-    /// When a peer that has these rights has to be looked at again. Wall clocks are set, machines sleep, and
-    /// tickets are revoked: never late.
+    /// Returns the delay until the next validation. It is capped because clocks jump, machines
+    /// sleep and tickets are revoked.
     pub(crate) fn look_again(&self, rights: &Rights) -> Option<Duration> {
         if !self.needs_tickets() {
             return None;
@@ -78,7 +77,7 @@ impl Rights {
     }
 }
 
-/// What a program is told of a peer that has no right to be a member.
+/// Converts a denial to the close reason that the application sees.
 pub(crate) fn not_allowed(why: &Denial) -> ApplicationClose {
     let mut reason = ApplicationClose::from(NotAllowed);
     reason.reason = format!("{NotAllowed}: {why}").into();

@@ -43,19 +43,16 @@ use {
     tokio::sync::{oneshot, watch},
 };
 
-/// Bytes of entries that a member may keep in memory whose log is cut: as many as can be handed out
-/// and not applied yet, and be on the way to others. A log is cut where the core remembers the
-/// place, and gets rid of what it keeps there.
+/// Entry cache size for a log that is compacted, enough for all unapplied and in-flight entries.
+/// The core can only compact at a cached position, and doing so frees cached entries.
 const CACHE_BYTES: usize = 24 << 20;
 
-/// How long two processes with one key may run at the same time before the groups of the later one
-/// end: the first may be about to end, as when a service is replaced by its successor.
+/// How long two processes may share a key before the newer one's groups end. The older one may be
+/// about to exit, as in a rolling restart.
 const OVERLAP: Duration = Duration::from_secs(5);
 
-/// Why a group is refused that is joined with another machine already.
 const OTHER_MACHINE: &str = "this node has joined the group with a state machine of another type";
 
-/// What a group's core runs with on this node.
 fn core_config<M: StateMachine>(
     config: &GroupConfig,
     machine: &M,
@@ -75,7 +72,7 @@ fn core_config<M: StateMachine>(
     core
 }
 
-/// Has the node's groups end while another process with its key runs that was there first.
+/// Ends this node's groups while an older process runs with the same key.
 async fn stay_out(mut place: watch::Receiver<Place>, inbox: Arc<Inbox>) {
     let is_after = |place: &Place| matches!(place, Place::After(_));
     loop {
@@ -111,13 +108,13 @@ struct Inner {
     /// Whether the node has a store.
     durable: bool,
     token_floor: Option<Arc<TokenFloor>>,
-    /// The handles there are, so that joining twice gives the same group.
+    /// Joined groups, so that joining twice returns the same group.
     joined: Mutex<HashMap<GroupId, Joined>>,
     /// See [`Groups::joins`].
     joins: watch::Sender<bool>,
 }
 
-/// A group that was joined, as long as there are handles of it.
+/// A joined group, valid while handles to it exist.
 struct Joined {
     group: Weak<dyn Any + Send + Sync>,
     managed: Weak<dyn Managed>,
@@ -127,7 +124,7 @@ struct Joined {
     config: Arc<GroupConfig>,
 }
 
-/// A group that was joined, as the node's operator is to see it.
+/// The operator's view of a joined group.
 pub(crate) struct Overview {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) shared: Arc<Shared>,
@@ -156,7 +153,7 @@ impl Overview {
 }
 
 impl Joined {
-    /// The group, unless it has ended: handles of one that was left or has stopped may outlive it.
+    /// Returns the group unless it has ended. Handles can outlive their group.
     fn live(&self) -> Option<Arc<dyn Any + Send + Sync>> {
         let group = self.group.upgrade()?;
         let ended = *self.shared.upgrade()?.ended.borrow();
@@ -218,7 +215,7 @@ impl Groups {
         self.0.joins.subscribe()
     }
 
-    /// The groups that the program has joined and holds, those that have stopped too.
+    /// Returns the groups that the application has handles to, including halted ones.
     pub(crate) fn overview(&self) -> Vec<Overview> {
         let joined = self.0.joined.lock();
         let there = joined.values().filter_map(|joined| {
@@ -246,8 +243,8 @@ impl Groups {
             return;
         }
         // The driver ends each departure by itself; the extra window is for a busy machine.
-        let patience = self.0.departure_window * (super::driver::HAND_OVER_WINDOWS + 1);
-        if tokio::time::timeout(patience, left).await.is_err() {
+        let wait_limit = self.0.departure_window * (super::driver::HAND_OVER_WINDOWS + 1);
+        if tokio::time::timeout(wait_limit, left).await.is_err() {
             tracing::debug!("some members may not know of the departure");
         }
     }
@@ -282,7 +279,7 @@ impl Groups {
                     }
                     return Group(there);
                 }
-                // Its machine says that it is the same, and it is not.
+                // The machine has the same signature but a different type.
                 Err(_) => Some(Halted::Other(OTHER_MACHINE.into())),
             },
         };
@@ -361,11 +358,11 @@ impl Groups {
         if let Some(why) = refusal {
             join.refuse(Some(why));
         } else {
-            // Without a driver the group ends here and now.
+            // If the driver has stopped, dropping the join ends the group.
             inbox.tell(Command::Join(Box::new(join)));
             let leadership = shared.leadership.subscribe();
             let shown = Arc::downgrade(&shared);
-            // A group takes its time to form though everybody is there.
+            // Bootstrapping takes this long even when all members are present.
             let usual = config.consensus().bootstrap_delay + config.consensus().election_timeout;
             waiting::for_members(
                 &self.0.discovery,

@@ -1,4 +1,4 @@
-//! What the driver and a group's typed side give each other.
+//! The interface between the driver and a group's handles and applier.
 
 use {
     super::{
@@ -32,57 +32,55 @@ use {
 /// Events kept for a receiver that lags.
 const EVENTS_BACKLOG: usize = 256;
 
-/// What runs a group's state machine, as the driver sees it. Nothing here waits.
+/// The driver's type-erased interface to the applier. No method blocks.
 ///
-/// What is asked for is done in order: an outcome is told after everything that was handed out
-/// to be applied before it.
+/// Requests run in order, so an outcome is delivered after all earlier entries are applied.
 pub(crate) trait Machine: Send + Sync {
-    /// Apply these.
     fn apply(&self, entries: Vec<CommittedEntry>);
 
-    /// Forget everything: the entries that follow are another lineage's.
+    /// Resets the state, because the following entries belong to another lineage.
     fn start_over(&self);
 
-    /// Tell a caller what became of its commands.
+    /// Delivers a proposal's outcome.
     fn resolve(&self, reply: Reply, outcome: Outcome);
 
-    /// Answer a strong read now.
+    /// Answers a strong read.
     fn answer(&self, question: Question);
 
-    /// Tell the asker of a strong read that there is no answer.
+    /// Fails a strong read.
     fn refuse(&self, question: Question, outcome: ReadOutcome);
 
-    /// How far the log is applied, since the machine has started over so many times.
+    /// Returns the last index applied in `epoch`, which counts the machine's resets.
     fn applied(&self, epoch: u64) -> LogIndex;
 
-    /// A peer's state synchronisation says something.
+    /// Delivers a peer's state sync message.
     fn receive(&self, peer: PeerId, message: Bytes);
 
-    /// Make the state that of this snapshot, with the help of the other members.
+    /// Catches up to a snapshot by syncing from other members.
     fn synchronise(&self, meta: SnapshotMeta, source: Member);
 
-    /// What follows is of another lineage than what was not finished.
+    /// Switches to another lineage, discarding any unfinished sync.
     fn change_lineage(&self, lineage: Digest);
 
-    /// The member goes on from its log in this lineage, with the state as it is.
+    /// Switches to another lineage, keeping the log and the state.
     fn continue_lineage(&self, lineage: Digest);
 
-    /// Say with [`Command::MayCut`] up to where the log may be cut.
+    /// Asks how far the log may be compacted. The reply is [`Command::MayCut`].
     fn ask_to_cut(&self, epoch: u64);
 
-    /// The log was cut after this command.
+    /// Reports that the log was compacted up to command `upto`.
     fn cut(&self, upto: Index);
 
-    /// Stage the state.
+    /// Saves the state to the staging area.
     fn save(&self, request: SaveRequest);
 
-    /// Begin with this state.
+    /// Restores a stored state at startup.
     fn restore(&self, state: StoredState);
 
-    /// What rewrites its commands in a merge, if it is a collection.
+    /// Returns a collection's carrier, which rewrites its commands in a merge.
     fn carrier(&self) -> Option<Arc<dyn Carrier>>;
 
-    /// Nothing follows.
+    /// Closes the queue.
     fn close(&self);
 }
 
@@ -91,13 +89,13 @@ pub(crate) trait Machine: Send + Sync {
 pub(crate) enum SaveError {
     /// The machine does not save its state.
     Cannot,
-    /// The store or the machine has failed, as the text says.
+    /// The store or the machine failed.
     Failed(String),
-    /// It was given up: the group ends here, or the state is about to be another.
+    /// Cancelled because the group is ending or the state is being replaced.
     Ended,
 }
 
-/// A state to be staged in the node's store. Its end is told to the driver, whatever it is.
+/// A request to stage a snapshot. The driver is always notified of the result.
 pub(crate) struct SaveRequest {
     slot: Slot,
     name: u64,
@@ -124,12 +122,12 @@ impl SaveRequest {
         }
     }
 
-    /// The store, which must be dropped before the end is told: the last handle closes it.
+    /// Takes the store. Drop it before reporting the result, because the last handle closes it.
     pub(crate) const fn take_store(&mut self) -> Option<DiskStore> {
         self.store.take()
     }
 
-    /// Tells the end.
+    /// Reports the result to the driver.
     pub(crate) fn end(mut self, saved: Result<Saved, SaveError>) {
         self.saved = saved;
     }
@@ -152,21 +150,21 @@ pub(crate) struct StoredState {
     pub(crate) store: DiskStore,
     pub(crate) group: Digest,
     pub(crate) chunks: u32,
-    /// The last entry that it holds the effect of; it may hold that of more.
+    /// The state reflects at least the entries up to this index.
     pub(crate) last: LogIndex,
 }
 
-/// What a group shows to programs, fed by its driver and its applier.
+/// State that the driver and the applier publish to a group's handles.
 pub(crate) struct Shared {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) blocked: watch::Sender<Blocked>,
     pub(crate) bonds: BondsSender,
-    /// Made when somebody listens: a group that nobody listens to keeps no events.
+    /// Created on first subscription, so that unobserved groups keep no events.
     events: OnceLock<broadcast::Sender<Event>>,
     pub(crate) status: Mutex<GroupStatus>,
     pub(crate) metrics: Metrics,
-    /// What a holder of the key calls its machine that is another one, if it gave it a name.
+    /// The name of a different state machine that a peer runs with the same key.
     pub(crate) other_machine: Mutex<Option<String>>,
     /// See `Group::dispose_if`.
     pub(crate) is_spent: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
@@ -190,7 +188,7 @@ impl Shared {
         }
     }
 
-    /// The group has ended on this node.
+    /// Marks the group as ended on this node.
     pub(crate) fn end(&self, why: Option<Halted>) {
         self.leadership.send_modify(|shown| {
             shown.online = false;
@@ -205,7 +203,7 @@ impl Shared {
         self.ended.send_replace(true);
     }
 
-    /// Shows which member shuts this node out, if any does.
+    /// Publishes which member refuses this node, if any.
     pub(crate) fn set_refused(&self, by: Option<PeerId>) {
         self.status.lock().refused_by = by;
         self.blocked
@@ -216,7 +214,7 @@ impl Shared {
         self.blocked.borrow().refused_by.is_some()
     }
 
-    /// Tells whoever listens.
+    /// Emits an event.
     pub(crate) fn tell(&self, event: Event) {
         match &event {
             Event::Stalled(stall) => self
@@ -226,12 +224,12 @@ impl Shared {
             _ => {}
         }
         if let Some(events) = self.events.get() {
-            // Whoever listened may have stopped.
+            // All receivers may have been dropped.
             let _ = events.send(event);
         }
     }
 
-    /// What happens from now on.
+    /// Subscribes to future events.
     pub(crate) fn events(&self) -> broadcast::Receiver<Event> {
         let events = self
             .events
@@ -240,8 +238,7 @@ impl Shared {
     }
 }
 
-/// The driver's hold on what a group shows: a group that is driven no more has ended, however that
-/// came about, and nobody waits for it.
+/// The driver's reference to [`Shared`]. Dropping it ends the group and wakes all waiters.
 pub(crate) struct Driven(Arc<Shared>);
 
 impl Driven {
@@ -260,7 +257,7 @@ impl Deref for Driven {
 
 impl Drop for Driven {
     fn drop(&mut self) {
-        // Those that were not ended in order.
+        // Close any bonds that were not shut down cleanly.
         self.0.bonds.end(&Cancelled::REASON.into());
         if !*self.0.ended.borrow() {
             self.0.end(None);
@@ -268,7 +265,7 @@ impl Drop for Driven {
     }
 }
 
-/// A group to be driven.
+/// A request to start a group.
 pub(crate) struct Join {
     pub(crate) slot: Slot,
     pub(crate) config: Arc<GroupConfig>,

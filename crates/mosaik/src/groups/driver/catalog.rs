@@ -1,4 +1,4 @@
-//! From discovery's catalog to bonds: whom each group should know.
+//! Selects each group's bond peers from the discovery catalog.
 
 use {
     super::{
@@ -16,15 +16,14 @@ use {
     std::collections::{BTreeSet, HashMap},
 };
 
-/// Observers with which an observer has bonds: a few, so that a newcomer need not have everything
-/// from the voters.
+/// How many other observers an observer bonds with, to take catch-up load off the voters.
 const FELLOWS: usize = 2;
 
 /// The peers that discovery shows in a group.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Listed {
     pub(super) peers: BTreeSet<PeerKey>,
-    /// Those of them that only observe it.
+    /// The subset that are observers.
     observers: BTreeSet<PeerKey>,
 }
 
@@ -37,8 +36,8 @@ impl Listed {
         }
     }
 
-    /// With whom a member sees to it that it has a bond: with everyone, unless it observes. Then it
-    /// is those who do more, and the observers that come next in a ring of them all.
+    /// Returns the peers to bond with. An observer picks all non-observers and its successors in
+    /// the ring of observers. Other members pick everyone.
     fn wanted(&self, me: PeerKey, observes: bool) -> BTreeSet<PeerKey> {
         if !observes {
             return self.peers.clone();
@@ -49,12 +48,11 @@ impl Listed {
     }
 }
 
-/// What was read from the catalog last.
+/// The result of the last catalog scan.
 #[derive(Debug, Default)]
 pub(super) struct Seen(HashMap<PeerId, PeerEntryVersion>);
 
 impl Driver {
-    /// Reads the catalog anew.
     pub(super) fn read_catalog(&mut self) {
         let mut listed: HashMap<Slot, Listed> = HashMap::new();
         let mut changed = Vec::new();
@@ -99,7 +97,7 @@ impl Driver {
 }
 
 impl Driver {
-    /// Reads from the catalog who is in a group that was just joined.
+    /// Looks up the peers of a newly joined group.
     pub(super) fn read_catalog_for(&mut self, slot: Slot, group: &Digest) {
         let mut listed = Listed::default();
         for info in self.io.discovery.infos() {
@@ -120,7 +118,7 @@ impl Member {
         self.want_bonds(io);
     }
 
-    /// An observer takes part from now on: all others are to have a bond with it.
+    /// Bonds with all members once this member stops being an observer.
     pub(super) fn meet_as_voter(&mut self, io: &mut Io) {
         if std::mem::replace(&mut self.observes, false) && self.leaving.is_none() {
             io.list(*self.config.group_id(), false);

@@ -1,10 +1,10 @@
-//! How two nodes agree that both have a group's key: three hellos, see [`Hello`].
+//! The three-way [`Hello`] exchange by which two nodes confirm that both hold a group's key.
 //!
-//! Pure: proofs, tickets and lanes are the caller's.
+//! Performs no I/O. The caller handles proofs, tickets and lanes.
 
 use crate::groups::lanes::Hello;
 
-/// What is known of the other side.
+/// The peer's half of the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Theirs {
     slot: u32,
@@ -14,19 +14,19 @@ struct Theirs {
 /// One side's view of the handshake with one peer for one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Handshake {
-    /// Our attempt; 0 when none was said on the present lanes.
+    /// Our nonce, or 0 if no hello was sent on the current lanes.
     nonce: u64,
     theirs: Option<Theirs>,
     /// They have accepted our hello.
     heard: bool,
 }
 
-/// What follows from a hello.
+/// The actions to take after receiving a hello.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Heard {
-    /// A bond that was up is another one now.
+    /// The peer has restarted the handshake of an established bond.
     pub(super) renewed: bool,
-    /// Say hello (again).
+    /// A hello must be sent in reply.
     pub(super) reply: bool,
 }
 
@@ -36,22 +36,20 @@ impl Handshake {
         self.heard && self.theirs.is_some()
     }
 
-    /// Whether a hello was said on the present lanes.
+    /// Returns whether a hello was sent on the current lanes.
     pub(super) const fn has_spoken(&self) -> bool {
         self.nonce != 0
     }
 
-    /// Our attempt.
     pub(super) const fn nonce(&self) -> u64 {
         self.nonce
     }
 
-    /// The peer's name for the group.
     pub(super) fn their_slot(&self) -> Option<u32> {
         self.theirs.map(|theirs| theirs.slot)
     }
 
-    /// Forgets everything: the lanes are others, or the attempt has failed.
+    /// Resets the handshake after a failure or a change of lanes.
     pub(super) const fn reset(&mut self) {
         *self = Self {
             nonce: 0,
@@ -60,8 +58,7 @@ impl Handshake {
         };
     }
 
-    /// The nonce and the nonce heard of the hello to be said now; `fresh` is taken where this
-    /// is the first of an attempt.
+    /// Returns `nonce` and `heard` for the next hello. A new attempt uses `fresh` as its nonce.
     pub(super) fn say(&mut self, fresh: u64) -> (u64, u64) {
         if self.nonce == 0 {
             self.nonce = fresh.max(1);
@@ -69,7 +66,7 @@ impl Handshake {
         (self.nonce, self.theirs.map_or(0, |theirs| theirs.nonce))
     }
 
-    /// A hello that is accepted has come.
+    /// Processes an accepted hello.
     pub(super) fn hear(&mut self, hello: &Hello) -> Heard {
         let theirs = Theirs {
             slot: hello.slot,
@@ -94,7 +91,6 @@ mod tests {
     #[derive(Default)]
     struct Side {
         handshake: Handshake,
-        /// On the way to this side.
         arriving: VecDeque<Hello>,
         attempts: u64,
     }
@@ -155,7 +151,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whoever starts, starts again and when: at the end both are up and name the same pair.
+        /// Under any order of starts and restarts, both sides end up bonded and in agreement.
         #[test]
         fn every_order_ends_with_both_up(steps in proptest::collection::vec(0u8..6, 0..40)) {
             let mut sides = <[Side; 2]>::default();
@@ -168,7 +164,7 @@ mod tests {
                 }
             }
             settle(&mut sides);
-            // What a timeout does to a side that has waited for too long.
+            // Simulate the handshake timeout.
             for side in 0..2 {
                 if !sides[side].handshake.is_up() {
                     sides[side].handshake.reset();

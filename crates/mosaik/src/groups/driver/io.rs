@@ -1,4 +1,4 @@
-//! [`Io`]: what all groups of a driver share.
+//! [`Io`]: resources shared by all groups of a driver.
 
 use {
     super::{
@@ -21,7 +21,6 @@ use {
     std::{sync::Arc, time::SystemTime},
 };
 
-/// What all groups of a driver share.
 #[derive(Debug)]
 pub(super) struct Io {
     /// The time, as of this round.
@@ -70,7 +69,7 @@ impl Io {
 
     /// The id by which peers on this machine find out whether this node still runs.
     pub(super) fn process(&mut self) -> ProcessId {
-        /// One of this many nodes cleans up after the others.
+        /// One in this many nodes removes the stale presence records of others.
         const SWEEP_EVERY: u64 = 32;
         if let Some((process, _)) = &self.presence {
             return *process;
@@ -83,12 +82,12 @@ impl Io {
         process
     }
 
-    /// Looks at the clock.
+    /// Updates `now`.
     pub(super) fn look(&mut self) {
         self.now = Instant::ZERO + self.origin.elapsed();
     }
 
-    /// The driver's clock, to be looked at elsewhere.
+    /// Returns a function that reads the driver's clock.
     pub(super) fn clock(&self) -> impl Fn() -> Instant + use<> {
         let origin = self.origin;
         move || Instant::ZERO + origin.elapsed()
@@ -100,7 +99,7 @@ impl Io {
         Some(self.runtime_time(at))
     }
 
-    /// The runtime's clock at an instant of the driver's, which must be of a reasonable future.
+    /// Converts a driver instant to a Tokio instant. `at` must not be far enough ahead to overflow.
     fn runtime_time(&self, at: Instant) -> tokio::time::Instant {
         let wait = at.since(Instant::ZERO).min(Duration::from_hours(24 * 365));
         self.origin + wait
@@ -111,59 +110,55 @@ impl Io {
         self.departure_window
     }
 
-    /// Says to all peers that this node is in a group, and whether only as an observer.
+    /// Advertises this node as a member or observer of the group.
     pub(super) fn list(&self, group: Digest, observes: bool) {
         self.discovery
             .update_local(|entry| entry.add_groups(group).observing(&group, observes));
     }
 
-    /// Says to all peers that this node is no more in a group.
+    /// Stops advertising the group.
     pub(super) fn unlist(&self, group: Digest) {
         self.discovery
             .update_local(|entry| entry.remove_groups(group).observing(&group, false));
     }
 
-    /// Has a bond ended once the present step is done.
+    /// Closes a bond after the current step.
     pub(super) fn close_bond(&self, slot: Slot, peer: PeerId, code: u32) {
         let wish = Wish::CloseBond { peer, code };
         self.inbox.tell(Command::Wish { slot, wish });
     }
 
-    /// Runs what may wait for a disk; the network closes when it has ended.
+    /// Spawns blocking disk work. Network shutdown waits for it.
     pub(super) fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
         let running = tokio::task::spawn_blocking(work);
         self.links.tasks().spawn_to_end(async move {
-            // A panic in it has been shown; who waits for the outcome has its own patience.
+            // The panic hook has reported any panic, and waiting callers time out.
             drop(running.await);
         });
     }
 
-    /// This node.
     pub(super) fn local(&self) -> PeerId {
         self.links.local_id()
     }
 }
 
-/// What the wall clock shows.
 pub(crate) fn wall_clock() -> UnixMillis {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     UnixMillis(since.map_or(0, |since| since.as_millis() as u64))
 }
 
-/// A number that nobody can guess.
+/// Returns an unpredictable number.
 pub(crate) fn random() -> u64 {
     let mut bytes = [0; 8];
     bytes.copy_from_slice(&Digest::random().as_bytes()[..8]);
     u64::from_le_bytes(bytes)
 }
 
-/// A peer as the core knows it.
 pub(crate) fn peer_key(peer: &PeerId) -> PeerKey {
     PeerKey(*peer.as_bytes())
 }
 
-/// How long to wait before the next attempt after so many that failed: from 100 ms, doubling,
-/// to 15 s, a quarter of it at random.
+/// Returns the retry delay, which doubles from 100 ms to 15 s, with 25% jitter.
 pub(super) fn backoff(failures: u32) -> Duration {
     const FIRST: Duration = Duration::from_millis(100);
     const LONGEST: Duration = Duration::from_secs(15);

@@ -1,4 +1,4 @@
-//! What arrives on lanes, and their comings and goings.
+//! Handles incoming frames and the opening and closing of lanes.
 
 use {
     super::{
@@ -30,17 +30,15 @@ use {
     tokio::sync::{Semaphore, oneshot},
 };
 
-/// What a peer's lanes of one kind may have arriving at the driver and not dealt with, KiB. A
-/// larger frame takes it all.
+/// Quota of unprocessed KiB per peer and lane kind. A larger frame takes the whole quota.
 const ARRIVING_KIB: usize = 4 << 10;
-/// A lane of a peer that has proven no key is closed when nothing has come on it for so many times
-/// the handshake's timeout. Longer than members that were refused wait before they try again, with
-/// the default timeout: nothing but another lane depends on it.
+/// Idle timeout of an unproven peer's lane, in handshake timeouts. By default it exceeds the retry
+/// delay of refused members. Closing too early only costs a new lane.
 const SILENCE: u32 = 8;
-/// What a greeting may measure.
+/// Maximum size of a lane's first message.
 const GREETING_BYTES: usize = 64;
 
-/// What is arriving from each peer, on its lanes of each kind: opening many gives no more room.
+/// Quotas per peer and lane kind, so that opening more lanes gains no capacity.
 #[derive(Default)]
 struct Rooms(Mutex<HashMap<(PeerId, LaneKind), Weak<Semaphore>>>);
 
@@ -110,19 +108,18 @@ async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, rooms: &Rooms, 
     let violation = tokio::select! {
         biased;
         violation = reading.run(tell) => violation,
-        // Replaced, or cut.
+        // The driver replaced or closed the lane.
         _ = replaced => None,
     };
     reading.reader.stop(ProtocolViolation::REASON.code);
     tell(LaneNews::InEnded { violation });
 }
 
-/// A lane that is read.
 struct Reading {
     reader: Reader,
     room: Arc<Semaphore>,
     proven: Arc<AtomicBool>,
-    /// How long a peer that has proven nothing may say nothing.
+    /// Idle timeout until the peer has proven a key.
     silence: Duration,
 }
 
@@ -131,7 +128,7 @@ impl Reading {
         self.proven.load(Ordering::Acquire)
     }
 
-    /// Reads until the lane ends; answers what was wrong with it, if anything.
+    /// Reads until the lane ends. Returns the protocol violation, if any.
     async fn run(&mut self, tell: impl Fn(LaneNews) -> bool) -> Option<String> {
         loop {
             let mut frames = Vec::new();
@@ -146,20 +143,20 @@ impl Reading {
                     }
                 }
                 Some(Ok(Read::NeedsProof)) => {
-                    // Once the driver has dealt with all that came before, it is decided.
+                    // Wait for the driver to process earlier frames, which may contain the proof.
                     drop(self.room.acquire_many(ARRIVING_KIB as u32).await.ok()?);
                     if !self.is_proven() {
                         return Some("a large frame before any proof of a key".to_owned());
                     }
                 }
                 Some(Err(error)) => return error.violation(),
-                // Silence is no offence: who had nothing to say opens another lane when it has.
+                // An idle timeout is not a violation. The peer can open another lane later.
                 Some(Ok(Read::Finished)) | None => return None,
             }
         }
     }
 
-    /// Reads; `None` when nothing has come for too long from a peer that has proven nothing.
+    /// Reads frames. Returns `None` if an unproven peer times out.
     async fn read(&mut self, frames: &mut Vec<Frame>) -> Option<Result<Read, ReaderError>> {
         loop {
             if self.is_proven() {
@@ -168,7 +165,7 @@ impl Reading {
             let reading = self.reader.read(frames, false);
             match tokio::time::timeout(self.silence, reading).await {
                 Ok(read) => return Some(read),
-                // It may be proven by what another lane has said.
+                // The peer may have proven a key on another lane.
                 Err(_) if self.is_proven() => {}
                 Err(_) => return None,
             }
@@ -217,7 +214,7 @@ impl Driver {
 
     fn on_frames(&mut self, peer: PeerId, lane: LaneId, frames: Vec<Frame>) {
         for frame in frames {
-            // It may be cut for what came before.
+            // An earlier frame may have caused the lane to be closed.
             if !self.io.peers.is_current(&peer, lane) {
                 return;
             }
@@ -278,7 +275,7 @@ impl Driver {
         }
     }
 
-    /// The group of a slot; `None` for one that has ended, an error for one that never was.
+    /// Looks up a slot. Returns `None` if its group has ended, and fails if it was never assigned.
     fn member_at(&mut self, slot: Slot) -> Result<Option<(&mut Member, &mut Io)>, &'static str> {
         if slot >= self.slots.load(Ordering::Acquire) {
             return Err("a frame for a group that there never was");
@@ -288,7 +285,7 @@ impl Driver {
         Ok(member.map(|member| (member, &mut self.io)))
     }
 
-    /// Does something for every group that has, or wants, a bond with a peer.
+    /// Calls `what` for every group that has or wants a bond with the peer.
     fn each_on(&mut self, peer: PeerId, what: impl Fn(&mut Member, PeerKey, &mut Io)) {
         for slot in self.io.peers.slots(&peer) {
             if let Some(member) = self.members.get_mut(&slot) {
@@ -298,7 +295,7 @@ impl Driver {
         }
     }
 
-    /// Tells the groups that a peer is bonded to of what it did.
+    /// Reports a peer's violation to the groups bonded with it.
     fn report(&self, peer: PeerId, what: &str) {
         tracing::warn!(peer = %peer.fmt_short(), what, "lane closed: peer violated the protocol");
         for slot in self.io.peers.slots(&peer) {

@@ -1,55 +1,52 @@
-//! [`Marks`]: how the numbers of commands and of log entries go together, and how much there is
-//! since the log was cut last.
+//! [`Marks`]: maps log indices to command indices and byte counts.
 //!
-//! Only some places are remembered: a log is cut at one of them, or at the end of a snapshot.
+//! Only sampled positions are kept. The log is compacted at one of them or at a snapshot's end.
 
 use {
     mosaik_protocol::consensus::{CommittedEntry, Index, LogIndex},
     std::collections::VecDeque,
 };
 
-/// Entries handed out after which a member asks whether its log may be cut.
+/// Compaction is considered after this many entries are sent to the applier.
 pub(super) const CUT_ENTRIES: u64 = 8_192;
-/// Bytes of entries handed out after which it asks, whatever their number.
+/// Compaction is also considered after this many bytes.
 pub(super) const CUT_BYTES: u64 = 4 << 20;
-/// Entries that stay in the log behind a snapshot, for members that lag a little, ...
+/// Entries retained after compaction, for members that lag slightly.
 const TAIL_ENTRIES: u64 = 1_024;
-/// ... or bytes of entries, whichever is less. Well within what a core keeps in memory, where it
-/// can cut.
+/// Byte limit of the retained tail. Well below the core's cache size, since the core can only
+/// compact at a cached position.
 const TAIL_BYTES: u64 = 256 << 10;
-/// What an entry is taken to cost besides its body, bytes.
+/// Assumed overhead per entry, in bytes.
 const ENTRY_BYTES: u64 = 64;
 
-/// Places remembered at most; beyond that every other one is forgotten.
+/// Maximum number of marks. Beyond it, every second mark is dropped.
 const KEPT: usize = 512;
-/// Entries between places remembered, ...
+/// A mark is added after this many entries.
 const STEP_ENTRIES: u64 = 128;
-/// ... or bytes, whichever is less.
+/// A mark is also added after this many bytes.
 const STEP_BYTES: u64 = 64 << 10;
 
-/// A place in the log.
+/// A log position with cumulative counts of commands and bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) index: LogIndex,
-    /// Commands up to there.
     pub(super) commands: Index,
-    /// Bytes handed out up to there.
     bytes: u64,
 }
 
-/// Places in what was handed out to be applied.
+/// Sampled positions of the entries sent to the applier.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
     places: VecDeque<Mark>,
     last: Mark,
-    /// As of when the member asked last whether its log may be cut.
+    /// The position at the last compaction attempt.
     asked: Mark,
-    /// Whether the log could not be cut then, but can be when a tail has followed.
+    /// Whether to retry compaction as soon as a tail has accumulated.
     soon: bool,
 }
 
 impl Marks {
-    /// The log begins after this place, or nothing of what is before it is known.
+    /// Starts tracking after the given position.
     pub(super) fn start(index: LogIndex, commands: Index) -> Self {
         let last = Mark {
             index,
@@ -64,7 +61,7 @@ impl Marks {
         }
     }
 
-    /// These are handed out.
+    /// Records entries sent to the applier.
     pub(super) fn note(&mut self, entries: &[CommittedEntry]) {
         for entry in entries {
             self.last = Mark {
@@ -89,13 +86,13 @@ impl Marks {
         }
     }
 
-    /// Whether there is so much that it is time to ask whether the log may be cut. Where a
-    /// snapshot of `snapshot_bytes` has to be stored for that, at least as much is wanted.
+    /// Returns whether compaction is due. The log should have grown by at least `snapshot_bytes`,
+    /// the size of the snapshot that must be stored.
     pub(super) const fn is_due(&self, snapshot_bytes: u64) -> bool {
         let bytes = self.last.bytes - self.asked.bytes;
         let entries = self.last.index.0.saturating_sub(self.asked.index.0);
         let is_due = if self.soon {
-            // The end of that snapshot is out of the tail by then.
+            // By then, the snapshot's end precedes the retained tail.
             entries >= 2 * TAIL_ENTRIES || bytes >= 2 * TAIL_BYTES
         } else {
             entries >= CUT_ENTRIES || bytes >= CUT_BYTES
@@ -103,19 +100,19 @@ impl Marks {
         is_due && bytes >= snapshot_bytes
     }
 
-    /// The member has asked.
+    /// Records a compaction attempt.
     pub(super) const fn asked(&mut self) {
         self.asked = self.last;
         self.soon = false;
     }
 
-    /// A snapshot was taken, and the core did not remember the place where the log was to be cut:
-    /// one that is quiet keeps nothing in memory. The end of the snapshot it will remember.
+    /// Schedules an early retry because the core had not cached the compaction point, as happens
+    /// when it is idle. The core does remember the end of the new snapshot.
     pub(super) const fn ask_soon(&mut self) {
         self.soon = true;
     }
 
-    /// Where to cut: up to command `safe`, at or before `snapshot`, and so that a tail stays.
+    /// Picks a compaction point that leaves a tail and exceeds neither `safe` nor `snapshot`.
     pub(super) fn cut(&self, snapshot: (LogIndex, Index), safe: Index) -> Option<Mark> {
         let leaves_tail = |mark: &Mark| {
             self.last.index.distance(mark.index) >= TAIL_ENTRIES
@@ -124,7 +121,7 @@ impl Marks {
         let fits =
             |mark: &&Mark| mark.index <= snapshot.0 && mark.commands <= safe && leaves_tail(mark);
         let mark = self.places.iter().rev().find(fits).copied()?;
-        // The end of the snapshot is a place to cut too, and needs nothing in memory.
+        // The snapshot's end is also a valid point, and needs no cached entry.
         let after = self.places.iter().find(|after| after.index >= snapshot.0);
         let whole = snapshot.1 <= safe && after.is_some_and(leaves_tail);
         Some(if whole {
@@ -138,20 +135,20 @@ impl Marks {
         })
     }
 
-    /// Commands up to the last place that is known to be at or before `index`.
+    /// Returns the command count at the last mark at or before `index`.
     pub(super) fn commands_at(&self, index: LogIndex) -> Index {
         let mark = self.places.iter().rev().find(|mark| mark.index <= index);
         mark.map_or(Index::ZERO, |mark| mark.commands)
     }
 
-    /// The log was cut there.
+    /// Drops the marks of compacted entries.
     pub(super) fn forget(&mut self, upto: LogIndex) {
         while self.places.front().is_some_and(|mark| mark.index < upto) {
             self.places.pop_front();
         }
     }
 
-    /// Bytes handed out since `index`, as far as is known.
+    /// Estimates the bytes sent to the applier since `index`.
     pub(super) fn bytes_since(&self, index: LogIndex) -> u64 {
         let mark = self.places.iter().find(|mark| mark.index >= index);
         mark.map_or(0, |mark| self.last.bytes - mark.bytes)
@@ -221,7 +218,7 @@ mod tests {
             (2_000 - STEP_ENTRIES..=2_000).contains(&cut.index.0),
             "{cut:?}"
         );
-        // A snapshot that the log has left behind is a place to cut.
+        // The log can be compacted at the end of an old snapshot.
         let cut = marks.cut((LogIndex(5_000), Index(15_000)), everything);
         assert_eq!(cut.map(|cut| cut.index), Some(LogIndex(5_000)));
         let cut = marks.cut((LogIndex(5_000), Index(15_000)), Index(14_999));

@@ -1,4 +1,4 @@
-//! What a core asks for.
+//! Executes the consensus core's outputs.
 
 use {
     super::{
@@ -29,7 +29,7 @@ use {
 };
 
 impl Member {
-    /// Carries out what the core asks for, in order. The core is told nothing meanwhile.
+    /// Executes the outputs in order, without feeding input to the core.
     pub(super) fn carry_out(&mut self, outputs: &mut Outputs, io: &mut Io) {
         for output in outputs.drain(..) {
             match output {
@@ -67,7 +67,7 @@ impl Member {
         }
     }
 
-    /// Queues a message. What finds no room or no bond is lost, which the core makes good.
+    /// Queues a message. It is dropped if the lane is full or the bond is down; the core resends.
     fn send(&mut self, message: Message, now: Instant) {
         let up = self
             .bonds
@@ -111,7 +111,7 @@ impl Member {
         }
     }
 
-    /// Reads entries back; from a disk in a thread that may wait for it.
+    /// Reads log entries. Disk reads run on a blocking thread.
     fn fetch(&mut self, range: (LogIndex, LogIndex), max_bytes: usize, io: &Io) {
         let from = range.0;
         match (&self.store, &io.disk) {
@@ -124,7 +124,7 @@ impl Member {
                 let inbox = Arc::clone(&io.inbox);
                 io.spawn_blocking(move || {
                     let entries = store::fetch(&mut reader, group, range, max_bytes);
-                    // Before the news of it: the last handle to go closes the store.
+                    // Drop before reporting the result, because the last handle closes the store.
                     drop(reader);
                     inbox.tell(Command::Fetched {
                         slot,
@@ -291,7 +291,7 @@ impl Member {
         }
     }
 
-    /// A peer of the group sent what no correct member sends.
+    /// Handles a peer's protocol violation.
     fn on_violation(&mut self, key: consensus::PeerKey, what: &'static str, io: &Io) {
         let Ok(peer) = PeerId::from_bytes(&key.0) else {
             return;
@@ -301,7 +301,7 @@ impl Member {
         io.close_bond(self.slot, peer, ProtocolViolation::REASON.code);
     }
 
-    /// Tells programs of a peer that misbehaves.
+    /// Reports a protocol violation to the application.
     pub(super) fn report_violation(&self, peer: PeerId, what: String) {
         tracing::warn!(
             group = ?self.config.group_id(), peer = %peer.fmt_short(), what,
@@ -311,7 +311,7 @@ impl Member {
         self.shared.tell(Event::Violation { peer, what });
     }
 
-    /// A message of the core arrived from a peer; says what is wrong with it.
+    /// Handles a peer's consensus message. The error describes a protocol violation.
     pub(super) fn on_message(
         &mut self,
         peer: PeerId,
@@ -321,7 +321,7 @@ impl Member {
         let key = peer_key(&peer);
         let bonded = self.bonds.get(&key).is_some_and(|bond| bond.up.is_some());
         if !bonded {
-            // It was under way when the bond ended.
+            // The message was in flight when the bond closed.
             return Ok(());
         }
         let metrics = &self.shared.metrics;
@@ -344,7 +344,7 @@ impl Member {
         Ok(())
     }
 
-    /// Whether the peer, which is the one that its connection authenticates, has a right to what it says.
+    /// Returns whether the authenticated peer is allowed to send this message.
     fn may_say(&mut self, key: consensus::PeerKey, peer: PeerId, message: &mut Message) -> bool {
         let bond = self.bonds.get_mut(&key);
         let Some(up) = bond.and_then(|bond| bond.up.as_mut()) else {
@@ -368,7 +368,7 @@ impl Member {
         authority == Authority::Member
     }
 
-    /// Hands messages to the core, this one and what was held back before.
+    /// Feeds the core `next` and any messages that pacing releases.
     fn receive(&mut self, mut next: Option<Message>, io: &mut Io) {
         while let Some(message) = next {
             self.handle(Input::Receive(message), io);
@@ -378,14 +378,13 @@ impl Member {
         io.timers.set(timer, &mut self.pacing.timer, at);
     }
 
-    /// What was held back may go on.
     pub(super) fn on_pacing_timer(&mut self, io: &mut Io) {
         self.pacing.timer = None;
         let next = self.pacing.next(io.now);
         self.receive(next, io);
     }
 
-    /// A message of a peer's state synchronisation.
+    /// Forwards a peer's state sync message to the applier.
     pub(super) fn on_sync(&self, peer: PeerId, message: Bytes) {
         let bond = self.bonds.get(&peer_key(&peer));
         if bond.is_some_and(|bond| bond.up.is_some()) {

@@ -1,9 +1,8 @@
-//! Probes: telling holders of the same key that they run different groups with it.
+//! Probes detect nodes that use the same key with different group configurations.
 //!
-//! A group's id is derived from everything that members must agree on, so that nodes which
-//! disagree list different ids and never say hello. A member that finds nobody asks the peers
-//! that list other groups whether they hold its key, with a proof that tells a stranger nothing;
-//! both sides then learn, and tell, what differs.
+//! The configuration is part of the group id, so such nodes never start a handshake. A member that
+//! finds no peers probes members of other groups, with a proof that reveals nothing to nodes
+//! without the key. If the keys match, both sides report which settings differ.
 
 use {
     super::{inbox::Slot, io::Io, member::Member, run::Driver, timers::Timer},
@@ -21,17 +20,17 @@ use {
     std::sync::LazyLock,
 };
 
-/// How long a member looks for others before it asks around; doubles each time.
+/// Delay before the first round of probes. Doubles each round.
 const FIRST: Duration = Duration::from_secs(2);
-/// The longest it waits in between.
+/// Maximum delay between rounds.
 const LONGEST: Duration = Duration::from_mins(1);
-/// Peers asked at a time.
+/// Peers probed per round.
 const PEERS: usize = 16;
 
 /// Stands in for the id of a group in proofs that are made before any group is agreed upon.
 static SUBJECT: LazyLock<Digest> = LazyLock::new(|| Digest::from("mosaik/groups/probe"));
 
-/// When a member that finds nobody asks around.
+/// The probe schedule of a member without peers.
 #[derive(Debug, Default)]
 pub(super) struct Probing {
     timer: Option<Instant>,
@@ -52,7 +51,6 @@ impl Member {
         io.timers.set(timer, &mut self.probing.timer, at);
     }
 
-    /// Ends all asking around.
     pub(super) fn stop_probing(&mut self, io: &mut Io) {
         let timer = Timer::Probe(self.slot);
         io.timers.set(timer, &mut self.probing.timer, None);
@@ -76,7 +74,7 @@ impl Member {
         self.schedule_probe(io);
     }
 
-    /// The probe to be said on a lane.
+    /// Builds a probe bound to `link`.
     fn probe(&self, link: &Link, local: PeerId, answer: bool) -> Frame {
         Frame::Probe(Probe {
             answer,
@@ -94,7 +92,7 @@ impl Member {
         }
     }
 
-    /// Tells what a holder of the key does differently.
+    /// Reports how the configuration of a peer with the same key differs.
     fn on_mismatch(&self, peer: PeerId, theirs: &Facets, machine: Option<&str>) {
         let ours = self.facets();
         let differs: Vec<_> = [
@@ -107,7 +105,7 @@ impl Member {
         .filter_map(|(differs, what)| differs.then_some(what))
         .collect();
         if differs.is_empty() {
-            // It is the same group: its entry has not arrived yet.
+            // Same group. The peer's discovery entry has not arrived yet.
             return;
         }
         if differs.contains(&Mismatch::StateMachine)
@@ -124,21 +122,21 @@ impl Member {
 }
 
 impl Driver {
-    /// Says what is waiting to be asked on a lane that can be written.
+    /// Sends the queued probes if the lane is open.
     pub(super) fn say_probes(&mut self, peer: PeerId) {
         for (slot, answer) in self.io.peers.take_probes(&peer) {
             let Some((lane, link)) = self.io.peers.main(&peer) else {
                 return;
             };
             if let Some(member) = self.members.get(&slot) {
-                // Asked again later where the peer does not read.
+                // If the queue is full, a later round probes again.
                 let _ = lane.send(member.probe(link, self.io.local(), answer));
             }
         }
         self.io.peers.close_unused(&peer);
     }
 
-    /// A peer asks whether somebody here holds its key.
+    /// Checks a peer's probe against the keys of this node's groups.
     pub(super) fn on_probe(&mut self, peer: PeerId, probe: &Probe) {
         if !self.io.peers.may_probe(&peer, self.io.now) {
             return;

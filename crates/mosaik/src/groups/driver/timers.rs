@@ -1,33 +1,32 @@
-//! When the driver has to look at what.
+//! The driver's timers.
 
 use {
     super::inbox::Slot, crate::util::PeerId, mosaik_primitives::time::Instant,
     mosaik_protocol::consensus::PeerKey, std::collections::BTreeSet,
 };
 
-/// What is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
     /// A core's tick.
     Core(Slot),
-    /// A bond's next attempt, or the end of its patience or its ticket.
+    /// A bond's retry, handshake timeout or ticket expiry.
     Bond(Slot, PeerKey),
-    /// The end of a group's departure.
+    /// A group's departure timeout.
     Leave(Slot),
-    /// The next round of asking around.
+    /// The next round of probes.
     Probe(Slot),
-    /// The time to look again at what is held back of members that catch up.
+    /// The next release of paced messages.
     Pacing(Slot),
     /// The next attempt to open a lane.
     Lane(PeerId),
 }
 
-/// Deadlines in their order. What is quiet has none and costs nothing.
+/// An ordered set of deadlines. Idle groups have none.
 #[derive(Debug, Default)]
 pub(super) struct Timers(BTreeSet<(Instant, Timer)>);
 
 impl Timers {
-    /// Moves a timer from where its owner says that it is to `next`.
+    /// Reschedules a timer from `at` to `next`, and updates `at`.
     pub(super) fn set(&mut self, timer: Timer, at: &mut Option<Instant>, next: Option<Instant>) {
         if *at == next {
             return;

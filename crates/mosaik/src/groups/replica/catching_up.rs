@@ -1,4 +1,4 @@
-//! Catching up with a snapshot: the program's session, from its start to its end.
+//! Runs the state sync session that catches up with a snapshot.
 
 use {
     super::{
@@ -23,10 +23,10 @@ use {
     mosaik_protocol::consensus::{Member, Position, SnapshotMeta},
 };
 
-/// A session, and what it is to reach.
+/// A session and its target.
 pub(super) struct CatchingUp<M: StateMachine> {
     session: Session<M::StateSync>,
-    /// What the core asked for.
+    /// The position that the core requested.
     position: Position,
     target: Cursor,
 }
@@ -39,10 +39,9 @@ pub(in crate::groups) struct CaughtUp {
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// Begins to catch up with a snapshot; says so when that cannot be.
+    /// Starts catching up with a snapshot, or reports that this is impossible.
     ///
-    /// What an earlier session has reached stays: it is of the same lineage, or was forgotten
-    /// when the lineage changed.
+    /// An earlier session's progress is kept, since a lineage change would have discarded it.
     pub(in crate::groups) fn synchronise(
         &mut self,
         meta: &SnapshotMeta,
@@ -50,10 +49,10 @@ impl<M: StateMachine> Replica<M> {
     ) -> Result<(), Halted> {
         let position = meta.last;
         if self.durability == Durability::Disk && !self.initial.can_save() {
-            // The state has to be on this member's disk before it counts as held.
+            // A durable member must be able to persist the received state.
             return Err(Halted::CannotSave);
         }
-        // What an earlier session has begun to change, this one has to bring to an end.
+        // This session must complete any changes that the previous one started.
         self.parts.touched &= self.catching_up.is_some();
         self.parts.source = peer_id(&source).unwrap_or(self.parts.outlet.local);
         let target = Cursor::new(position.term.into(), meta.commands.into());
@@ -70,14 +69,12 @@ impl<M: StateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Whether a session has begun to change the state and has not come to its end, so that the
-    /// state is good for nothing.
+    /// Returns whether an unfinished session has left the state inconsistent.
     pub(in crate::groups) const fn is_torn(&self) -> bool {
         self.catching_up.is_some() && self.parts.touched
     }
 
-    /// The log has led beyond what a session was to reach: it is not needed any more. Not for a
-    /// session that has changed the state already.
+    /// Abandons a session whose target the log has passed, unless it has changed the state.
     pub(in crate::groups) fn abandon_before(&mut self, upto: Index) -> Option<CaughtUp> {
         let overtaken = |catching_up: &CatchingUp<M>| catching_up.target.index() < upto;
         if self.is_torn() || !self.catching_up.as_ref().is_some_and(overtaken) {
@@ -91,8 +88,7 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// The member goes on from its own log, in another lineage: what it was catching up with is of
-    /// the one that it left.
+    /// Switches lineage but keeps the log. Any catch-up belongs to the old lineage.
     pub(in crate::groups) fn continue_lineage(&mut self, lineage: Digest) -> Result<(), Halted> {
         self.parts.lineage = Some(lineage);
         if let Some(digests) = &mut self.digests {
@@ -108,8 +104,7 @@ impl<M: StateMachine> Replica<M> {
         Ok(())
     }
 
-    /// The member belongs to another lineage from now on. What a session has reached of the one
-    /// before is of no use.
+    /// Switches lineage and discards a session's progress in the old one.
     pub(in crate::groups) fn change_lineage(&mut self, lineage: Digest) -> Result<(), Halted> {
         self.parts.lineage = Some(lineage);
         if let Some(digests) = &mut self.digests {
@@ -122,14 +117,14 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Takes a message of a peer's state synchronisation.
+    /// Handles a message from a peer's replica.
     pub(in crate::groups) fn receive(
         &mut self,
         peer: PeerId,
         message: &[u8],
     ) -> Result<(), Halted> {
         let message = match Kind::of(message) {
-            // The program's code, and a peer's bytes: a panic is the peer's violation as well.
+            // A panic while decoding the peer's bytes also counts as a protocol violation.
             Some((Kind::Program, said)) => {
                 let decode = || Message::<M::StateSync>::decode(said).ok();
                 guarded("decoding a message", decode).ok().flatten()
@@ -149,7 +144,7 @@ impl<M: StateMachine> Replica<M> {
             ..
         } = self;
         guarded("state synchronisation", || {
-            // What is half changed is nobody's to have.
+            // Never serve a partially updated state.
             let answer = if is_torn {
                 Err(message)
             } else {
@@ -163,7 +158,7 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// Does what is due in the state synchronisation; says when a session has come to its end.
+    /// Polls the state sync and returns the result of a finished session.
     pub(in crate::groups) fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -214,7 +209,7 @@ impl<M: StateMachine> Replica<M> {
         }))
     }
 
-    /// A peer sent what no synchronisation of this group sends.
+    /// Reports a peer's malformed state sync message.
     fn violated(&self, peer: PeerId) {
         let outlet = &self.parts.outlet;
         let what = "a message of the state synchronisation that cannot be read".to_owned();

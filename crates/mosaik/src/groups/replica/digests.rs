@@ -1,7 +1,6 @@
-//! [`Digests`]: members tell each other what their states look like at the same commands, so that
-//! a machine that does not do the same everywhere is noticed.
+//! [`Digests`]: members compare state digests to detect a non-deterministic machine.
 //!
-//! It only tells: which member is right nobody can know.
+//! A mismatch is only reported, because there is no way to know which member is right.
 
 use {
     super::{
@@ -21,7 +20,7 @@ use {
 /// Own digests that are kept for members that lag.
 const KEPT: usize = 64;
 
-/// What a member says of its state.
+/// A member's state digest at one command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Statement {
     lineage: Digest,
@@ -29,14 +28,13 @@ struct Statement {
     digest: Digest,
 }
 
-/// What is known of the members' states.
 #[derive(Debug)]
 pub(super) struct Digests {
     every: NonZero<u64>,
     lineage: Option<Digest>,
-    /// This member's, the latest of them.
+    /// This member's most recent digests.
     own: BTreeMap<Index, Statement>,
-    /// The latest that each peer has said of commands that are not applied here yet.
+    /// Each peer's latest digest for a command not yet applied here.
     ahead: BTreeMap<PeerId, Statement>,
 }
 
@@ -50,13 +48,13 @@ impl Digests {
         }
     }
 
-    /// How many commands follow `applied` up to the next to be compared at.
+    /// Returns the number of commands until the next comparison.
     pub(super) fn room(&self, applied: Index) -> usize {
         let left = self.every.get() - applied.as_u64() % self.every;
         usize::try_from(left).unwrap_or(usize::MAX)
     }
 
-    /// What was said so far is of another state.
+    /// Discards all digests after a reset.
     pub(super) fn start_over(&mut self, lineage: Option<Digest>) {
         self.lineage = lineage.or(self.lineage);
         self.own.clear();
@@ -65,8 +63,7 @@ impl Digests {
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// Tells the others what the state looks like, where that is due, and compares it with what
-    /// they have said.
+    /// If a digest is due, broadcasts it and compares it with those already received.
     pub(super) fn tell_digest(&mut self) -> Result<(), Halted> {
         let index = self.committed().index();
         let Self { parts, digests, .. } = self;
@@ -102,14 +99,14 @@ impl<M: StateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Takes what a peer says of its state; says whether that can be read.
+    /// Handles a peer's digest. Returns `false` if it is malformed.
     pub(super) fn on_digest(&mut self, peer: PeerId, said: &[u8]) -> bool {
         let Ok(said) = deserialize::<Statement>(said) else {
             return false;
         };
         let applied = self.committed().index();
         let Self { parts, digests, .. } = self;
-        // Who compares nothing hears nothing, and who may only read is not believed.
+        // Ignore the digest if comparison is disabled or the peer is not a writer.
         let Some(digests) = digests.as_mut().filter(|_| parts.bonds().is_writer(&peer)) else {
             return true;
         };
@@ -124,7 +121,7 @@ impl<M: StateMachine> Replica<M> {
     }
 }
 
-/// Reports a peer whose state at a command was another.
+/// Reports a peer whose digest differs from ours.
 fn compare<M: StateMachine>(parts: &Parts<M>, digests: &Digests, peer: PeerId, said: &Statement) {
     let Some(own) = digests.own.get(&said.index) else {
         return;

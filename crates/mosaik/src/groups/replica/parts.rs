@@ -1,4 +1,4 @@
-//! [`Parts`]: what a group's state synchronisation sees of it and does in it.
+//! [`Parts`]: the replica as the state sync sees it.
 
 use {
     super::super::{
@@ -20,7 +20,7 @@ use {
     std::sync::Arc,
 };
 
-/// Ways out of the replica.
+/// The replica's connections to the rest of the group.
 pub(in crate::groups) struct Outlet {
     pub(in crate::groups) slot: Slot,
     pub(in crate::groups) local: PeerId,
@@ -33,29 +33,29 @@ pub(super) struct Parts<M: StateMachine> {
     pub(super) machine: M,
     pub(super) log: Box<dyn Storage<M::Command>>,
     pub(super) applying: Applying,
-    /// Who offered the snapshot that is being caught up with.
+    /// The member that offered the current snapshot.
     pub(super) source: PeerId,
-    /// Whether the machine or the log was given out to be changed since this was last unset.
+    /// Whether the machine or log was borrowed mutably since this flag was cleared.
     pub(super) touched: bool,
-    /// The lineage that was entered last, if one was since the start.
+    /// The last lineage entered since startup.
     pub(super) lineage: Option<Digest>,
-    /// Why a session has given up for good.
+    /// Why a session failed permanently.
     pub(super) failed: Option<String>,
     pub(super) outlet: Outlet,
 }
 
-/// Whose a message between replicas is: its first byte.
+/// The first byte of a message between replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
-    /// The program's state synchronisation's.
+    /// A state sync message.
     Program = 0,
     /// A digest of the sender's state.
     Digest = 1,
 }
 
 impl Kind {
-    /// The kind of a message, and what it says.
+    /// Splits a message into its kind and payload.
     pub(super) fn of(message: &[u8]) -> Option<(Self, &[u8])> {
         match message.split_first()? {
             (0, said) => Some((Self::Program, said)),
@@ -105,7 +105,7 @@ impl<M: StateMachine> SyncContext<M::StateSync> for Parts<M> {
     }
 
     fn lineage(&self) -> Option<UniqueId> {
-        // A member that has gone on from its disk has entered none, and shows it.
+        // A member that resumed from disk has not entered a lineage, so use the published one.
         self.lineage
             .or_else(|| self.outlet.shared.status.lock().lineage)
     }

@@ -1,4 +1,4 @@
-//! A replica's state as bytes: for the node's store, and to start over from.
+//! Saves and restores a replica's state, for snapshots and resets.
 
 use {
     super::{
@@ -19,7 +19,7 @@ use {
     std::io::{self, Write},
 };
 
-/// Bytes of the state before the first command that are kept to start over from.
+/// Maximum size of the initial state that is kept for resets.
 const INITIAL_BYTES: usize = 64 << 10;
 
 /// Makes a machine in the state before the first command.
@@ -48,7 +48,7 @@ impl<M: StateMachine> Initial<M> {
         self.can_save
     }
 
-    /// Makes this state the machine's; says whether that could be.
+    /// Resets `machine` to the initial state. Returns whether that succeeded.
     pub(super) fn bring_back(&self, machine: &mut M) -> bool {
         if let Some(remake) = &self.remake {
             *machine = remake();
@@ -64,7 +64,7 @@ impl<M: StateMachine> Initial<M> {
     }
 }
 
-/// Keeps what is written as long as it is little.
+/// A size-limited write buffer.
 #[derive(Default)]
 struct Little {
     kept: Vec<u8>,
@@ -87,7 +87,7 @@ impl Write for Little {
     }
 }
 
-/// Passes on what is written until it is told to stop.
+/// A writer that can be cancelled.
 struct Stoppable<W, F> {
     to: W,
     is_over: F,
@@ -113,7 +113,7 @@ pub(in crate::groups) struct Snapshot<M> {
 }
 
 impl<M: StateMachine> Snapshot<M> {
-    /// Stages it, unless it is over before that is done. May block.
+    /// Stages the snapshot unless cancelled. May block.
     pub(in crate::groups) fn save(
         &self,
         store: &mut impl LogStore,
@@ -161,7 +161,7 @@ impl<M: StateMachine> Replica<M> {
         let mut little = Little::default();
         let machine = &self.parts.machine;
         let saved = guarded("state machine", || machine.save(&mut little))?;
-        // A machine that fails may do better another time.
+        // An error may be transient, so assume that saving is supported.
         let can_save = saved.as_ref().map_or(true, |can| *can);
         let is_whole = saved.is_ok_and(|can| can) && !little.is_more;
         self.initial.can_save = can_save;
@@ -169,8 +169,7 @@ impl<M: StateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Puts the state into the staging area of its group in a store, unless it is over before that
-    /// is done. May block.
+    /// Saves the state to the group's staging area unless cancelled. May block.
     pub(in crate::groups) fn save(
         &self,
         store: &mut impl LogStore,
@@ -183,7 +182,7 @@ impl<M: StateMachine> Replica<M> {
         save(&self.parts.machine, self.committed(), store, group, is_over)
     }
 
-    /// The state as it is, to be saved while the replica goes on, where the machine can do that.
+    /// Returns a copy of the state to save in the background, if the machine supports that.
     pub(in crate::groups) fn freeze(&self) -> Result<Option<Snapshot<M>>, Halted> {
         if self.is_partial {
             return Ok(None);
@@ -195,7 +194,7 @@ impl<M: StateMachine> Replica<M> {
         }))
     }
 
-    /// Makes the state the one in the store. May block.
+    /// Restores the stored snapshot. May block.
     pub(in crate::groups) fn restore(
         &mut self,
         store: &mut impl LogStore,
@@ -221,7 +220,7 @@ impl<M: StateMachine> Replica<M> {
         self.tell_provider()
     }
 
-    /// Up to where the program's state synchronisation lets the log be cut.
+    /// Returns how far the state sync allows the log to be compacted.
     pub(in crate::groups) fn safe_to_cut(&mut self) -> Result<Option<Index>, Halted> {
         if self.is_partial {
             return Ok(None);
@@ -236,7 +235,7 @@ impl<M: StateMachine> Replica<M> {
             .filter(|safe| !safe.is_zero()))
     }
 
-    /// The log was cut after this command: the program's store of commands is, too.
+    /// Prunes the application's command store after compaction.
     pub(in crate::groups) fn cut(&mut self, upto: Index) -> Result<(), Halted> {
         if !self.keeps_commands {
             return Ok(());

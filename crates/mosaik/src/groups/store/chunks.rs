@@ -1,7 +1,6 @@
-//! A state in the node's store: written and read as a stream, kept in chunks.
+//! Streams snapshots to and from the node's store in chunks. Both directions may block.
 //!
-//! Written chunks wait in the group's staging area, where nobody reads them, until the driver
-//! installs them with what the core has to know of them, in one step. Both sides may block.
+//! Chunks stay in the staging area until the driver installs them atomically with their metadata.
 
 use {
     super::super::cursor::Cursor,
@@ -11,24 +10,23 @@ use {
     std::io::{self, Read, Write},
 };
 
-/// Bytes of one chunk, and so what a state costs in memory while it is written or read.
+/// The chunk size, which bounds the memory used to write or read a snapshot.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 17;
 
-/// What a store holds of a state.
+/// The size of a stored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Saved {
     /// Chunks, numbered from 0.
     pub(crate) chunks: u32,
-    /// Bytes in them.
     pub(crate) bytes: u64,
 }
 
 /// Writes a state into the staging area of a group.
 ///
-/// Whoever writes is the only one that stages for the group.
+/// There must be only one writer per group at a time.
 #[derive(Debug)]
 pub(crate) struct ChunkWriter<'s, S> {
     store: &'s mut S,
@@ -40,7 +38,7 @@ pub(crate) struct ChunkWriter<'s, S> {
 }
 
 impl<'s, S: LogStore> ChunkWriter<'s, S> {
-    /// Starts a state that holds the effect of the commands up to `position`.
+    /// Starts a snapshot that covers the commands up to `position`.
     pub(crate) fn new(store: &'s mut S, group: Digest, position: Cursor) -> Self {
         let mut buffer = BytesMut::with_capacity(CHUNK_BYTES.min(4 << 10));
         buffer.extend_from_slice(&[VERSION]);
@@ -56,10 +54,10 @@ impl<'s, S: LogStore> ChunkWriter<'s, S> {
         }
     }
 
-    /// Stages what is left; nothing is missing when this succeeds.
+    /// Stages the last chunk. On success, the snapshot is complete.
     pub(crate) fn finish(mut self) -> Result<Saved, StoreError> {
         if let Some(error) = self.failed.take() {
-            // Whoever wrote may have gone on as if nothing were.
+            // The state machine may have ignored an earlier write error.
             return Err(error);
         }
         if !self.buffer.is_empty() {
@@ -71,7 +69,7 @@ impl<'s, S: LogStore> ChunkWriter<'s, S> {
         })
     }
 
-    /// Why writing has failed, if it was the store.
+    /// Returns the store error that made a write fail, if any.
     pub(crate) fn failure(&self) -> Option<StoreError> {
         self.failed.clone()
     }
@@ -103,7 +101,7 @@ impl<S: LogStore> Write for ChunkWriter<'_, S> {
         Ok(taken)
     }
 
-    /// Nothing: only a state that is finished is of any use.
+    /// Does nothing, because a partial snapshot is useless.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -120,7 +118,7 @@ pub(crate) struct ChunkReader<'s, S> {
 }
 
 impl<'s, S: LogStore> ChunkReader<'s, S> {
-    /// Starts to read a state of so many chunks; says up to which command it holds the effect.
+    /// Opens a snapshot, and returns the reader and the last command that it covers.
     pub(crate) fn new(store: &'s mut S, group: Digest, chunks: u32) -> io::Result<(Self, Cursor)> {
         let mut this = Self {
             store,
@@ -204,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_store_that_fails_is_not_taken_for_one_that_has_the_state() {
-        // A group that the store does not know takes no chunks.
+        // The store rejects chunks for an unknown group.
         let mut store = MemoryStore::default();
         let mut writer = ChunkWriter::new(&mut store, group(), Cursor::zero());
         let data = vec![0; 2 * CHUNK_BYTES];

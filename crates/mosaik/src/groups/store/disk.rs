@@ -20,13 +20,13 @@ const READ_BYTES: usize = 8 << 20;
 /// What a batch was for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A step of the core, by its name; `None` where more of it follows.
+    /// A step of the core. Only its last batch carries the token.
     Step(Option<Token>),
-    /// A state that was staged, by the name of whoever had that done.
+    /// A snapshot installation, with the attempt's id.
     Install(u64),
 }
 
-/// The end of what was to be stored.
+/// A completed write.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) group: Digest,
@@ -48,11 +48,11 @@ struct Waiting {
 pub(crate) struct Disk {
     store: DiskStore,
     waiting: HashMap<u64, Waiting>,
-    /// What the store had no room for, in order.
+    /// Batches waiting for capacity in the store's queue.
     overflow: VecDeque<(WriteBatch, Waiting)>,
     /// Batches that were refused at once.
     refused: Vec<Done>,
-    /// Groups of which a state is being staged, by another handle.
+    /// Groups for which another handle is staging a snapshot.
     saving: Vec<Digest>,
 }
 
@@ -67,12 +67,12 @@ impl Disk {
         }
     }
 
-    /// Another handle, to read with.
+    /// Returns another store handle, for reading.
     pub(crate) fn reader(&self) -> DiskStore {
         self.store.clone()
     }
 
-    /// Stores what a step of a member asks for. The outcome comes from [`Disk::done`].
+    /// Submits the writes of one step. [`Disk::done`] reports the result.
     pub(crate) fn persist(
         &mut self,
         log: &mut DiskLog,
@@ -92,9 +92,8 @@ impl Disk {
         }
     }
 
-    /// Makes the state that was staged for a group the one that it goes on from, in one step with
-    /// what its core has to know of it, and after everything that was to be stored before. Where
-    /// the log does not lead to it, the log is emptied.
+    /// Atomically installs the staged snapshot and its metadata, after all earlier writes. Empties
+    /// the log if it does not lead up to the snapshot.
     pub(crate) fn install(
         &mut self,
         log: &DiskLog,
@@ -111,28 +110,26 @@ impl Disk {
         self.submit(batch, waiting);
     }
 
-    /// Whether something of a group is still being stored or staged, so that reading it now would
-    /// show what is about to be replaced.
+    /// Returns whether the group has writes or staging in progress, which would make a read stale.
     pub(crate) fn is_busy(&self, group: &Digest) -> bool {
         let overflow = self.overflow.iter().map(|(_, waiting)| waiting);
         let mut all = self.waiting.values().chain(overflow);
         all.any(|waiting| waiting.group == *group) || self.saving.contains(group)
     }
 
-    /// A state of this log's group is about to be staged, by another handle.
+    /// Records that another handle is staging a snapshot for the group.
     pub(crate) fn start_saving(&mut self, log: &DiskLog) -> Digest {
         self.saving.push(log.group);
         log.group
     }
 
-    /// The staging of a state has ended.
     pub(crate) fn end_saving(&mut self, group: &Digest) {
         if let Some(at) = self.saving.iter().position(|saving| saving == group) {
             self.saving.swap_remove(at);
         }
     }
 
-    /// Forgets a group.
+    /// Deletes a group's data.
     pub(crate) fn remove(&mut self, group: Digest, now: Instant) {
         let batch = WriteBatch::new(group).remove();
         let waiting = Waiting {
@@ -151,7 +148,7 @@ impl Disk {
         }
     }
 
-    /// Whether the store took it, or refused it for good.
+    /// Returns `true` if the store accepted the batch or rejected it permanently.
     fn try_submit(&mut self, batch: WriteBatch, waiting: Waiting) -> bool {
         match self.store.submit(batch) {
             Ok(token) => {
@@ -180,7 +177,7 @@ impl Disk {
         }
     }
 
-    /// Waits for the end of batches.
+    /// Waits for batches to complete.
     pub(crate) async fn done(&mut self, now: impl Fn() -> Instant) -> Vec<Done> {
         let mut completions = Vec::new();
         poll_fn(|cx| {
@@ -226,11 +223,11 @@ impl Disk {
 pub(crate) struct DiskLog {
     group: Digest,
     incarnation: Incarnation,
-    /// The latest, which outlives a log that is emptied.
+    /// The latest hard state, which must survive emptying the log.
     hard_state: Option<Bytes>,
 }
 
-/// What a member goes on from.
+/// The stored state that a member resumes from.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) log: DiskLog,
@@ -239,8 +236,7 @@ pub(crate) struct Opened {
     pub(crate) chunks: u32,
 }
 
-/// Opens a group of the store, made where there is none, and reads what its member goes on from.
-/// May block.
+/// Opens or creates a group in the store and loads its state. May block.
 pub(crate) fn open(
     store: &mut impl LogStore,
     group: Digest,
@@ -312,7 +308,7 @@ pub(crate) fn fetch(
 ) -> Result<Vec<Entry>, StoreError> {
     let (from, upto) = range;
     let entries = store.entries(group, from.0..=upto.0, max_bytes)?;
-    // Where the log begins later, nothing of what follows answers the question.
+    // Later entries are useless if the log starts after `from`.
     let found = entries.first().is_some_and(|first| first.index == from.0);
     Ok(if found {
         entries.into_iter().map(from_stored).collect()
@@ -350,19 +346,16 @@ fn to_stored(entry: Entry) -> mosaik_storage::Entry {
 }
 
 impl DiskLog {
-    /// Which life of the node this member is.
     pub(crate) const fn incarnation(&self) -> u64 {
         self.incarnation.0
     }
 
-    /// The group.
     pub(crate) const fn group(&self) -> Digest {
         self.group
     }
 
-    /// What a step asks for as batches, each of which is stored whole or not at all.
-    ///
-    /// A batch has its own order, so that what does not fit it starts another one.
+    /// Converts a step's writes to atomic batches. A batch applies its operations in a fixed order,
+    /// so a write that would be reordered starts a new batch.
     fn batches(&mut self, writes: Vec<Write>) -> Vec<WriteBatch> {
         let mut batches = vec![WriteBatch::new(self.group)];
         for write in writes {

@@ -1,13 +1,10 @@
-//! [`MemoryLog`]: the log of a member that forgets it with its process.
-//!
-//! Entries are kept as the core handed them over: their bytes are shared, not copied.
+//! [`MemoryLog`]: a volatile log whose entries share their bytes with the core.
 
 use {
     mosaik_protocol::consensus::{Entry, LogIndex, Position, Write},
     std::collections::VecDeque,
 };
 
-/// The log of a member that forgets it with its process.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryLog {
     /// The entry before the first.
@@ -38,7 +35,7 @@ impl MemoryLog {
                 self.entries.shrink_to(2 * self.entries.len());
                 self.base = self.base.max(upto);
             }
-            // Votes and terms are the core's to remember while the process runs.
+            // The core itself keeps the vote and term in memory.
             _ => {}
         }
     }

@@ -1,7 +1,6 @@
-//! Where members keep their logs and what they must not forget.
+//! Storage for logs, hard state and snapshots.
 //!
-//! All members of a node that last beyond its process share one store and its fsyncs. Absent on
-//! purpose: what entries mean.
+//! All durable members of a node share one store and its fsyncs. Entries are opaque here.
 
 mod chunks;
 mod disk;
@@ -19,21 +18,17 @@ use {
 /// Where a member keeps its log.
 #[derive(Debug)]
 pub(crate) enum Store {
-    /// Nowhere beyond the process.
     Memory(MemoryLog),
-    /// In the node's store.
     Disk(DiskLog),
 }
 
 impl Store {
-    /// A store that forgets everything with its process.
     pub(crate) fn memory() -> Self {
         Self::Memory(MemoryLog::default())
     }
 }
 
 impl MemoryLog {
-    /// Stores what a step asks for.
     pub(crate) fn persist(&mut self, writes: Vec<Write>) {
         for write in writes {
             self.write(write);

@@ -1,4 +1,4 @@
-//! [`Copies`]: states that were saved to be handed over, in memory and for a while.
+//! [`Copies`]: a short-lived in-memory cache of snapshots for other members.
 
 use {
     super::message::{PART_BYTES, PARTS},
@@ -21,15 +21,13 @@ use {
     },
 };
 
-/// States held at one time: one that is being fetched, and one for who needs a later one.
+/// Cache capacity: one snapshot being fetched, and one for members that need a newer one.
 const COPIES: usize = 2;
-/// A state that nobody has asked for gives way to another after this long.
+/// A snapshot may be evicted after being idle this long.
 const FETCHED: Duration = Duration::from_secs(5);
-/// Between two states that are saved there are so many times what it took to save one: members do
-/// other things too.
+/// The pause between saves, as a multiple of the last save's duration.
 const PAUSES: u32 = 4;
 
-/// A saved state.
 pub(super) struct SavedState {
     pub(super) position: Cursor,
     pub(super) lineage: Option<UniqueId>,
@@ -44,7 +42,7 @@ impl SavedState {
     }
 }
 
-/// The parts of a state, if it could be had.
+/// A snapshot's parts, or `None` if saving failed.
 type Saved = Option<Vec<(UniqueId, Bytes)>>;
 
 /// A state that is being saved in another thread.
@@ -55,7 +53,7 @@ struct Saving {
     task: JoinHandle<Saved>,
 }
 
-/// What there is for who asks for a state.
+/// The result of a snapshot lookup.
 pub(super) enum Copy<'a> {
     State(&'a SavedState),
     /// It is being saved: see [`Copies::poll`].
@@ -63,13 +61,12 @@ pub(super) enum Copy<'a> {
     None,
 }
 
-/// The states that can be had here.
 pub(super) struct Copies {
-    /// A state that nobody has asked for is dropped after this long.
+    /// How long an idle snapshot is kept.
     kept: Duration,
     held: Vec<SavedState>,
     saving: Option<Saving>,
-    /// No other state is saved before.
+    /// The earliest time for the next save.
     pause: Option<Instant>,
 }
 
@@ -83,8 +80,8 @@ impl Copies {
         }
     }
 
-    /// A state of this log that holds the effect of `least` at least: one that is there, or else
-    /// that of the machine, which is at `position`.
+    /// Returns a cached snapshot of this lineage that covers `least`, or else saves the machine,
+    /// which is at `position`.
     pub(super) fn get<M: StateMachine>(
         &mut self,
         least: Index,
@@ -120,7 +117,7 @@ impl Copies {
         Copy::State(copy)
     }
 
-    /// Keeps what was saved since then; says whether it could be.
+    /// Caches the result of a save. Returns whether the save succeeded.
     fn keep(
         &mut self,
         (position, lineage): (Cursor, Option<UniqueId>),
@@ -140,7 +137,7 @@ impl Copies {
         is_there
     }
 
-    /// Resolves when a state that was being saved is there, or cannot be had; never where there is none.
+    /// Resolves when a background save ends. Stays pending if none is running.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(saving) = &mut self.saving else {
             return Poll::Pending;
@@ -161,7 +158,7 @@ impl Copies {
         Poll::Ready(())
     }
 
-    /// Whether another state may be saved now; drops one that nobody fetches any more for that.
+    /// Returns whether another snapshot may be saved now, evicting an idle one if needed.
     fn has_room(&mut self, now: Instant) -> bool {
         if self.pause.is_some_and(|until| now < until) {
             return false;
@@ -174,7 +171,6 @@ impl Copies {
         place.map(|place| self.held.remove(place)).is_some()
     }
 
-    /// The part with this hash.
     pub(super) fn part(&mut self, hash: &UniqueId) -> Option<Bytes> {
         self.held.iter_mut().find_map(|copy| {
             let (_, part) = copy.parts.iter().find(|(known, _)| known == hash)?;
@@ -183,7 +179,7 @@ impl Copies {
         })
     }
 
-    /// Drops what nobody has asked for lately; says when to look again.
+    /// Drops idle snapshots and returns the next expiry.
     pub(super) fn expire(&mut self) -> Option<Instant> {
         let now = Instant::now();
         self.held.retain(|copy| now < copy.asked + self.kept);
@@ -191,7 +187,7 @@ impl Copies {
     }
 }
 
-/// Runs code that may take long so that other tasks go on, where there are other threads for them.
+/// Runs blocking code without stalling other tasks, if the runtime is multi-threaded.
 pub(super) fn aside<T>(code: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(code),
@@ -199,7 +195,6 @@ pub(super) fn aside<T>(code: impl FnOnce() -> T) -> T {
     }
 }
 
-/// The machine's state in parts, if it can be had.
 fn save<M: StateMachine>(machine: &M) -> Saved {
     let mut out = Parts::default();
     match machine.save(&mut out) {
@@ -215,7 +210,7 @@ fn save<M: StateMachine>(machine: &M) -> Saved {
     }
 }
 
-/// Takes a state apart as it is written.
+/// A writer that splits a snapshot into parts.
 #[derive(Default)]
 struct Parts {
     sealed: Vec<(UniqueId, Bytes)>,
@@ -249,9 +244,9 @@ impl Write for Parts {
     }
 }
 
-/// Whether the machine saves its state. `None` when that cannot be said now.
+/// Returns whether the machine supports saving, or `None` if the check is inconclusive.
 pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
-    /// Wants no more than to be written to.
+    /// A writer that records the first write and fails it.
     struct Touched(bool);
 
     impl Write for Touched {
@@ -266,7 +261,7 @@ pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
     }
 
     let mut touched = Touched(false);
-    // A machine may take the failure for something that cannot be. One that panics at it does save.
+    // A machine may unwrap the write error. Having written, it still supports saving.
     let saved = catch_unwind(AssertUnwindSafe(|| machine.save(&mut touched)));
     match saved {
         _ if touched.0 => Some(true),

@@ -1,9 +1,9 @@
-//! [`Fetch`]: gets a state from another member, or from several that have the same.
+//! [`Fetch`]: downloads a snapshot from one or more members.
 //!
-//! One member is asked for its state. If nothing was committed since, others have the very same state:
-//! they are asked too, and share the work. Whoever is lost or does not answer is done without.
+//! One member is asked first. If nothing has been committed since, others have an identical
+//! snapshot and share the load. Disconnected and unresponsive members are dropped.
 //!
-//! Pure: it is told the time, and it neither sends nor restores.
+//! The caller sends the requests and restores the snapshot.
 
 use {
     super::message::PARTS,
@@ -27,23 +27,21 @@ use {
 const IN_FLIGHT: usize = 8;
 /// Members that are asked for the same state, besides the first.
 const HELPERS: usize = 3;
-/// A state of fewer parts comes from one member: the others would have to save it first.
+/// Snapshots with fewer parts come from one member, to spare the others from saving.
 const SHARED_PARTS: usize = 16;
-/// Parts asked for in a second while the group commits: 48 MiB. What one member lacks is taken from the
-/// same machines and network that the others work with.
+/// Parts requested per second (48 MiB/s) while the group commits, to leave capacity for commits.
 const PACE: f64 = 192.0;
-/// What was got of a state that is not wanted any more is kept for so long.
+/// How long the parts of an abandoned fetch are kept.
 const KEPT: Duration = Duration::from_secs(30);
-/// When every member was asked in vain, they are asked again after this long.
+/// Retry delay after every member has failed.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// What a fetch was given up with, for the next: the group may offer a later state before all of one
-/// is here, and much of it may be the same.
+/// Parts left by an abandoned fetch. A newer snapshot may share many of them.
 #[derive(Debug, Default)]
 pub(super) struct Left(Mutex<Option<(Instant, HashMap<UniqueId, Bytes>)>>);
 
 impl Left {
-    /// Drops what nobody has come for; says when to look again.
+    /// Drops expired parts and returns the next expiry.
     pub(super) fn expire(&self) -> Option<Instant> {
         let mut left = self.0.lock();
         left.take_if(|(since, _)| since.elapsed() >= KEPT);
@@ -51,24 +49,22 @@ impl Left {
     }
 }
 
-/// How long a member is waited for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
-    /// For its state, which it may have to save first.
+pub(super) struct Timeouts {
+    /// For a snapshot, which the member may have to save first.
     pub(super) state: Duration,
     /// For a part.
     pub(super) part: Duration,
 }
 
-/// Who is asked for what.
+/// The phase of a fetch.
 #[derive(Debug, Default)]
 enum Stage {
-    /// Nobody.
     #[default]
     Idle,
-    /// A member is asked for a state.
+    /// Waiting for a member to offer a snapshot.
     Asked { peer: PeerId, since: Instant },
-    /// Its state is fetched.
+    /// Downloading the snapshot.
     Parts(Parts),
 }
 
@@ -79,11 +75,11 @@ struct Parts {
     first: PeerId,
     position: Cursor,
     all: Vec<UniqueId>,
-    /// Those to ask for yet.
+    /// Parts not yet requested.
     missing: VecDeque<UniqueId>,
     /// Members that have this state.
     sources: BTreeMap<PeerId, Source>,
-    /// Members that were asked whether they have it, too.
+    /// Additional members asked for the same snapshot.
     invited: Option<BTreeSet<PeerId>>,
     /// Whether the group commits meanwhile.
     is_paced: bool,
@@ -94,7 +90,7 @@ struct Parts {
 /// A member that has the state.
 #[derive(Debug)]
 struct Source {
-    /// What it was asked for.
+    /// Outstanding part requests.
     under_way: HashSet<UniqueId>,
     /// When it last sent a part, or was first asked for one.
     since: Instant,
@@ -114,7 +110,7 @@ impl Parts {
         self.missing.is_empty() && self.sources.values().all(|one| one.under_way.is_empty())
     }
 
-    /// A member is not asked any more.
+    /// Removes a source and requeues its parts.
     fn lose(&mut self, peer: &PeerId) {
         let lost = self.sources.remove(peer).map(|source| source.under_way);
         for part in lost.into_iter().flatten() {
@@ -135,7 +131,7 @@ impl Parts {
         }
     }
 
-    /// What each member is to be asked for next.
+    /// Returns the next part requests.
     fn requests(&mut self, now: Instant) -> Vec<(PeerId, Wanted)> {
         let mut requests = Vec::new();
         let peers: Vec<_> = self.sources.keys().copied().collect();
@@ -151,7 +147,7 @@ impl Parts {
             let mut next: Vec<_> = self.missing.drain(..room.min(allowed)).collect();
             self.asked += next.len();
             if self.missing.is_empty() && next.is_empty() && was_idle {
-                // Nobody waits for the slowest.
+                // Request outstanding parts again rather than wait for the slowest source.
                 next = open;
             }
             if was_idle {
@@ -173,19 +169,19 @@ pub(super) enum Wanted {
     Part(UniqueId),
 }
 
-/// A state on its way here.
+/// A snapshot download.
 #[derive(Debug)]
 pub(super) struct Fetch {
-    /// The command whose effect it has to hold.
+    /// The minimum index that the snapshot must cover.
     least: Index,
-    patience: Patience,
+    timeouts: Timeouts,
     stage: Stage,
-    /// What has arrived, whoever it came from.
+    /// Parts received from any source.
     got: HashMap<UniqueId, Bytes>,
-    /// Members that were asked in vain since all were asked last.
+    /// Members that have failed in this round of attempts.
     tried: BTreeSet<PeerId>,
     tried_at: Option<Instant>,
-    /// Members whose states this one's machine does not take.
+    /// Members whose snapshots failed to restore.
     unreadable: BTreeSet<PeerId>,
     /// Whether members can save a state without a pause.
     is_shared: bool,
@@ -202,12 +198,11 @@ impl Drop for Fetch {
 }
 
 impl Fetch {
-    /// A member that does not answer for so long is given up.
-    pub(super) fn new(least: Index, patience: Patience, left: Arc<Left>) -> Self {
+    pub(super) fn new(least: Index, timeouts: Timeouts, left: Arc<Left>) -> Self {
         let got = left.0.lock().take().map(|(_, got)| got);
         Self {
             least,
-            patience,
+            timeouts,
             stage: Stage::Idle,
             got: got.unwrap_or_default(),
             left,
@@ -224,19 +219,19 @@ impl Fetch {
         self
     }
 
-    /// Whom to ask for what, of these members. The earlier ones are preferred.
+    /// Returns the requests to send, preferring earlier entries of `peers`.
     pub(super) fn requests(&mut self, peers: &[PeerId], now: Instant) -> Vec<(PeerId, Wanted)> {
-        let patience = self.patience;
+        let timeouts = self.timeouts;
         match &mut self.stage {
             Stage::Asked { peer, since } => {
                 let (peer, since) = (*peer, *since);
-                if now.duration_since(since) >= patience.state || !peers.contains(&peer) {
+                if now.duration_since(since) >= timeouts.state || !peers.contains(&peer) {
                     self.give_up(peer, now);
                 }
             }
             Stage::Parts(parts) => {
                 let is_lost = |(peer, source): &(&PeerId, &Source)| {
-                    let is_late = now.duration_since(source.since) >= patience.part;
+                    let is_late = now.duration_since(source.since) >= timeouts.part;
                     !peers.contains(peer) || is_late && !source.under_way.is_empty()
                 };
                 let lost = parts.sources.iter().filter(is_lost);
@@ -258,7 +253,7 @@ impl Fetch {
         }
     }
 
-    /// Whom to ask for the same state, once.
+    /// Asks additional members for the same snapshot, once.
     fn invite(&mut self, peers: &[PeerId]) -> Vec<(PeerId, Wanted)> {
         let Stage::Parts(parts) = &mut self.stage else {
             return Vec::new();
@@ -275,7 +270,7 @@ impl Fetch {
         invited.iter().map(|peer| (*peer, Wanted::State)).collect()
     }
 
-    /// Who is asked for a state next.
+    /// Picks the next member to ask for a snapshot.
     fn next(&mut self, peers: &[PeerId], now: Instant) -> Option<(PeerId, Wanted)> {
         let all_tried = peers.iter().all(|peer| self.tried.contains(peer));
         if all_tried && self.tried_at.is_none_or(|at| now >= at + ASK_AGAIN) {
@@ -287,7 +282,7 @@ impl Fetch {
         Some((peer, Wanted::State))
     }
 
-    /// A member is done without. What others have is fetched from them.
+    /// Drops a member and continues with any remaining sources.
     fn give_up(&mut self, peer: PeerId, now: Instant) {
         if let Stage::Parts(parts) = &mut self.stage {
             parts.lose(&peer);
@@ -300,14 +295,14 @@ impl Fetch {
         self.tried_at = Some(now);
     }
 
-    /// A member has no state, or not now.
+    /// Handles a reply that the member has no snapshot.
     pub(super) fn unavailable(&mut self, from: PeerId, now: Instant) {
         if matches!(self.stage, Stage::Asked { peer, .. } if peer == from) {
             self.give_up(from, now);
         }
     }
 
-    /// A member has this state. What was got from others and is the same in it is not fetched.
+    /// Handles a snapshot offer. Parts that were already received are reused.
     pub(super) fn available(
         &mut self,
         from: PeerId,
@@ -348,7 +343,7 @@ impl Fetch {
         });
     }
 
-    /// A part has arrived, or is not held any more where it was asked for.
+    /// Handles a part response. `None` means that the member no longer holds the part.
     pub(super) fn part(&mut self, from: PeerId, hash: UniqueId, part: Option<Bytes>, now: Instant) {
         let Stage::Parts(parts) = &mut self.stage else {
             return;
@@ -371,7 +366,7 @@ impl Fetch {
         }
     }
 
-    /// When to ask for more, where that is not as soon as something arrives.
+    /// Returns when pacing allows the next request.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let Stage::Parts(parts) = &self.stage else {
             return None;
@@ -380,7 +375,7 @@ impl Fetch {
         waits.then(|| now + Duration::from_secs_f64(IN_FLIGHT as f64 / 2.0 / PACE))
     }
 
-    /// The state, and who it came from, once all of it is here.
+    /// Returns the snapshot and its source once all parts have arrived.
     pub(super) fn complete(&self) -> Option<(PeerId, Cursor, State)> {
         let Stage::Parts(parts) = &self.stage else {
             return None;
@@ -392,13 +387,13 @@ impl Fetch {
         Some((parts.first, parts.position, State(all.collect())))
     }
 
-    /// The state is this member's now.
+    /// Finishes the fetch after a successful restore.
     pub(super) fn done(&mut self) {
         self.stage = Stage::Idle;
         self.got.clear();
     }
 
-    /// A member's state cannot be restored here. Says whether that is so of all of these.
+    /// Records that a member's snapshot failed to restore. Returns whether all `peers` have failed.
     pub(super) fn refuse(&mut self, from: PeerId, peers: &[PeerId]) -> bool {
         self.done();
         self.unreadable.insert(from);
@@ -406,7 +401,7 @@ impl Fetch {
     }
 }
 
-/// A state, to be read from its beginning.
+/// A reader over a downloaded snapshot.
 #[derive(Debug)]
 pub(super) struct State(VecDeque<Bytes>);
 

@@ -1,4 +1,4 @@
-//! What the two sides of a log replay say to each other.
+//! The messages of the log replay protocol.
 
 use {
     crate::groups::{
@@ -17,46 +17,44 @@ pub(super) const RESPONSE_BYTES: usize = 2 << 20;
 pub(super) const RESPONSE_COMMANDS: u64 = 65_536;
 /// Bytes of each part of a state but the last.
 pub(super) const PART_BYTES: usize = 256 << 10;
-/// Parts of a state at most: 16 GiB, whose parts are told in one message of 2 MiB.
+/// Maximum parts per snapshot. This allows 16 GiB, with a 2 MiB list of hashes.
 pub(super) const PARTS: usize = 65_536;
 
-/// What the two sides of a log replay say to each other.
+/// A message of the log replay protocol.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum LogReplaySyncMessage<C: Command> {
-    /// Which commands are held there?
+    /// Asks which commands the receiver holds.
     AvailabilityRequest,
-    /// These, of those that are committed. An empty range says none.
+    /// The committed commands that the sender holds. The range may be empty.
     AvailabilityResponse(IndexRange),
-    /// The commands of this range are wanted, or as many from its beginning on as will do.
+    /// Requests a range of commands. The response may cover only a prefix.
     FetchEntriesRequest(IndexRange),
-    /// The commands of this range. Without any: those that were asked for are not held.
+    /// The requested commands, or none if the sender does not hold them.
     FetchEntriesResponse {
-        /// What is sent, or what was asked for when nothing is.
+        /// The range of `entries`, or the requested range if `entries` is empty.
         range: IndexRange,
         /// The commands and their terms, in order.
         entries: Vec<(Encoded<C>, Term)>,
-        /// Their committed times, each with the number of commands in a row that have it. Empty
-        /// when they are not known.
+        /// The commands' committed times, run-length encoded. Empty if unknown.
         times: Vec<(UnixMillis, u32)>,
     },
-    /// The state is wanted, as it is after this command or a later one.
+    /// Requests a snapshot that covers at least this command.
     StateRequest(Index),
-    /// A state that can be had there in parts.
+    /// Describes a snapshot that can be fetched from the sender.
     StateResponse {
-        /// The last command whose effect it holds.
+        /// The last command that the snapshot covers.
         position: Cursor,
-        /// Which log it is of: two sides of a group that formed apart have one each. `None` where
-        /// that is not known.
+        /// The snapshot's lineage, if known. Sides of a group that formed separately differ in it.
         lineage: Option<UniqueId>,
         /// The hashes of its parts, in order.
         parts: Vec<UniqueId>,
     },
-    /// There is no such state there, or not now.
+    /// The sender cannot currently provide such a snapshot.
     StateUnavailable,
-    /// The part of a state with this hash is wanted.
+    /// Requests the snapshot part with this hash.
     PartRequest(UniqueId),
-    /// The part with this hash. `None`: it is not held any more.
+    /// The part with this hash, or `None` if the sender no longer holds it.
     PartResponse(UniqueId, Option<Bytes>),
 }
 

@@ -1,6 +1,4 @@
-//! [`Plan`]: who is asked for which commands.
-//!
-//! Pure: it is told the time, and it neither sends nor holds commands.
+//! [`Plan`]: assigns ranges of missing commands to peers. Performs no I/O and reads no clock.
 
 use {
     crate::{
@@ -14,12 +12,12 @@ use {
     },
 };
 
-/// Ranges one member is asked for at one time.
+/// Maximum outstanding requests per peer.
 const IN_FLIGHT: usize = 2;
-/// Ranges that may be under way or waiting for an earlier one, beyond the next to be applied.
+/// How many ranges may be requested ahead of the next one to apply.
 const WINDOW: u64 = 16;
 
-/// A member that may have what is wanted.
+/// A peer to fetch commands from.
 #[derive(Debug)]
 struct Source {
     held: IndexRange,
@@ -36,7 +34,7 @@ struct Fetch {
     since: Instant,
 }
 
-/// Which commands are wanted still, who holds them, and who was asked.
+/// Tracks missing commands, the peers that hold them, and outstanding requests.
 #[derive(Debug)]
 pub(super) struct Plan {
     batch: u64,
@@ -45,16 +43,16 @@ pub(super) struct Plan {
     last: Index,
     /// The first command that was never asked for.
     unasked: Index,
-    /// Ranges that were asked for in vain, by their first.
+    /// Ranges to request again, as first and last index.
     again: BTreeMap<Index, Index>,
     fetches: BTreeMap<Index, Fetch>,
     sources: BTreeMap<PeerId, Source>,
-    /// Members that answered with something else than what was asked for.
+    /// Peers that sent invalid responses.
     distrusted: BTreeSet<PeerId>,
 }
 
 impl Plan {
-    /// To fetch the commands of `wanted`, `batch` at a time.
+    /// Creates a plan to fetch `wanted` in ranges of `batch` commands.
     pub(super) fn new(wanted: &IndexRange, batch: u64, timeout: Duration) -> Self {
         Self {
             batch,
@@ -68,7 +66,7 @@ impl Plan {
         }
     }
 
-    /// A member says what it holds.
+    /// Records the range that a peer holds.
     pub(super) fn available(&mut self, peer: PeerId, held: IndexRange) {
         if self.distrusted.contains(&peer) {
             return;
@@ -83,7 +81,7 @@ impl Plan {
             });
     }
 
-    /// Only these members can be asked; what was asked of others is to be asked again.
+    /// Forgets all peers but `peers`, and requeues their requests.
     pub(super) fn keep(&mut self, peers: &BTreeSet<PeerId>) {
         let lost: Vec<_> = self.sources.keys().copied().collect();
         for peer in lost.into_iter().filter(|peer| !peers.contains(peer)) {
@@ -91,13 +89,13 @@ impl Plan {
         }
     }
 
-    /// A member is not to be asked any more, or listened to.
+    /// Excludes a peer that sent an invalid response.
     pub(super) fn distrust(&mut self, peer: PeerId) {
         self.forget(peer);
         self.distrusted.insert(peer);
     }
 
-    /// Gives up what was asked of members too long ago.
+    /// Requeues requests that have timed out.
     pub(super) fn expire(&mut self, now: Instant) {
         let timeout = self.timeout;
         let late = |fetch: &Fetch| now.saturating_duration_since(fetch.since) >= timeout;
@@ -120,7 +118,7 @@ impl Plan {
         since.checked_add(self.timeout)
     }
 
-    /// What to ask whom for, now that `applied` is the last command applied.
+    /// Returns the requests to send, given the last applied command.
     pub(super) fn requests(&mut self, applied: Index, now: Instant) -> Vec<(PeerId, IndexRange)> {
         let mut requests = Vec::new();
         while let Some((first, upto)) = self.next_range(applied) {
@@ -145,7 +143,7 @@ impl Plan {
         requests
     }
 
-    /// The next range to ask for, if there is one within the window that somebody may take.
+    /// Returns the next range to request within the window.
     fn next_range(&self, applied: Index) -> Option<(Index, Index)> {
         let again = self.again.iter().map(|(first, last)| (*first, *last));
         let fresh = (self.unasked <= self.last).then(|| {
@@ -159,8 +157,8 @@ impl Plan {
             .find(|(first, _)| self.sources.values().any(|source| source.takes(*first)))
     }
 
-    /// A member has answered with commands `first` to `last`, or with none. Says whether that is
-    /// what it was asked for; if so, what is missing of it will be asked for again.
+    /// Records a response with commands `first..=last`, or with none. Returns whether it matches a
+    /// request, and if so requeues the rest of that request.
     pub(super) fn answered(&mut self, peer: PeerId, first: Index, last: Option<Index>) -> bool {
         let expected = self.fetches.get(&first).is_some_and(|fetch| {
             fetch.peer == peer && last.is_none_or(|last| first <= last && last <= fetch.last)
@@ -177,46 +175,46 @@ impl Plan {
             source.in_flight -= 1;
             source.unanswered = 0;
             if last.is_none() {
-                // It does not hold what it said it holds; it is asked again what it does.
+                // The peer's advertised range is stale and must be queried again.
                 self.forget(peer);
             }
         }
         true
     }
 
-    /// Whether a member has been asked for this range; late answers were not.
+    /// Returns whether a response has no outstanding request.
     pub(super) fn is_late(&self, peer: PeerId, first: Index) -> bool {
         self.fetches
             .get(&first)
             .is_none_or(|fetch| fetch.peer != peer)
     }
 
-    /// Commands of this range came, but cannot be used.
+    /// Requeues a range whose commands were unusable.
     pub(super) fn refuse(&mut self, first: Index, last: Index) {
         self.again.insert(first, last);
     }
 
-    /// Whether nothing can be asked for with what is known of who holds what.
+    /// Returns whether no request is possible with the known availability.
     pub(super) fn is_stuck(&self) -> bool {
         self.fetches.is_empty() && (!self.again.is_empty() || self.unasked <= self.last)
     }
 
-    /// Listens to everyone again, if these are all there are and none is listened to.
+    /// Trusts all peers again if every one of `peers` is distrusted.
     pub(super) fn forgive(&mut self, peers: &BTreeSet<PeerId>) {
         if self.distrusted.is_superset(peers) {
             self.distrusted.clear();
         }
     }
 
-    /// Whether this command was cut off from every log that is known: nobody holds it, and somebody
-    /// holds later ones, or none at all.
+    /// Returns whether `next` was compacted away: no known peer holds it, and at least one holds
+    /// only later commands or none.
     pub(super) fn is_cut(&self, next: Index) -> bool {
         let held = || self.sources.values().map(|source| &source.held);
         let is_cut = |held: &IndexRange| held.is_empty() || *held.start() > next;
         held().any(is_cut) && !held().any(|held| held.contains(&next))
     }
 
-    /// Whether what this member holds is known.
+    /// Returns whether the peer's availability is known.
     pub(super) fn knows(&self, peer: &PeerId) -> bool {
         self.sources.contains_key(peer) || self.distrusted.contains(peer)
     }
@@ -239,7 +237,7 @@ impl Source {
     }
 }
 
-/// The least burdened, most answering member that holds `first`.
+/// Picks the least loaded, most responsive peer that holds `first`.
 fn pick(sources: &mut BTreeMap<PeerId, Source>, first: Index) -> Option<(PeerId, &mut Source)> {
     sources
         .iter_mut()

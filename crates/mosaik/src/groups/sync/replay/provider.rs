@@ -1,4 +1,4 @@
-//! [`LogReplayProvider`]: answers members that are behind, and says how far the log may be cut.
+//! [`LogReplayProvider`]: serves lagging members and decides how far the log may be compacted.
 
 use {
     super::{
@@ -29,16 +29,16 @@ use {
     tokio::time::{Sleep, sleep_until},
 };
 
-/// Answers from the log, or with the state, and remembers nothing of who asked.
+/// Serves log entries and snapshots to lagging members.
 pub struct LogReplayProvider<M: StateMachine> {
-    /// Whether the machine saves its state: asked for once, when the log has grown.
+    /// Whether the machine supports saving. Checked once, when the log has grown.
     can_save: OnceCell<bool>,
     copies: Copies,
-    /// Members that wait for a state that is being saved, and what it has to hold.
+    /// Members waiting for a snapshot, each with the minimum index that it must cover.
     waiting: BTreeMap<PeerId, Index>,
-    /// What this member's own sessions have left.
+    /// Snapshot parts left over from this member's abandoned sessions.
     left: Arc<Left>,
-    /// When something of these is to be dropped.
+    /// Fires when the next snapshot or leftover expires.
     expiry: Option<Pin<Box<Sleep>>>,
     machine: PhantomData<fn() -> M>,
 }
@@ -125,7 +125,7 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
         Ok(())
     }
 
-    /// All that is applied, where the machine saves its state: whoever lacks it gets that.
+    /// Allows pruning all applied commands if a snapshot can be served instead.
     fn safe_to_prune_prefix(
         &self,
         cx: &mut dyn SyncProviderContext<LogReplaySync<M>>,
@@ -141,8 +141,8 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
 }
 
 impl<M: StateMachine> LogReplayProvider<M> {
-    /// A state that holds the effect of `least`, for who lacks the commands up to there. `None`: it will
-    /// be answered later.
+    /// Answers a request for a snapshot that covers `least`. Returns `None` if the reply is
+    /// deferred.
     fn state(
         &mut self,
         peer: PeerId,
@@ -165,13 +165,13 @@ impl<M: StateMachine> LogReplayProvider<M> {
     }
 }
 
-/// What is held of what is committed.
+/// Returns the range of committed commands in the log.
 fn held<M: StateMachine>(cx: &dyn SyncProviderContext<LogReplaySync<M>>) -> IndexRange {
     let available = cx.log().available();
     *available.start()..=(*available.end()).min(cx.committed().index())
 }
 
-/// As many commands from the start of `range` on as are held and make a reasonable message.
+/// Returns the longest available prefix of `range` that fits in one response.
 fn entries<C: Command>(
     log: &dyn Storage<C>,
     range: IndexRange,

@@ -1,5 +1,4 @@
-//! [`LogReplaySession`]: fetches the commands that are missing and replays them, behind the state of
-//! another member where they were cut off.
+//! [`LogReplaySession`]: replays missing commands, starting from a snapshot if they were compacted.
 
 use {
     super::{
@@ -34,9 +33,9 @@ use {
     tokio::time::{Instant, Sleep, sleep_until},
 };
 
-/// Members are asked again what they hold after this long, while nobody has what is wanted.
+/// Interval between availability requests while no member has the missing commands.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// Commands replicated meanwhile that are kept. More are dropped: they will be sent again.
+/// Maximum live commands buffered during catch-up. Further ones are dropped and resent later.
 const BUFFERED_COMMANDS: usize = 65_536;
 
 type Driver<'a, M> = &'a mut dyn SyncSessionContext<LogReplaySync<M>>;
@@ -45,17 +44,17 @@ type Message<M> = LogReplaySyncMessage<<M as StateMachine>::Command>;
 /// Fetches the commands that are missing from several members at once, and replays them.
 pub struct LogReplaySession<M: StateMachine> {
     plan: Plan,
-    /// What was there when the session was made; everything up to it is fetched.
+    /// The position to catch up to, fixed when the session starts.
     target: Cursor,
     /// Commands up to here are committed, and so are applied.
     commit: Index,
     /// Commands that follow the target.
     tail: Vec<(M::Command, Term)>,
-    /// Commands that came before those they follow, by their first.
+    /// Ranges received out of order, keyed by first index.
     arrived: BTreeMap<Index, Arrived<M>>,
-    /// The state, where the log does not reach back to what is missing.
+    /// The snapshot download, used if the missing commands were compacted.
     state: Fetch,
-    /// When members were asked what they hold: the first time, and the last.
+    /// When availability was first and last requested.
     asked: Option<(Instant, Instant)>,
     timer: Pin<Box<Sleep>>,
     waker: Option<Waker>,
@@ -86,9 +85,9 @@ impl<M: StateMachine> LogReplaySession<M> {
     ) -> Self {
         let batch = config.batch_size.get().min(RESPONSE_COMMANDS);
         let wanted = position(cx).index().next()..=target.index();
-        // The others have the same machine.
+        // All members run the same machine, so they can freeze it if we can.
         let can_share = cx.state_machine().freeze().is_some();
-        let state = Fetch::new(target.index(), config.patience(), Arc::clone(&config.left));
+        let state = Fetch::new(target.index(), config.timeouts(), Arc::clone(&config.left));
         let mut this = Self {
             plan: Plan::new(&wanted, batch, config.fetch_timeout),
             target,
@@ -104,7 +103,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         this
     }
 
-    /// Keeps commands that follow what is kept; what they replace is dropped.
+    /// Buffers live commands, replacing any buffered ones that they overlap.
     fn keep(&mut self, position: Cursor, entries: Vec<(M::Command, Term)>) {
         let Some(kept) = position
             .index()
@@ -122,7 +121,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.tail.extend(entries.into_iter().take(room));
     }
 
-    /// Takes commands that a member sent, if they are what it was asked for and can be right.
+    /// Accepts a response if it matches a request and is plausible.
     fn take(
         &mut self,
         from: PeerId,
@@ -152,8 +151,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.arrived.insert(first, Arrived { from, commands });
     }
 
-    /// Whether terms only rise, up to that of the target. The target's may be one in which there
-    /// was no command yet.
+    /// Checks that terms never decrease or exceed the target's term, which may have no command yet.
     fn can_be(&self, commands: &[Committed<M::Command>]) -> bool {
         let rising = commands.is_sorted_by_key(|command| (command.term, command.time));
         let (first, last) = (commands.first(), commands.last());
@@ -166,7 +164,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.plan.distrust(peer);
     }
 
-    /// Applies what has arrived and follows what was applied.
+    /// Applies received ranges in order, up to the first gap.
     fn replay(&mut self, driver: Driver<'_, M>) {
         loop {
             let last = position(driver);
@@ -174,7 +172,7 @@ impl<M: StateMachine> LogReplaySession<M> {
                 break;
             };
             if arrived.commands[0].term < last.term() {
-                // This, or what was applied before it, was never committed.
+                // Either this range or an earlier one was never committed.
                 let first = last.index().next();
                 let upto = last.index() + arrived.commands.len();
                 self.plan.refuse(first, upto);
@@ -185,7 +183,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         }
     }
 
-    /// Asks those members what they hold of whom that is not known.
+    /// Queries the members whose availability is unknown.
     fn ask_who_holds(&mut self, driver: Driver<'_, M>, now: Instant) {
         let peers: BTreeSet<_> = driver.bonds().peers().into_iter().collect();
         self.plan.keep(&peers);
@@ -214,7 +212,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         }
     }
 
-    /// Whether nobody has the next command, and members were given the time to say so.
+    /// Returns whether no member has the next command, after allowing time for replies.
     fn needs_state(&self, driver: Driver<'_, M>, now: Instant) -> bool {
         let Some((first, _)) = self.asked else {
             return false;
@@ -224,10 +222,9 @@ impl<M: StateMachine> LogReplaySession<M> {
         is_known && self.plan.is_cut(position(driver).index().next())
     }
 
-    /// Fetches the state of another member; says whether it is this one's now.
+    /// Advances the snapshot download. Returns whether a snapshot was restored.
     fn fetch_state(&mut self, driver: Driver<'_, M>, now: Instant) -> bool {
-        // Whoever saves its state applies nothing meanwhile: the leader is asked last, and not every
-        // member that is behind asks the same one first.
+        // Saving can pause a member, so ask the leader last and spread requests over the others.
         let (local, leader) = (driver.local_id(), driver.leader());
         let mut peers = driver.bonds().peers();
         peers.sort_by_key(|peer| (*peer == leader, *peer < local, *peer));
@@ -263,13 +260,13 @@ impl<M: StateMachine> LogReplaySession<M> {
         false
     }
 
-    /// Appends what was replicated meanwhile, and says where the log ends.
+    /// Appends the buffered commands and returns the end of the log.
     fn finish(&mut self, driver: Driver<'_, M>) -> Cursor {
         let time = driver
             .log()
             .time_at(self.target.index())
             .unwrap_or_default();
-        // A state may hold the effect of more than was wanted.
+        // The snapshot may extend past the target.
         let known = position(driver).index() - self.target.index();
         let tail = core::mem::take(&mut self.tail).into_iter();
         let tail = tail
@@ -287,8 +284,7 @@ impl<M: StateMachine> LogReplaySession<M> {
 const DOES_NOT_RESTORE: &str = "the others have cut their logs, and the state machine does not \
                                 restore what they saved: implement `StateMachine::restore`";
 
-/// Makes the state that of another member. What a panic or an error leaves behind is replaced by the
-/// next.
+/// Restores a snapshot. If that fails halfway, the next restore overwrites the partial state.
 fn restore<M: StateMachine>(machine: &mut M, mut state: State) -> Result<bool, String> {
     let restored = AssertUnwindSafe(|| machine.restore(&mut state));
     match aside(|| catch_unwind(restored)) {
@@ -348,7 +344,7 @@ fn append<M: StateMachine>(
     driver.set_committed(position);
 }
 
-/// Puts commands and their times together; `None` when their numbers differ.
+/// Pairs commands with their times. Returns `None` if the counts differ.
 fn with_times<C>(
     entries: Vec<(Encoded<C>, Term)>,
     times: &[(UnixMillis, u32)],
@@ -424,7 +420,7 @@ impl<M: StateMachine> StateSyncSession for LogReplaySession<M> {
             LogReplaySyncMessage::PartResponse(hash, part) => {
                 self.state.part(sender, hash, part, Instant::now());
             }
-            // Requests are the provider's.
+            // The provider handles requests.
             LogReplaySyncMessage::AvailabilityRequest
             | LogReplaySyncMessage::FetchEntriesRequest(_)
             | LogReplaySyncMessage::StateRequest(_)
