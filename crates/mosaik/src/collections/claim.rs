@@ -1,4 +1,4 @@
-//! [`Claim`]: an entry of a queue that one worker has for a while.
+//! [`Claim`]: a queue entry leased to one worker.
 
 use {
     super::{
@@ -15,16 +15,15 @@ use {
     std::sync::Once,
 };
 
-/// Before another attempt, after one that nobody took.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+/// Retry delay after a rejected command.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
-    /// Claims the entry with the lowest priority that nobody has claimed, for as long as `lease` says.
-    /// `None` if there is none.
+    /// Claims the unclaimed entry with the lowest priority for `lease`, if there is one.
     ///
-    /// Others cannot claim the entry until the lease is over, but still see it in the queue. Remove it
-    /// with [`Claim::done`] once the work is done. If the worker dies before that, another one gets the
-    /// entry. Work can therefore be done more than once, but only the last worker can end it.
+    /// The entry stays visible, but cannot be claimed again until the lease expires. Remove it with
+    /// [`Claim::done`]. If the worker dies first, another worker gets the entry, so a job may run
+    /// more than once, but only the latest worker can complete it.
     ///
     /// ```no_run
     /// use mosaik::collections::{Error, PriorityQueue};
@@ -45,11 +44,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// If the group continues from a copy that may lack commands, the entries that it had then cannot be
     /// claimed until `lease` has passed once.
     ///
-    /// If this program cannot read the entry, it is given back, and the call fails with
-    /// [`Error::Encoding`].
+    /// An undecodable entry is released, and the call fails with [`Error::Encoding`].
     ///
-    /// Whoever stops waiting for this, or gets [`Error::Unknown`], may have claimed an entry: it is free
-    /// again when the lease is over.
+    /// A call that is cancelled or fails with [`Error::Unknown`] may still have claimed an entry,
+    /// which becomes available again when the lease expires.
     ///
     /// **With the default settings, two workers that cannot see each other can both have the same entry**,
     /// see [`CollectionConfig::with_consensus`](super::CollectionConfig::with_consensus).
@@ -61,8 +59,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         });
         let has_free = || self.shared.store.read().state.has_free();
         if !has_free() {
-            // There may be one that this node has not heard of. Asking for that changes nothing, so that
-            // idle workers do not wake each other.
+            // The replica may be stale. Check with a read, so idle workers do not wake each other.
             self.shared.refreshed().await?;
             if !has_free() {
                 return Ok(None);
@@ -107,7 +104,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.shared.is_waiting_out(lease) && self.shared.store.read().state.has_free()
     }
 
-    /// The same as [`PriorityQueue::claim`], and waits until there is an entry that nobody has claimed.
+    /// Like [`PriorityQueue::claim`], but waits for an unclaimed entry.
     ///
     /// It goes on waiting while no majority can be reached, and logs why; to give up instead, select on
     /// [`When::stalled`](super::When::stalled). Fails if the network closes, the queue has stopped on this
@@ -123,10 +120,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             let updated = self.when().updated();
             match self.claim(lease).await {
                 Ok(Some(claim)) => return Ok(claim),
-                Ok(None) if self.is_waiting_out(lease) => tokio::time::sleep(TRY_AGAIN).await,
+                Ok(None) if self.is_waiting_out(lease) => tokio::time::sleep(RETRY_DELAY).await,
                 Ok(None) => updated.await,
                 Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
-                    tokio::time::sleep(TRY_AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -161,7 +158,7 @@ fn settle<P: OrderedKey>(
 #[must_use = "others can claim the entry when its claim is dropped"]
 pub struct Claim<P: OrderedKey, K: Key, V: Value> {
     shared: Replicated<Queue<P>>,
-    /// The command that made it.
+    /// The command that created the claim.
     command: u64,
     token: Token,
     entry: (P, K, V),
@@ -184,14 +181,12 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
         &self.entry.2
     }
 
-    /// Tells this claim of the entry apart from earlier and later ones. What the worker writes can
-    /// carry it, see [`Token`].
+    /// Returns this claim's fencing [`Token`].
     pub const fn token(&self) -> Token {
         self.token
     }
 
-    /// Has the claim last for as long as `lease` says from now on. [`Version::applied`] tells whether it
-    /// still held.
+    /// Resets the lease to `lease` from now. [`Version::applied`] is `false` if the claim was lost.
     pub fn renew(
         &self,
         lease: Duration,
@@ -210,8 +205,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
         self.settle(true).await
     }
 
-    /// Gives the entry back, so that others can claim it. [`Version::applied`] tells whether the claim
-    /// still held.
+    /// Releases the entry to other workers. [`Version::applied`] is `false` if the claim was lost.
     pub async fn release(self) -> Result<Version, Error<Self>> {
         self.settle(false).await
     }

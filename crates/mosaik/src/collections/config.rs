@@ -9,8 +9,8 @@ use {
     std::sync::Arc,
 };
 
-/// Settings of one collection. Everybody who opens it must use the same ones: with others, they open
-/// another collection. Of [`ConsensusConfig`], only some settings have to be the same.
+/// Settings of a collection. Nodes with different settings open different collections, except that
+/// only some [`ConsensusConfig`] settings must match.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
     pub(super) sync: SyncConfig,
@@ -21,7 +21,7 @@ pub struct CollectionConfig {
 }
 
 impl CollectionConfig {
-    /// Sets how nodes that come late get the content.
+    /// Sets how late joiners fetch the content.
     #[must_use]
     pub const fn with_sync(mut self, sync: SyncConfig) -> Self {
         self.sync = sync;
@@ -30,20 +30,18 @@ impl CollectionConfig {
 
     /// Sets timing and sizes of the group that replicates the collection.
     ///
-    /// **`min_voters` decides what a [`Once`](super::Once) or a successful exchange is worth.** With
-    /// the default, 1, writers that cannot see each other each begin a collection of their own. When
-    /// they meet, one of the two takes over what the other has, and undoes nothing: of two values
-    /// that were each written once, one remains. If `min_voters` is more than half of all writers'
-    /// nodes that can ever start, there is only one collection at any time.
+    /// **[`Once`](super::Once) and compare-exchange guarantees depend on `min_voters`.** With the
+    /// default of 1, partitioned writers each bootstrap their own collection. These merge when the
+    /// partition heals, and only one of two conflicting values survives. To prevent this, set
+    /// `min_voters` to more than half of all writer nodes that can ever start.
     #[must_use]
     pub const fn with_consensus(mut self, consensus: ConsensusConfig) -> Self {
         self.consensus = consensus;
         self
     }
 
-    /// Has this node write without keeping the collection alive, as a reader does: it neither begins a
-    /// collection nor counts towards the majority that commits. For processes that come and go. The
-    /// others need not use this setting.
+    /// Makes this node a non-voting writer, which neither bootstraps the collection nor counts
+    /// towards its quorum. Suits short-lived processes. Other nodes need not match this setting.
     #[must_use]
     pub const fn without_vote(mut self) -> Self {
         self.is_without_vote = true;
@@ -67,10 +65,9 @@ impl CollectionConfig {
     /// [`CollectionConfig::require_ticket`] asks for. If there are several validators, each of them must
     /// accept a ticket of the node. Readers need none of these tickets, but the same settings.
     ///
-    /// Every member enforces this. What a node writes without a ticket fails with
-    /// [`Error::NotAllowed`](super::Error::NotAllowed); if its program sends it all the same, the others
-    /// do not heed it, and log who it was. Add the ticket before the collection is opened: a writer that
-    /// is opened without one never counts towards the majority that commits.
+    /// Writes without a ticket fail with [`Error::NotAllowed`](super::Error::NotAllowed). If a node
+    /// sends them anyway, every member ignores them and logs the sender. Add the ticket before
+    /// opening the collection: a writer opened without one never counts towards the quorum.
     #[must_use]
     pub fn require_writer_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.writer_tickets.push(Arc::new(validator));
@@ -78,7 +75,7 @@ impl CollectionConfig {
     }
 }
 
-/// Says that `what` is possible, if writers can begin two collections.
+/// Warns of the consequence `what` if `consensus` allows a split brain.
 pub(super) fn warn_if_it_can_form_twice(consensus: &ConsensusConfig, what: &str) {
     if consensus.min_voters < 2 {
         tracing::warn!(
@@ -106,8 +103,7 @@ impl From<SyncConfig> for CollectionConfig {
     }
 }
 
-/// How a node gets the content of a collection if the others have dropped the commands that led to
-/// it.
+/// Settings for catching up from a snapshot after the log has been compacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncConfig {
     fetch_batch_size: u64,
@@ -128,36 +124,35 @@ impl Default for SyncConfig {
 }
 
 impl SyncConfig {
-    /// Maximum number of commands to ask one member for at a time. 2,000.
+    /// Sets the maximum number of commands per request to a member. Default: 2,000.
     #[must_use]
     pub const fn with_fetch_batch_size(mut self, fetch_batch_size: u64) -> Self {
         self.fetch_batch_size = fetch_batch_size;
         self
     }
 
-    /// How long a member keeps a copy of the content in memory after somebody last fetched a part of
-    /// it. 10 s.
+    /// Sets how long a member keeps a snapshot in memory after the last fetch. Default: 10 s.
     #[must_use]
     pub const fn with_snapshot_ttl(mut self, snapshot_ttl: Duration) -> Self {
         self.snapshot_ttl = snapshot_ttl;
         self
     }
 
-    /// How long to wait for a member to make such a copy before asking another one. 15 s.
+    /// Sets how long to wait for a snapshot before trying another member. Default: 15 s.
     #[must_use]
     pub const fn with_snapshot_request_timeout(mut self, timeout: Duration) -> Self {
         self.snapshot_request_timeout = timeout;
         self
     }
 
-    /// How long to wait for a part before asking another member. 5 s.
+    /// Sets how long to wait for a chunk before trying another member. Default: 5 s.
     #[must_use]
     pub const fn with_fetch_timeout(mut self, fetch_timeout: Duration) -> Self {
         self.fetch_timeout = fetch_timeout;
         self
     }
 
-    /// What sets apart collections with these settings; `None` for the default.
+    /// Returns text that identifies these settings, or `None` for the defaults.
     pub(super) fn difference(&self) -> Option<String> {
         let ms = |duration: Duration| duration.as_millis();
         (*self != Self::default()).then(|| {

@@ -11,10 +11,10 @@ pub trait CollectionReader {
     /// The reader's type.
     type Reader;
 
-    /// Opens the collection to read it.
+    /// Opens the collection as a reader.
     fn reader(network: &Network) -> Self::Reader;
 
-    /// Opens the collection to read it, and returns it once it is online.
+    /// Opens the collection as a reader, and returns it once it is online.
     fn online_reader(
         network: &Network,
     ) -> impl Future<Output = Self::Reader> + Send + Sync + 'static;
@@ -25,10 +25,10 @@ pub trait CollectionWriter {
     /// The writer's type.
     type Writer;
 
-    /// Opens the collection to write and read it.
+    /// Opens the collection as a writer.
     fn writer(network: &Network) -> Self::Writer;
 
-    /// Opens the collection to write and read it, and returns it once it is online.
+    /// Opens the collection as a writer, and returns it once it is online.
     fn online_writer(
         network: &Network,
     ) -> impl Future<Output = Self::Writer> + Send + Sync + 'static;
@@ -46,24 +46,24 @@ pub trait CollectionFromDef {
     /// The type of its writers.
     type Writer;
 
-    /// Opens the collection to read it.
+    /// Opens the collection as a reader.
     fn reader(network: &Network, store_id: StoreId) -> Self::Reader {
         Self::reader_with_config(network, store_id, CollectionConfig::default())
     }
 
-    /// Opens the collection to write and read it.
+    /// Opens the collection as a writer.
     fn writer(network: &Network, store_id: StoreId) -> Self::Writer {
         Self::writer_with_config(network, store_id, CollectionConfig::default())
     }
 
-    /// Opens the collection to read it, with settings.
+    /// Opens the collection as a reader, with settings.
     fn reader_with_config(
         network: &Network,
         store_id: StoreId,
         config: CollectionConfig,
     ) -> Self::Reader;
 
-    /// Opens the collection to write and read it, with settings.
+    /// Opens the collection as a writer, with settings.
     fn writer_with_config(
         network: &Network,
         store_id: StoreId,
@@ -91,7 +91,7 @@ macro_rules! definition {
                 }
             }
 
-            /// Sets what gives the settings. It is called each time the collection is opened.
+            /// Sets the function that supplies the settings each time the collection is opened.
             #[must_use]
             pub const fn with_config(mut self, config: fn() -> CollectionConfig) -> Self {
                 self.config = config;
@@ -118,59 +118,59 @@ macro_rules! definition {
 }
 
 definition!(
-    /// A collection, to be read or written.
+    /// A collection definition that opens readers and writers.
     CollectionDef
 );
 definition!(
-    /// A collection, to be read.
+    /// A collection definition that opens readers.
     ReaderDef
 );
 definition!(
-    /// A collection, to be written.
+    /// A collection definition that opens writers.
     WriterDef
 );
 
 impl<C: CollectionFromDef> CollectionDef<C> {
-    /// The same collection as this one.
+    /// Creates a definition of the same collection as `reader_def`.
     pub const fn from_reader(reader_def: &ReaderDef<C>) -> Self {
         Self::new(reader_def.store_id).with_config(reader_def.config)
     }
 
-    /// The same collection as this one.
+    /// Creates a definition of the same collection as `writer_def`.
     pub const fn from_writer(writer_def: &WriterDef<C>) -> Self {
         Self::new(writer_def.store_id).with_config(writer_def.config)
     }
 
-    /// This collection, to be read.
+    /// Returns the reader definition for this collection.
     pub const fn as_reader(&self) -> ReaderDef<C> {
         ReaderDef::new(self.store_id).with_config(self.config)
     }
 
-    /// This collection, to be written.
+    /// Returns the writer definition for this collection.
     pub const fn as_writer(&self) -> WriterDef<C> {
         WriterDef::new(self.store_id).with_config(self.config)
     }
 
-    /// Opens the collection to read it.
+    /// Opens the collection as a reader.
     pub fn reader(&self, network: &Network) -> C::Reader {
         self.as_reader().open(network)
     }
 
-    /// Opens the collection to write and read it.
+    /// Opens the collection as a writer.
     pub fn writer(&self, network: &Network) -> C::Writer {
         self.as_writer().open(network)
     }
 }
 
 impl<C: CollectionFromDef> ReaderDef<C> {
-    /// Opens the collection to read it.
+    /// Opens the collection as a reader.
     pub fn open(&self, network: &Network) -> C::Reader {
         C::reader_with_config(network, self.store_id, (self.config)())
     }
 }
 
 impl<C: CollectionFromDef> WriterDef<C> {
-    /// Opens the collection to write and read it.
+    /// Opens the collection as a writer.
     pub fn open(&self, network: &Network) -> C::Writer {
         C::writer_with_config(network, self.store_id, (self.config)())
     }

@@ -26,7 +26,7 @@ pub(super) struct Disposal {
     inherited: u64,
 }
 
-/// No token that was issued so far is greater.
+/// Returns an upper bound on the tokens issued so far.
 fn latest_token<S: State>(content: &Content<S>) -> u64 {
     let timers = content.state.timers();
     timers.map_or(0, |timers| timers.token(content.version))
@@ -37,7 +37,7 @@ impl Disposal {
     /// directory.
     pub(super) fn new<S: State>(network: &Network, shared: &Replicated<S>) -> Option<Self> {
         let floor = network.groups().token_floor()?;
-        // With more, the stored state is what keeps the group from forming twice.
+        // With a higher `min_voters`, the stored state is needed to prevent a split brain.
         if shared.group.config().consensus().min_voters == 1 {
             let (store, floor) = (Arc::clone(&shared.store), Arc::clone(&floor));
             shared.group.dispose_if(move |last| {

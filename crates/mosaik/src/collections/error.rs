@@ -1,4 +1,4 @@
-//! [`Error`]: why a write failed, or what is known of it if the outcome is unclear.
+//! Errors of collection operations.
 
 use {
     super::state::Schema,
@@ -12,12 +12,12 @@ use {
 
 /// Why a write failed.
 ///
-/// Most variants hand back what was to be written. Except for [`Error::Unknown`], this means that it
-/// was not and will not be written, so it is safe to write it again.
+/// Most variants return the item being written. Except for [`Error::Unknown`], those variants
+/// guarantee that the write will never be applied, so it is safe to retry.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error<T> {
-    /// Nobody accepted the write in time. It was not and will not be done.
+    /// No leader accepted the write in time. It will never be applied.
     ///
     /// If the collection is stalled, the text names the missing voters and the remedy, provided that
     /// you format the error where you receive it (on the same thread, within 5 s).
@@ -30,16 +30,16 @@ pub enum Error<T> {
     /// The network is closed. A write that was under way may or may not be done.
     #[error("Network is down")]
     NetworkDown,
-    /// The outcome was not known in time: the write is done once or not at all, or may still be.
-    /// Writing again could do it twice. Look at the content, or write with an exchange.
+    /// The outcome was not known in time. The write is applied at most once, possibly later, so a
+    /// retry could duplicate it. Check the content first, or use compare-exchange.
     #[error("The outcome of the write is not known")]
     Unknown(T),
-    /// A key, a value, or all that was to be written at once is too large.
+    /// A key, value or batch is too large.
     #[error("{bytes} bytes exceed the limit of {max}")]
     TooLarge {
-        /// What was to be written.
+        /// The rejected item.
         item: T,
-        /// Size of what is too large, encoded.
+        /// The encoded size in bytes.
         bytes: usize,
         /// The limit.
         max: usize,
@@ -78,7 +78,7 @@ impl<T> fmt::Debug for Error<T> {
 }
 
 impl<T> Error<T> {
-    /// Returns what was to be written, if the error hands it back.
+    /// Returns the item being written, if the error contains it.
     pub fn into_item(self) -> Option<T> {
         match self {
             Self::Offline(item)
@@ -93,7 +93,7 @@ impl<T> Error<T> {
         }
     }
 
-    /// The same error about something else.
+    /// Maps the contained item.
     pub(super) fn map<U>(self, of: impl FnOnce(T) -> U) -> Error<U> {
         match self {
             Self::Offline(item) => Error::Offline(of(item)),
@@ -112,7 +112,7 @@ impl<T> Error<T> {
         }
     }
 
-    /// Whether it is certain that the write was not and will not be done.
+    /// Returns `true` if the write is guaranteed never to be applied.
     pub const fn is_surely_not_done(&self) -> bool {
         !matches!(self, Self::Unknown(_) | Self::NetworkDown)
     }
@@ -164,17 +164,17 @@ impl Mismatch {
         Self(Arc::new((ours, theirs, why)))
     }
 
-    /// What this program takes it for: the type of its values, or what kind of collection it is.
+    /// Returns the value type or collection kind that this program uses.
     pub fn ours(&self) -> &str {
         &self.0.0
     }
 
-    /// What the other program takes it for.
+    /// Returns the value type or collection kind that the other program uses.
     pub fn theirs(&self) -> &str {
         &self.0.1
     }
 
-    /// What differs.
+    /// Describes how the types differ.
     pub fn differences(&self) -> &str {
         &self.0.2
     }
@@ -193,7 +193,7 @@ impl fmt::Display for Mismatch {
 
 impl core::error::Error for Mismatch {}
 
-/// Why something is not even sent.
+/// The reason a write was rejected before submission.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
     Encoding(EncodeError),

@@ -1,4 +1,4 @@
-//! Giving back what a node had for a while, such as a lock: others wait for it until its lease is over.
+//! Releases locks and claims with retries, so that other nodes need not wait for lease expiry.
 
 use {
     super::{Error, Version},
@@ -7,20 +7,19 @@ use {
     tokio::time::Instant,
 };
 
-/// Before another attempt, after one that nobody took.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
-/// A group without a leader has another one long before that. Afterwards, the lease has to end.
-const TRY_FOR: Duration = Duration::from_secs(30);
+/// Retry delay after a rejected command.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Long enough for an election. After this, the lease is left to expire.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Submits a command that may be carried out more than once, until it is known that it was. The first
-/// attempt is on its way when this returns, whether the future is polled or not.
+/// Retries an idempotent command until it commits. The first attempt is submitted eagerly.
 pub(super) fn give_back<F>(
     submit: impl Fn() -> F + Send + 'static,
 ) -> impl Future<Output = Result<Version, Error<()>>> + Send + 'static
 where
     F: Future<Output = Result<Version, Error<()>>> + Send + 'static,
 {
-    let until = Instant::now() + TRY_FOR;
+    let until = Instant::now() + RETRY_TIMEOUT;
     let mut given_back = submit();
     async move {
         loop {
@@ -28,7 +27,7 @@ where
                 Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(()))
                     if Instant::now() < until =>
                 {
-                    tokio::time::sleep(TRY_AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                     given_back = submit();
                 }
                 outcome => return outcome,
@@ -37,7 +36,7 @@ where
     }
 }
 
-/// The same, for what is dropped: nobody waits for the outcome.
+/// Runs [`give_back`] in the background, for use in `Drop`.
 pub(super) fn give_back_aside<F>(tasks: &Tasks, submit: impl Fn() -> F + Send + 'static)
 where
     F: Future<Output = Result<Version, Error<()>>> + Send + 'static,
@@ -58,7 +57,7 @@ mod tests {
         std::sync::atomic::{AtomicU32, Ordering},
     };
 
-    /// Counts the attempts, of which the first ones fail in all ways that another leader can mend.
+    /// Counts attempts, and fails the first few with each retryable error.
     fn answers(
         attempts: &Arc<AtomicU32>,
         failing: u32,

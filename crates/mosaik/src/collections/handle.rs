@@ -1,8 +1,7 @@
-//! What the handles of all collections look like.
+//! Macros that generate the methods shared by collection handles.
 
-/// What every handle has: how writers are opened, versions, and what to wait for. Takes the handle's
-/// name, its generic parameters, the same as arguments, and the type of its entries. The handle has
-/// the field `shared`, and the functions `open` and `entry`.
+/// Generates the common methods from a handle's name, generic parameters, generic arguments and
+/// entry type. The handle needs a `shared` field and the functions `open` and `entry`.
 macro_rules! handle {
     ($name:ident [$($generics:tt)*] [$($args:tt)*] $entry:ty) => {
         impl<$($generics)*, const IS_WRITER: bool> $name<$($args)*, IS_WRITER> {
@@ -21,17 +20,15 @@ macro_rules! handle {
                 self.shared.id()
             }
 
-            /// How this node sees the group that replicates the collection: who leads it, who votes,
-            /// and how many of those may fail.
+            /// Returns this node's view of the group: leader, voters and fault tolerance.
             pub fn status(&self) -> $crate::groups::GroupStatus {
                 self.shared.status()
             }
 
             $crate::collections::lifecycle::lifecycle!(member);
 
-            /// Why this program does not see what another program writes, if the two have opened the
-            /// collection with types that do not match. Values that cannot be read here are left
-            /// out. A reader whose collection is of another sort is never online.
+            /// Returns the type mismatch with another program, if any. Undecodable values are
+            /// skipped, and a reader that opened the wrong kind of collection never comes online.
             pub fn mismatch(&self) -> Option<$crate::collections::Mismatch> {
                 self.shared.mismatch()
             }
@@ -48,14 +45,13 @@ macro_rules! handle {
                 self.shared.store.read().reports.total
             }
 
-            /// Watches the collection: tells its content, and then everything that happens to it.
+            /// Returns a stream of the current content followed by every change.
             pub fn changes(&self) -> $crate::collections::Changes<$entry> {
                 $crate::collections::Changes::new(self.shared.clone(), None, Self::entry)
             }
 
-            /// Watches the collection from a version on, for a watcher that knows the content of that
-            /// version. If not all changes since then are known on this node, the whole content comes
-            /// first.
+            /// Returns a stream of the changes after a version. If this node does not have all of
+            /// them, the stream starts with the full content.
             pub fn changes_since(
                 &self,
                 version: $crate::collections::Version,
@@ -78,12 +74,12 @@ macro_rules! handle {
         }
 
         impl<$($generics)*> $name<$($args)*, WRITER> {
-            /// Opens the collection to write and read it.
+            /// Opens the collection as a writer.
             pub fn writer(network: &Network, store_id: impl Into<StoreId>) -> Self {
                 Self::writer_with_config(network, store_id, CollectionConfig::default())
             }
 
-            /// Opens the collection to write and read it, with settings.
+            /// Opens the collection as a writer, with settings.
             pub fn writer_with_config(
                 network: &Network,
                 store_id: impl Into<StoreId>,
@@ -166,7 +162,7 @@ macro_rules! handle {
     };
 }
 
-/// What handles of one value have in common.
+/// Generates the methods shared by `Cell` and `Once`.
 macro_rules! single {
     ($name:ident, $reader:ident, $kind:ident, $what:literal) => {
         impl<T: Value, const IS_WRITER: bool> $name<T, IS_WRITER> {
@@ -221,17 +217,17 @@ macro_rules! single {
                 Ok(self.read())
             }
 
-            /// Whether there is no value.
+            /// Returns `true` if there is no value.
             pub fn is_empty(&self) -> bool {
                 self.shared.len() == 0
             }
 
-            /// Whether there is no value.
+            /// Returns `true` if there is no value.
             pub fn is_none(&self) -> bool {
                 self.is_empty()
             }
 
-            /// Whether there is a value.
+            /// Returns `true` if there is a value.
             pub fn is_some(&self) -> bool {
                 !self.is_empty()
             }

@@ -14,11 +14,11 @@ use {
 
 /// What deleting does to a collection's content.
 pub(super) enum Deletion<O> {
-    /// This operation removes it on every node.
+    /// This operation clears the content on every node.
     Clear(O),
-    /// It cannot be removed from other nodes, so there must be none.
+    /// The content cannot be cleared, so deleting it requires that there are no other members.
     IfAlone,
-    /// Its holders rely on it, so there must be none.
+    /// Lock holders rely on the content, so deletion requires it to be empty.
     IfEmpty,
 }
 

@@ -1,4 +1,4 @@
-//! [`Machine`]: runs the state of a collection in its group, where programs can read it.
+//! [`Machine`]: the replicated state machine behind a collection.
 
 use {
     super::{
@@ -35,8 +35,7 @@ use {
     tokio::sync::watch,
 };
 
-/// A command in its bytes: what they mean is the state's business. One that means nothing has no
-/// effect, and ends nothing.
+/// An encoded command. The state decodes it, and treats a malformed command as a no-op.
 #[derive(Clone, Debug)]
 pub(crate) struct Packed(pub(crate) Bytes);
 
@@ -52,13 +51,13 @@ impl Datum for Packed {
         Ok(Self(Bytes::copy_from_slice(bytes)))
     }
 
-    /// All bytes are read.
+    /// Any byte string is valid.
     fn reads_back(_: &[u8]) -> Result<(), Unreadable> {
         Ok(())
     }
 }
 
-/// Commands of more bytes are applied to a copy, so that nobody who reads has to wait.
+/// Larger commands are applied to a copy of the content, to avoid blocking readers.
 const LARGE: usize = 256 << 10;
 
 /// The content of a collection on this node. The group's task changes it, and programs read it.
@@ -67,7 +66,7 @@ pub(crate) struct Store<S> {
     content: RwLock<Content<S>>,
     /// Changes only while the content is locked.
     history: Mutex<History>,
-    /// Locked before the content, and for as long as that changes.
+    /// Locked before the content, and held while the content changes.
     journal: Mutex<Journal>,
     /// The number of displaced writes that were logged.
     reported: AtomicU64,
@@ -76,11 +75,11 @@ pub(crate) struct Store<S> {
     applied: watch::Sender<()>,
     /// Set once the group has a name.
     metrics: OnceLock<Metrics>,
-    /// Told of changes while the content is locked.
+    /// Notified of changes while the content is locked.
     pub(crate) time: Time,
 }
 
-/// A content as a watcher gets it: with its version, and that of the history that leads on from there.
+/// A snapshot for a watcher, with its version and history epoch.
 type Whole<S> = (S, u64, u64);
 
 impl<S: State> Store<S> {
@@ -101,11 +100,11 @@ impl<S: State> Store<S> {
         }
     }
 
-    /// Counts for this group from now on.
+    /// Starts recording metrics for `group`.
     pub(crate) fn measure(&self, network: &UniqueId, group: &UniqueId) {
         let metrics = Metrics::new(S::SIZE, network, group);
         metrics.size.set(self.read().state.len() as f64);
-        // Another handle was faster with the same.
+        // Another handle may already have set the same metrics.
         drop(self.metrics.set(metrics));
     }
 
@@ -115,19 +114,18 @@ impl<S: State> Store<S> {
         }
     }
 
-    /// The content as it is. Nothing is applied while it is held, and nobody may ask for it again
-    /// until then: whoever wants to write comes first, so that readers never keep a collection from
-    /// going on.
+    /// Read-locks the content, which blocks applying commands. Not reentrant: the lock prefers
+    /// writers so that readers cannot starve replication.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Content<S>> {
         self.content.read()
     }
 
-    /// A state that stays as it is.
+    /// Returns a snapshot of the state.
     pub(crate) fn frozen(&self) -> S {
         self.read().state.clone()
     }
 
-    /// Another history leads to what there is now.
+    /// Applies `change` and starts a new history epoch.
     fn restart(&self, change: impl FnOnce(&mut Content<S>) -> Option<Content<S>>) {
         let mut journal = self.journal.lock();
         let mut content = self.content.write();
@@ -137,7 +135,7 @@ impl<S: State> Store<S> {
         self.measure_size(content.state.len());
         self.time.see(content.state.timers());
         drop(content);
-        // Dropped when nobody waits for the lock any more.
+        // Drop the old content outside the lock.
         drop(before);
         *journal = Journal::after(version);
         drop(journal);
@@ -161,7 +159,7 @@ impl<S: State> Store<S> {
             before = Some(core::mem::replace(&mut *content, next));
         }
         core::mem::swap(&mut notes.findings, findings);
-        // Somebody may have come while the content was not locked, and has missed this.
+        // A watcher may have subscribed while the content was unlocked.
         let is_watched = self.is_watched.load(Ordering::Relaxed);
         if is_watched {
             self.history.lock().add(cx.index, notes);
@@ -172,15 +170,14 @@ impl<S: State> Store<S> {
         drop(before);
     }
 
-    /// Wakes whoever watches, after all that was applied at one time.
+    /// Wakes watchers after a batch of commands.
     fn tell(&self) {
         if self.is_watched.load(Ordering::Relaxed) {
             self.applied.send_replace(());
         }
     }
 
-    /// Has changes taken down from now on. Gives what tells that there may be some, and the present
-    /// epoch of the history.
+    /// Starts recording changes. Returns a change notifier and the current history epoch.
     pub(crate) fn watch(&self) -> (watch::Receiver<()>, u64) {
         let content = self.content.write();
         let mut history = self.history.lock();
@@ -190,8 +187,7 @@ impl<S: State> Store<S> {
         (self.applied.subscribe(), history.epoch)
     }
 
-    /// The first changes after a version of an epoch, if there are any; or the whole content, if not
-    /// all of them are known.
+    /// Returns the next changes after `seen`, or a snapshot if the history has a gap.
     pub(crate) fn after(&self, seen: Option<(u64, u64)>) -> Result<Vec<Step>, Whole<S>> {
         let content = self.read();
         let history = self.history.lock();
@@ -273,7 +269,7 @@ impl<S: State> Carrier for Store<S> {
     }
 }
 
-/// A collection as its group sees it.
+/// Adapts a collection to its group's state machine interface.
 pub(crate) struct Machine<S> {
     pub(crate) store: Arc<Store<S>>,
     pub(crate) signature: UniqueId,
@@ -283,8 +279,7 @@ pub(crate) struct Machine<S> {
 
 impl<S: State> StateMachine for Machine<S> {
     type Command = Packed;
-    /// A strong query tells that this node holds all that was committed before; the program reads
-    /// the rest itself.
+    /// Queries serve only as read barriers. Handles read the content directly.
     type Query = ();
     type QueryResult = ();
     type StateSync = LogReplaySync<Self>;
@@ -300,7 +295,7 @@ impl<S: State> StateMachine for Machine<S> {
     fn apply_batch(&mut self, commands: impl IntoIterator<Item = Packed>, ctx: &dyn ApplyContext) {
         let since = ctx.committed_time().duration_since(UNIX_EPOCH);
         let at = since.map_or(0, |since| since.as_millis() as u64);
-        // The context speaks of the command that was taken last.
+        // The context describes the command most recently taken from the iterator.
         let mut commands = commands.into_iter().map(|Packed(command)| {
             let cx = Cx {
                 index: ctx.committed().index().as_u64(),
@@ -340,7 +335,7 @@ impl<S: State> StateMachine for Machine<S> {
     }
 
     fn save(&self, out: &mut dyn Write) -> io::Result<bool> {
-        // Programs go on reading, and would wait behind whoever wants to write.
+        // Clone to release the lock early: a waiting writer would block all readers.
         let content = self.store.read().clone();
         content.save(out).map(|()| true)
     }
@@ -357,7 +352,7 @@ impl<S: State> StateMachine for Machine<S> {
     fn restore(&mut self, from: &mut dyn Read) -> io::Result<bool> {
         let mut empty = self.store.frozen();
         empty.clear();
-        // Programs read what there was until the new content is whole.
+        // Readers see the old content until the restore completes.
         let restored = Content::restore(empty, from)?;
         self.store
             .restart(|content| Some(core::mem::replace(content, restored)));

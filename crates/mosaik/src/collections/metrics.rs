@@ -58,7 +58,7 @@ impl core::fmt::Debug for Metrics {
 }
 
 impl Metrics {
-    /// Of the collection that this group replicates; `size` is the name of its size.
+    /// `size` is the name of the collection's size metric.
     pub(super) fn new(size: &'static str, network: &Digest, group: &Digest) -> Self {
         let (network, group) = (network.short().to_string(), group.short().to_string());
         util::late::describe_with("collections", describe);

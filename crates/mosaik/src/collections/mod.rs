@@ -23,21 +23,18 @@
 //! ```
 //!
 //! # Readers and writers
-//! A node that opens a collection as a *writer* also keeps it alive: the content lives as long as a
-//! majority of the writers' nodes does. *Readers* only follow, and any number of them costs the
-//! writers no vote. A node can open the same collection several times, in both ways; all handles show
-//! the same content, and the last one that is dropped leaves the collection.
+//! *Writers* vote: the content survives as long as a majority of their nodes does. *Readers* only
+//! replicate, and do not affect the quorum. A node can open a collection several times in either
+//! role. The handles share one replica, and dropping the last one leaves the collection.
 //!
-//! If the network has a data directory, nodes keep the content on disk, and acknowledge a write only
-//! when it is there.
+//! If the network has a data directory, nodes persist each write before acknowledging it.
 //!
 //! Every node of the network that knows a collection's id can open it, unless
 //! [`CollectionConfig::require_ticket`] says who may. [`CollectionConfig::require_writer_ticket`] says who
 //! may write.
 //!
 //! # What a write returns
-//! A write is on its way when the method returns; the future only tells what became of it. It returns a
-//! [`Version`]:
+//! A write is submitted even if its future is never polled. The future yields a [`Version`]:
 //!
 //! - [`Version::applied`] tells whether the write had an effect. No write fails because a key, an
 //!   index or an expected value is not there.
@@ -45,18 +42,17 @@
 //!
 //! `changes()` is a stream of everything that happens to a collection: see [`Update`].
 //!
-//! If the outcome cannot be known in time, the error is [`Error::Unknown`], and never one that says
-//! that nothing was done.
+//! If the outcome is not known in time, the error is always [`Error::Unknown`].
 //!
 //! # Doing things once
 //! - [`Map::update`] changes a value that others may change at the same time, [`Map::add`] a number, and
 //!   [`Map::transaction`] several entries at once.
-//! - [`Map::insert_with_ttl`] and [`Set::insert_with_ttl`] add what goes away by itself.
+//! - [`Map::insert_with_ttl`] and [`Set::insert_with_ttl`] add entries that expire.
 //! - A [`Lock`] is held by one process at a time, and goes to another one if that dies. [`Locks`]
 //!   has one for each name.
 //! - [`PriorityQueue::claim`] gives a job to one worker at a time.
-//! - What the holder of a lock or a job writes can carry its [`Token`]: it then has no effect once
-//!   somebody else has taken over. Every writer has `fenced(token)` for that.
+//! - `fenced(token)` attaches the [`Token`] of a lock or claim to writes, which then have no effect
+//!   once a later holder has written.
 //!
 //! # When voters are missing
 //! A collection that has lost its majority *stalls*: local reads still work, and writes fail with

@@ -1,7 +1,6 @@
-//! Keys in their order: ranges of a map or a set, and watching them.
+//! Range queries and range watches for maps and sets.
 //!
-//! Nothing is kept in order until somebody asks for a range. From then on, whoever asks brings the
-//! order up to date with what was changed since, and pays for it. Writes never wait for that.
+//! The sorted index is built by the first range query and updated by later ones, never by writes.
 
 use {
     super::{
@@ -21,19 +20,19 @@ use {
 
 /// The items of a table by their keys.
 struct Order<K> {
-    /// As it was when the order was right.
+    /// The table as of the last index update.
     table: Table,
     items: OrdMap<K, Item>,
 }
 
-/// The order of a handle's keys, if anybody has asked for it.
+/// A handle's lazily built key index.
 #[derive(Default)]
 pub(super) struct Kept(Mutex<Option<Box<dyn Any + Send>>>);
 
 impl<S: State + Tabled> Replicated<S> {
-    /// All items by their keys, as they are now.
+    /// Updates and returns the sorted index.
     fn in_order<K: OrderedKey>(&self) -> OrdMap<K, Item> {
-        // Taken out, so that nothing half done stays where the program's code panics.
+        // Take the index out, so that a panic in user code cannot leave it half updated.
         let mut kept = self.reader.order.0.lock();
         let table = self.store.read().state.table().clone();
         let before = kept
@@ -87,7 +86,7 @@ impl<S: State + Tabled> Replicated<S> {
     }
 }
 
-/// Items whose keys are in a range that gets smaller with each that is taken.
+/// An iterator that narrows its key range with each item.
 struct Range<K> {
     items: OrdMap<K, Item>,
     from: Bound<K>,
@@ -128,8 +127,7 @@ impl<K: OrderedKey> DoubleEndedIterator for Range<K> {
 }
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    /// Watches one key: tells its entry, if there is one, and then everything that happens to it. See
-    /// [`Map::changes`].
+    /// Watches one key: yields its entry, if any, then every change. See [`Map::changes`].
     pub fn changes_of(&self, key: &K) -> Changes<(K, V)> {
         // No entry has a key that cannot be encoded.
         let wanted = Encoded::default().key(key).ok();
@@ -144,8 +142,8 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// The entries whose keys are in a range, in the order of their keys, as they are at the time of the
     /// call.
     ///
-    /// The first call on a handle puts all keys in order, and the order stays in memory. Each further
-    /// call takes time for what was written since the one before.
+    /// The first call on a handle builds a sorted index, which stays in memory. Later calls update
+    /// it with the writes made since the previous call.
     ///
     /// ```no_run
     /// # fn example(prices: &mosaik::collections::Map<String, u64>) {

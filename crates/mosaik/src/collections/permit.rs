@@ -1,7 +1,7 @@
 //! [`Permit`]: whether this node's tickets let it write.
 //!
-//! The other members decide that by themselves. This only tells a program at once what would otherwise
-//! look like an outage.
+//! The other members enforce access. This local check fails fast, where a rejected write would
+//! otherwise look like an outage.
 
 use {
     crate::{
@@ -14,9 +14,8 @@ use {
     std::{sync::Arc, time::Instant},
 };
 
-/// For how long an answer is good: tickets expire, and are withdrawn. To look at them costs more than a
-/// write.
-const GOOD_FOR: Duration = Duration::from_secs(1);
+/// How long a check is cached. Tickets can become invalid, but validation costs more than a write.
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
 pub(super) struct Permit {
     discovery: Discovery,
@@ -39,7 +38,7 @@ impl Permit {
         if !self.policy.needs_tickets() {
             return true;
         }
-        let is_good = |at: &Instant| at.elapsed() < GOOD_FOR;
+        let is_good = |at: &Instant| at.elapsed() < CACHE_TTL;
         if self.granted.lock().as_ref().is_some_and(is_good) {
             return true;
         }

@@ -1,5 +1,4 @@
-//! How this program reads what is in a collection: values of other versions of a type, and what does
-//! not match at all.
+//! Decodes entries, handling schema evolution and type mismatches.
 
 use {
     super::{
@@ -25,7 +24,7 @@ pub(super) struct Reader {
     /// What kind of collection it is.
     pub(super) description: String,
     pub(super) schema: Schema,
-    /// Of values that were written as other types.
+    /// Cached conversions for values written with other schemas.
     readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
     /// Types that were found to match.
     checked: AtomicUsize,
@@ -47,7 +46,7 @@ impl Reader {
 }
 
 impl<S: State> Replicated<S> {
-    /// Why this program's values are not those of the collection, if they are not.
+    /// Returns the mismatch between the local and stored value types, if any.
     pub(super) fn mismatch_of_values(&self) -> Option<Mismatch> {
         let Reader {
             schema, checked, ..
@@ -64,12 +63,12 @@ impl<S: State> Replicated<S> {
         mismatch.map(|(theirs, why)| Mismatch::new(schema, theirs, why))
     }
 
-    /// What the values that this handle writes are written as.
+    /// Returns the fingerprint of this handle's value type.
     pub(super) fn schema(&self) -> Fingerprint {
         self.reader.schema.fingerprint
     }
 
-    /// Reads a value. One that this program cannot read is left out, and that is said once.
+    /// Decodes a value. Failures return `None` and are logged once.
     pub(super) fn value<V: Value>(&self, written_as: Fingerprint, bytes: &[u8]) -> Option<V> {
         let reading = if written_as == self.schema() {
             Ok(Reading::default())
@@ -100,7 +99,7 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Reads a key. One that this program cannot read is left out, and that is said once.
+    /// Decodes a key. Failures return `None` and are logged once.
     pub(super) fn key<K: Key>(&self, bytes: &[u8]) -> Option<K> {
         match K::decode(bytes) {
             Ok(key) => Some(key),
@@ -120,8 +119,8 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// The bytes of a value that an exchange expects. What is `there` may have been written as
-    /// another type: then its own bytes are those, if the value is the same.
+    /// Encodes the expected value of a compare-exchange. If `there` holds an equal value written
+    /// with another schema, returns its stored bytes instead.
     pub(super) fn expected<V: Value>(
         &self,
         there: Option<(Fingerprint, &[u8])>,
@@ -142,7 +141,7 @@ impl<S: State> Replicated<S> {
         Ok(Some(bytes.to_vec()))
     }
 
-    /// Tells whether an item's value is this one; `None` if it cannot be that of any.
+    /// Returns a predicate that matches items holding `value`, or `None` if no item can.
     pub(super) fn is_same<V: Value>(&self, value: &V) -> Option<impl Fn(&Item) -> bool> {
         let wanted = Encoded::default().value(value).ok()?;
         Some(move |item: &Item| {
@@ -157,7 +156,6 @@ impl<S: State> Replicated<S> {
 }
 
 impl<S: State + Tabled> Replicated<S> {
-    /// The item whose key is this, or borrows as this.
     pub(super) fn find<K, Q>(&self, key: &Q) -> Option<Item>
     where
         K: Key + Borrow<Q>,

@@ -1,5 +1,4 @@
-//! [`Replicated`]: what the handles of all collections have in common: a group, and the content that
-//! it keeps on this node.
+//! [`Replicated`]: the group and local replica behind every collection handle.
 
 use {
     super::{
@@ -27,19 +26,18 @@ use {
     std::sync::Arc,
 };
 
-/// How often a call that waits on a stalled collection says so.
+/// Interval between log messages while a call waits on a stalled collection.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
 
-/// What a handle does with a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Replicates it, and never votes.
+    /// Replicates without voting.
     Reader,
-    /// Writes it, and keeps it alive.
+    /// Writes, and by default votes.
     Writer,
 }
 
-/// A collection's id and settings, and the secret of those who share it.
+/// A collection's id, settings and group secret.
 pub(super) struct Opening {
     pub(super) config: CollectionConfig,
     pub(super) secret: Digest,
@@ -47,7 +45,7 @@ pub(super) struct Opening {
 
 impl Opening {
     pub(super) fn new(store: StoreId, config: CollectionConfig) -> Self {
-        // Whoever knows only the name is not in the same group as those who ask for tickets.
+        // Nodes with different ticket requirements form separate groups.
         let tickets = config.tickets.iter().chain(&config.writer_tickets);
         let signatures = tickets.map(TicketValidator::signature);
         let secret = signatures.fold(store, |secret, one| secret.derive(one));
@@ -63,7 +61,7 @@ pub(super) struct Replicated<S: State> {
     pub(super) reader: Arc<Reader>,
     /// Whether this handle asked for a vote.
     pub(super) votes: bool,
-    /// What writes of this handle carry.
+    /// The fencing token attached to this handle's writes.
     token: Option<Token>,
     ticker: Option<Arc<Ticker>>,
     permit: Arc<Permit>,
@@ -96,8 +94,7 @@ impl<S: State> fmt::Debug for Replicated<S> {
 }
 
 impl<S: State> Replicated<S> {
-    /// Opens a collection, which is `of` some types, as they are said to people; `empty` is its state
-    /// without anything in it.
+    /// Opens a collection. `of` describes its types, and `empty` is its initial state.
     pub(super) fn open(
         network: &Network,
         role: Role,
@@ -144,10 +141,10 @@ impl<S: State> Replicated<S> {
             .into_iter()
             .fold(builder, GroupBuilder::require_writer_ticket);
         let group = builder.join();
-        // Where the collection is open already, what is read is what its group writes.
+        // If the collection is already open, share its existing store.
         let store = group.view().unwrap_or(store);
         store.measure(network.network_id(), group.id());
-        // Others have this name for it where they say what differs from theirs.
+        // Peers use this name in mismatch reports.
         network.discovery().name_stream(&description);
         let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let ticker = Ticker::of(network, &store, &group);
@@ -170,7 +167,7 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// The same, for writes that carry a token.
+    /// Returns a clone whose writes carry `token`.
     pub(super) fn fenced(&self, token: Token) -> Self {
         Self {
             token: Some(token),
@@ -182,7 +179,7 @@ impl<S: State> Replicated<S> {
         self.group.id()
     }
 
-    /// Resolves when nothing happens to the collection on this node any more.
+    /// Resolves when the collection stops on this node.
     pub(super) fn ended(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<S> {
         self.group.ended()
     }
@@ -222,7 +219,7 @@ impl<S: State> Replicated<S> {
         self.store.read().state.len()
     }
 
-    /// Why this program does not see what others write, if it does not.
+    /// Returns the type mismatch with other nodes, if any.
     pub(super) fn mismatch(&self) -> Option<Mismatch> {
         if let Some(mismatch) = self.mismatch_of_values() {
             return Some(mismatch);
@@ -233,8 +230,7 @@ impl<S: State> Replicated<S> {
         Some(Mismatch::of_collections(ours, theirs))
     }
 
-    /// Has everybody do something. It is on its way when this returns, whether the future is polled
-    /// or not.
+    /// Submits an operation for replication, even if the future is never polled.
     pub(super) fn submit<T: Send + Sync + 'static>(
         &self,
         item: T,
@@ -260,7 +256,7 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// The operation as a command, after the type of its values where that is not known yet.
+    /// Encodes the operation, preceded by the value schema if that is not yet registered.
     fn commands(&self, operation: S::Operation<'_>) -> Result<Vec<Packed>, Refusal> {
         if !self.permit.is_granted() {
             return Err(Refusal::NotAllowed);
@@ -285,7 +281,7 @@ impl<S: State> Replicated<S> {
         Ok(vec![pack(&Command::Declare(schema.declared()))?, operation])
     }
 
-    /// As [`Replicated::submit`], for several things. None of them takes nothing, and no effect.
+    /// Like [`Replicated::submit`], for a batch. An empty batch is a no-op.
     pub(super) fn submit_some<T: Send + Sync + 'static>(
         &self,
         items: Vec<T>,

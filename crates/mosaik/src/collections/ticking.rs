@@ -1,8 +1,7 @@
-//! [`Ticker`]: lets time go on in a collection that nobody writes to.
+//! [`Ticker`]: advances the clock of an idle collection.
 //!
-//! Time goes on with what is committed. While something is to end by itself, the leader's node commits
-//! a tick now and then, unless others write. It begins with one as soon as it leads: what passes between
-//! two leaders does not count.
+//! Only commits advance the clock, so the leader commits ticks while timers are pending and there
+//! are no writes. A new leader ticks immediately, because time between leaders does not count.
 
 use {
     super::{
@@ -25,42 +24,42 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// After a tick that was not committed.
-const TRY_AGAIN: Duration = Duration::from_millis(250);
+/// Retry delay after a failed tick.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// When a collection needs a tick, by this node's clock.
 #[derive(Clone, Copy, Debug)]
 struct Due {
     at: Instant,
-    /// The term in which the time has gone on last.
+    /// The term in which the clock last advanced.
     term: u64,
 }
 
 impl Due {
-    /// Whether there is time left. A new leader has to begin to count.
+    /// Returns `true` if the tick is not due yet. A tick is always due in a new term.
     fn is_later(&self, now: Term) -> bool {
         self.term == now.as_u64() && self.at > Instant::now()
     }
 }
 
-/// Whether anything in a collection is to end by itself, and what lets the time go on then.
+/// A collection's tick schedule and ticker.
 #[derive(Debug, Default)]
 pub(crate) struct Time {
-    /// Receivers are woken only where it is due earlier than they know.
+    /// Receivers are woken only when the deadline moves earlier.
     due: watch::Sender<Option<Due>>,
-    /// One is enough for all handles.
+    /// Shared by all handles.
     ticker: Mutex<Weak<Ticker>>,
 }
 
 impl Time {
-    /// Takes a look at what was changed.
+    /// Updates the tick deadline from `timers`.
     pub(crate) fn see(&self, timers: Option<&Timers>) {
         let next = timers.and_then(|timers| {
             let at = Instant::now() + timers.until_tick()?;
             let term = timers.term();
             Some(Due { at, term })
         });
-        // Most collections never have any.
+        // Fast path: most collections have no timers.
         if next.is_none() && self.due.borrow().is_none() {
             return;
         }
@@ -95,7 +94,7 @@ pub(crate) struct Ticker {
 }
 
 impl Ticker {
-    /// The one of this collection; `None` if nothing in it ever ends by itself.
+    /// Returns the collection's ticker, or `None` if its entries never expire.
     pub(super) fn of<S: State>(
         network: &Network,
         store: &Arc<Store<S>>,
@@ -122,12 +121,12 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
     loop {
         group.when().is_leader().await;
         let next = *due.borrow_and_update();
-        // Fails only where nothing changes any more, and the store is held here.
+        // Cannot fail, because this task holds the store that owns the sender.
         let earlier = due.changed();
         match next {
             None if !begins_epoch(&store, group.status().term) => tokio::select! {
                 _ = earlier => {}
-                // It may lead again in another epoch.
+                // This node may lead again in another epoch.
                 () = group.when().offline(), if S::HAS_LEASES => group.when().online().await,
             },
             Some(next) if next.is_later(group.status().term) => {
@@ -138,7 +137,7 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
                 Err(CommandError::GroupTerminated | CommandError::Halted(..)) => return,
                 Err(error) => {
                     tracing::debug!(collection = %group, %error, "time does not go on");
-                    tokio::time::sleep(TRY_AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             },
         }

@@ -1,4 +1,4 @@
-//! [`Token`]: tells the holders of a lock apart.
+//! Fencing tokens.
 
 use {
     core::{cmp::Ordering, fmt},
@@ -6,15 +6,13 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Tells the holders of a [`Lock`](super::Lock), or of a job's
-/// [claims](super::PriorityQueue::claim), apart: whoever gets it later has a greater token.
+/// A fencing token for a [`Lock`](super::Lock) or a [claim](super::PriorityQueue::claim). Later
+/// holders get greater tokens.
 ///
-/// A process that stands still for longer than its lease has lost the lock and does not know it. What
-/// it writes when it wakes has to be refused, which is what tokens are for: `fenced(token)` of any
-/// collection gives a handle whose writes carry the token, and have no effect once a write with a later
-/// one was seen. A collection remembers the latest tokens of the 16,384 locks and jobs whose tokens it has
-/// seen last. Give [`Token::number`] to storage outside of mosaik, and have that refuse numbers that
-/// are smaller than the greatest it has seen.
+/// A process paused for longer than its lease loses the lock without noticing. To reject its stale
+/// writes, use a collection's `fenced(token)` handle, whose writes have no effect once a later
+/// token has been seen. A collection tracks the 16,384 most recently seen locks and jobs. External
+/// storage should reject any [`Token::number`] lower than the highest it has seen.
 ///
 /// Tokens keep growing when a group continues from a copy that may lack commands. After a merge, new
 /// tokens exceed those of both sides.
@@ -25,7 +23,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// The token as a number. Only numbers of the same lock mean anything together.
+    /// Returns the token as a number, comparable only with tokens of the same lock.
     pub const fn number(&self) -> u64 {
         self.number
     }

@@ -11,8 +11,7 @@ use {
     core::{fmt, future::Future, time::Duration},
 };
 
-/// Several changes of a [`Map`](super::Map) that are done together, if all conditions hold at that
-/// moment. Nobody ever sees only some of them.
+/// Changes to a [`Map`](super::Map) that are applied atomically if all conditions hold.
 ///
 /// ```no_run
 /// # use mosaik::collections::{Error, Map, Transaction};
@@ -40,7 +39,7 @@ pub struct Transaction<K: Key, V: Value> {
     map: Replicated<Keyed<MapKind>>,
     /// Keys and the values they must have.
     expected: Vec<(K, Option<V>)>,
-    /// Keys, the values they get, and milliseconds that these stay.
+    /// Keys, new values and TTLs in milliseconds.
     changes: Vec<(K, Option<V>, Option<u64>)>,
 }
 
@@ -62,7 +61,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
         }
     }
 
-    /// Does nothing unless the key has this value. `None`: unless it has none.
+    /// Requires `key` to have this value, or to be absent if `value` is `None`.
     pub fn expect(mut self, key: K, value: Option<V>) -> Self {
         self.expected.push((key, value));
         self
@@ -87,7 +86,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
         self
     }
 
-    /// Has it done. [`Version::applied`] tells whether all conditions held.
+    /// Commits the transaction. [`Version::applied`] tells whether all conditions held.
     pub fn commit(
         self,
     ) -> impl Future<Output = Result<Version, Error<Self>>> + Send + Sync + 'static + use<K, V>
@@ -127,7 +126,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
 
 /// A key and a value, encoded.
 type Pair = (Encoded, Option<Vec<u8>>);
-/// What is expected, and the changes with the milliseconds that they stay.
+/// The encoded conditions, and the changes with their TTLs in milliseconds.
 type Encodings = (Vec<Pair>, Vec<(Pair, Option<u64>)>);
 
 fn raw((key, value): &Pair) -> (Raw<'_>, Option<Raw<'_>>) {

@@ -1,8 +1,7 @@
-//! How the types of a collection are told apart, and said to people.
+//! Readable type descriptions that identify a collection.
 //!
-//! What two programs call a type does not matter, but what it is made of does: programs open the same
-//! collection if its keys are made of the same, and its values are of the same sort. Structs and enums
-//! are of a sort each, so that those of a program's next version open the collection of this one.
+//! Types match by structure, not name. Keys must match exactly, but values only by kind. All
+//! structs are one kind and all enums another, so that value types can evolve.
 
 use {
     crate::primitives::{Datum, Digest, shape::Shape},
@@ -10,12 +9,12 @@ use {
     mosaik_primitives::ShortFmtExt,
 };
 
-/// What values of this type are, roughly.
+/// Describes the kind of a value type.
 pub(super) fn rough<V: Datum>() -> String {
     Shape::of::<V>().map_or_else(|| type_name::<V>().to_owned(), |shape| shape.outline())
 }
 
-/// What keys of this type are. Types with the same name are made of the same.
+/// Describes a key type. Equal descriptions imply equal structure.
 pub(super) fn exact<K: Datum>() -> String {
     let Some(shape) = Shape::of::<K>() else {
         return type_name::<K>().to_owned();

@@ -1,16 +1,16 @@
-//! What can be put into collections: [`Value`], [`Key`] and [`OrderedKey`], and how they become bytes.
+//! The [`Value`], [`Key`] and [`OrderedKey`] traits, and their encoding.
 
 use {
     super::error::Refusal, crate::primitives::Datum, bytes::BytesMut, core::hash::Hash,
     mosaik_primitives::EncodeError,
 };
 
-/// Bytes of a key, encoded.
+/// Maximum encoded size of a key.
 pub const MAX_KEY_BYTES: usize = 64 << 10;
-/// Bytes of a value, encoded.
+/// Maximum encoded size of a value.
 pub const MAX_VALUE_BYTES: usize = 8 << 20;
 
-/// What a collection can hold.
+/// A type that can be stored in a collection.
 ///
 /// Values are compared by their encoding. If equal values of a type can be encoded differently, as
 /// those with a `HashMap` in them, an exchange may not recognise the expected one. Use a `BTreeMap`, or
@@ -19,7 +19,7 @@ pub trait Value: Clone + Datum + Sync {}
 
 impl<T: Clone + Datum + Sync> Value for T {}
 
-/// What a value can be found by.
+/// A type that can be used as a collection key.
 ///
 /// Two keys are the same entry if they are encoded alike. For most types that is so if and only if
 /// they are equal.
@@ -58,7 +58,7 @@ macro_rules! integers {
 
 integers!(i8, i16, i32, i64, u8, u16, u32, u64);
 
-/// Several encoded data in one piece of memory.
+/// Several encoded items in one buffer.
 #[derive(Debug)]
 pub(super) struct Encoded {
     bytes: BytesMut,
@@ -67,7 +67,7 @@ pub(super) struct Encoded {
 
 impl Default for Encoded {
     fn default() -> Self {
-        // Most entries fit, and so are not copied from one buffer to the next.
+        // Large enough to avoid reallocating for most entries.
         Self {
             bytes: BytesMut::with_capacity(128),
             ends: Vec::new(),
@@ -87,7 +87,7 @@ impl Encoded {
             let bytes = written.len();
             return Err(Refusal::TooLarge { bytes, max });
         }
-        // What this program does not read back, nobody can be expected to read.
+        // Reject data that even its writer cannot decode.
         D::reads_back(written).map_err(|why| {
             tracing::warn!(%why, "a value cannot be read back from its own bytes");
             Refusal::Encoding(EncodeError::SerdeSerCustom)
@@ -104,7 +104,7 @@ impl Encoded {
         self.push(value, MAX_VALUE_BYTES).map(|()| self)
     }
 
-    /// Nothing at all for no value.
+    /// Appends `value`, if any.
     pub(super) fn option<V: Value>(self, value: Option<&V>) -> Result<Self, Refusal> {
         match value {
             Some(value) => self.value(value),
@@ -112,7 +112,7 @@ impl Encoded {
         }
     }
 
-    /// The data, in the order in which they were put in.
+    /// Iterates in insertion order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
         starts
@@ -120,7 +120,6 @@ impl Encoded {
             .map(|(start, end)| &self.bytes[start..*end])
     }
 
-    /// The datum that was put in as this one.
     pub(super) fn nth(&self, nth: usize) -> &[u8] {
         let start = nth.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start..self.ends[nth]]

@@ -61,7 +61,7 @@ impl fmt::Debug for Version {
     }
 }
 
-/// What is compared is the state, not what led to it.
+/// Equality ignores [`Version::applied`].
 impl PartialEq for Version {
     fn eq(&self, other: &Self) -> bool {
         self.index == other.index

@@ -1,4 +1,4 @@
-//! [`Changes`]: tells what happens to a collection.
+//! [`Changes`]: a stream of updates to a collection.
 
 use {
     super::{
@@ -16,13 +16,12 @@ use {
     tokio::sync::watch,
 };
 
-/// What a watcher is told.
+/// An item of a [`Changes`] stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Update<T> {
-    /// All there is. This comes first, and again when the watcher has missed changes: because it was
-    /// too slow, or because this node got the content from another one instead of the writes that led
-    /// to it. Whatever is not in it has been removed.
+    /// The full content, replacing all earlier state. Sent first, and again if the watcher missed
+    /// changes because it lagged or this node installed a snapshot.
     Content {
         /// The version that has this content.
         version: Version,
@@ -31,7 +30,7 @@ pub enum Update<T> {
         /// Whether changes were missed since the update before.
         has_missed: bool,
     },
-    /// What one write has changed.
+    /// The changes made by one write.
     Changed {
         /// The version that the write led to.
         version: Version,
@@ -54,7 +53,7 @@ pub enum Update<T> {
 }
 
 impl<T> Update<T> {
-    /// The version that the watcher knows with this. It can go on from there later.
+    /// Returns this update's version, from which `changes_since` can resume.
     pub const fn version(&self) -> Version {
         match self {
             Self::Content { version, .. }
@@ -65,36 +64,34 @@ impl<T> Update<T> {
     }
 }
 
-/// What has become of an entry. In a vector, an entry is an index and a value; the index is that at
-/// the time of the change.
+/// A change to an entry. A vector's entry is its index at the time of the change and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change<T> {
-    /// It is new.
+    /// The entry was added.
     Added(T),
-    /// It is gone.
+    /// The entry was removed.
     Removed(T),
-    /// It has another value or priority.
+    /// The entry's value or priority changed.
     Replaced {
-        /// What it was.
+        /// The old entry.
         before: T,
-        /// What it is.
+        /// The new entry.
         after: T,
     },
     /// All entries were removed.
     Cleared,
-    /// It is gone, because its time to live was over.
+    /// The entry's time to live expired.
     Expired(T),
 }
 
-/// Writes without anything for a watcher that it passes over at one time.
-const PASSED_OVER: usize = 256;
+/// Maximum number of irrelevant writes skipped per poll.
+const MAX_SKIPPED: usize = 256;
 
 /// A stream of everything that happens to a collection on this node, see [`Update`].
 ///
-/// A watcher that is slow delays nobody. The latest changes are kept for it, up to 65,536 writes or 32
-/// MiB; if it falls behind by more, it gets the whole content again. The stream ends when the network
-/// closes.
+/// Slow watchers never block writers. A watcher that lags by more than 65,536 writes or 32 MiB
+/// receives the full content again. The stream ends when the network closes.
 pub struct Changes<T> {
     next: Next<T>,
     when: groups::When,
@@ -131,7 +128,7 @@ impl<T> Changes<T> {
         let version = since.unwrap_or_else(|| shared.version());
         let mut watcher = Watcher::new(shared, since);
         let next = move |cx: &mut Context<'_>| {
-            for _ in 0..PASSED_OVER {
+            for _ in 0..MAX_SKIPPED {
                 let Some(told) = ready!(watcher.poll(cx)) else {
                     return Poll::Ready(None);
                 };
@@ -143,7 +140,7 @@ impl<T> Changes<T> {
                     return Poll::Ready(Some(update));
                 }
             }
-            // There is more, but others want to go on as well.
+            // Yield to other tasks.
             cx.waker().wake_by_ref();
             Poll::Pending
         };
@@ -181,7 +178,7 @@ impl<T> fmt::Debug for Changes<T> {
     }
 }
 
-/// What a watcher is told, in items.
+/// An update whose items are not decoded yet.
 enum Told<S> {
     Content(S, u64, bool),
     Changed(std::sync::Arc<[Noted]>, u64),
@@ -220,16 +217,16 @@ fn change<T>(noted: &Noted, read: impl Fn(u64, &Item) -> Option<T>) -> Option<Ch
     })
 }
 
-/// Resolves when something may have changed, with the receiver, or when nothing will any more.
+/// Yields the receiver after a possible change, or `None` once the collection stops.
 type Waiting = Pin<Box<dyn Future<Output = Option<watch::Receiver<()>>> + Send>>;
 
 struct Watcher<S: State> {
     shared: Replicated<S>,
-    /// What was told last, and of which content.
+    /// The history position of the last update delivered.
     seen: Option<(u64, u64)>,
-    /// What is to be told next.
+    /// Updates waiting to be delivered.
     steps: std::vec::IntoIter<Step>,
-    /// Told when something is applied.
+    /// Notified when commands are applied.
     applied: Option<watch::Receiver<()>>,
     waiting: Option<Waiting>,
     is_first: bool,
@@ -248,7 +245,7 @@ impl<S: State> Watcher<S> {
         }
     }
 
-    /// What there is to tell now.
+    /// Returns the next update, if one is ready.
     fn now(&mut self) -> Option<Told<S>> {
         if self.steps.as_slice().is_empty() {
             match self.shared.store.after(self.seen) {
@@ -285,7 +282,7 @@ impl<S: State> Watcher<S> {
                 tokio::select! {
                     biased;
                     changed = applied.changed() => changed.is_ok().then_some(applied),
-                    // What was applied before is told yet.
+                    // Changes applied before the stop are still delivered.
                     () = ended => None,
                 }
             }));

@@ -10,11 +10,11 @@ use {
     std::sync::Arc,
 };
 
-/// Resolves with whether this replica reflects all that was committed before it was asked for.
+/// A read barrier. Yields `true` if this replica has applied all earlier commits.
 pub(super) type Current = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
 
-/// After a leader was lost at the wrong moment.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+/// Retry delay after a read barrier fails.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Futures that resolve when a condition of a collection holds on this node.
 ///
@@ -95,11 +95,11 @@ impl When {
         async move {
             loop {
                 this.group.online().await;
-                // Whose writes are taken may still have to apply those of others.
+                // A node that can write may still lag behind other nodes' writes.
                 if (this.current)().await {
                     return;
                 }
-                tokio::time::sleep(ASK_AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -42,9 +42,9 @@ pub struct Cell<T: Value, const IS_WRITER: bool = WRITER> {
     types: PhantomData<fn() -> T>,
 }
 
-/// A [`Cell`] that is only read here.
+/// A read-only [`Cell`] handle.
 pub type CellReader<T> = Cell<T, READER>;
-/// A [`Cell`] that is written here.
+/// A writable [`Cell`] handle.
 pub type CellWriter<T> = Cell<T, WRITER>;
 
 handle!(Cell [T: Value] [T] T);

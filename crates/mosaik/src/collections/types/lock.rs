@@ -1,4 +1,4 @@
-//! [`Lock`]: a lock that one process of the network has at a time.
+//! [`Lock`]: a distributed lock.
 
 use {
     crate::{
@@ -22,17 +22,16 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// How long a lock stays with a holder that is not heard of.
+/// The default lease.
 pub(in crate::collections) const LEASE: Duration = Duration::from_secs(10);
 /// The shortest lease: several messages have to get through in that time.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
-/// A holder renews its lease so many times before it ends.
+/// Renewals per lease period.
 const RENEWALS: u32 = 4;
-/// Before another attempt, after one that nobody took.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+/// Retry delay after a rejected command.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A lock that one process of the network has at a time. Use it for work that must not be done twice
-/// at once, or to have one leader among many.
+/// A distributed lock, for mutual exclusion or leader election.
 ///
 /// ```no_run
 /// use mosaik::{collections::{CollectionConfig, Lock, Map}, groups::ConsensusConfig};
@@ -56,9 +55,9 @@ const TRY_AGAIN: Duration = Duration::from_millis(100);
 /// # }
 /// ```
 ///
-/// The holder renews its lease by itself. If its process dies or is cut off from the others, somebody
-/// else gets the lock when the lease is over; [`Guard::lost`] resolves before that. A process that
-/// stands still cannot be told: see [`Token`] for what to do about it.
+/// The lease renews automatically. If the holder dies or is partitioned, the lock becomes free when
+/// the lease expires, and [`Guard::lost`] resolves before that. A paused process cannot notice the
+/// loss, so fence its writes with a [`Token`].
 ///
 /// If the group continues from a copy that may lack commands, nobody new gets the lock for one lease.
 ///
@@ -114,8 +113,7 @@ impl Lock {
         }
     }
 
-    /// Sets for how long a holder that is not heard of keeps the lock: 10 s by default, and at least 1
-    /// s. Applies to guards that this handle gives.
+    /// Sets the lease of this handle's guards: 10 s by default, and at least 1 s.
     #[must_use]
     pub fn with_lease(mut self, lease: Duration) -> Self {
         self.lease = lease.max(MIN_LEASE);
@@ -124,9 +122,9 @@ impl Lock {
 
     /// Waits until this node has the lock.
     ///
-    /// It goes on waiting while no majority can be reached, and logs why; to give up instead, select on
-    /// [`When::stalled`]. Whoever stops waiting does not get the lock. Fails if the network closes, the
-    /// lock has stopped on this node, or this node has no ticket.
+    /// Keeps waiting while there is no quorum, and logs why; select on [`When::stalled`] to give
+    /// up. Dropping the future cancels the attempt. Fails if the network closes, the lock has
+    /// stopped on this node, or this node has no ticket.
     pub async fn acquire(&self) -> Result<Guard, Error<()>> {
         self.shared
             .wait_for("a lock", self.attempt().wait(&self.shared))
@@ -170,21 +168,20 @@ impl Lock {
     lifecycle!(writer);
 }
 
-/// One attempt to get a lock. When it is dropped, it does not have it any more, whatever has become of
-/// its messages.
+/// An attempt to acquire a lock. Dropping it releases the lock, even with a request in flight.
 pub(in crate::collections) struct Attempt {
     target: Target,
     name: Digest,
     holder: PeerId,
     lease: Duration,
-    /// Whether it has the lock, or may get it.
+    /// Whether this attempt holds the lock or may still acquire it.
     is_on: bool,
 }
 
 /// Resolves when the lock was given back.
 type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
 
-/// What an attempt has got: the token, and until when nobody else can have the lock.
+/// The fencing token and the lease deadline.
 type Held = (u64, Instant);
 
 impl Attempt {
@@ -210,12 +207,12 @@ impl Attempt {
                     Ok(Some(held)) => return Ok(Guard::new(self, held)),
                     // Free, but leases from before a recovery are still being waited out.
                     Ok(None) if shared.is_waiting_out(self.lease) => {
-                        tokio::time::sleep(TRY_AGAIN).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                         continue;
                     }
                     Ok(None) => {}
                     Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(())) => {
-                        tokio::time::sleep(TRY_AGAIN).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                         continue;
                     }
                     Err(error) => return Err(error),
@@ -225,7 +222,6 @@ impl Attempt {
         }
     }
 
-    /// Tries once.
     pub(in crate::collections) async fn once(mut self) -> Result<Option<Guard>, Error<()>> {
         let held = self.acquire().await?;
         Ok(held.map(|held| Guard::new(self, held)))
@@ -235,8 +231,7 @@ impl Attempt {
         Raw(&self.name.as_bytes()[..16])
     }
 
-    /// Until when a lease that was asked for at this moment lasts, though a leader's clock may be set
-    /// forward meanwhile.
+    /// Returns the deadline of a lease requested at `asked`, allowing for leader clock jumps.
     fn until(&self, asked: Instant) -> Instant {
         asked + timers::surely(self.lease)
     }
@@ -274,7 +269,7 @@ impl Attempt {
         Ok(token.map(|token| (token, self.until(asked))))
     }
 
-    /// What gives the lock back, each time that it is called.
+    /// Returns a closure that submits a release on each call.
     fn release(&self) -> impl Fn() -> Released + Send + 'static {
         let (target, name) = (self.target.clone(), self.name);
         move || {
@@ -300,9 +295,9 @@ impl Attempt {
                 Ok(Ok(version)) if version.applied() => {
                     held.send_replace(asked + timers::surely(lease));
                 }
-                // Somebody may have it already, or nobody can be asked in time.
+                // The lock was lost, or the renewal timed out.
                 Ok(Ok(_)) | Err(_) => return,
-                // It may have been renewed, and may still be.
+                // The lease may still be valid, so retry.
                 Ok(Err(error)) => tracing::debug!(lock = ?target.id(), %error, "not renewed"),
             }
         }
@@ -312,18 +307,18 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if self.is_on {
-            // It is on its way, behind whatever was asked for before.
+            // The release is queued behind any pending request.
             give_back_aside(self.target.tasks(), self.release());
         }
     }
 }
 
-/// Shows that this node has a [`Lock`]. Others can have it when the guard is dropped.
+/// Holds a [`Lock`], and releases it when dropped.
 #[must_use = "the lock is released when its guard is dropped"]
 pub struct Guard {
     attempt: Attempt,
     token: Token,
-    /// Until when nobody else can have the lock. Closed when it is lost.
+    /// The lease deadline. The channel closes when the lock is lost.
     held: watch::Receiver<Instant>,
     _keeping: AbortOnDropHandle<()>,
 }
@@ -342,26 +337,25 @@ impl Guard {
         }
     }
 
-    /// Tells this holder apart from those before and after it.
+    /// Returns this holder's fencing token.
     pub const fn token(&self) -> Token {
         self.token
     }
 
-    /// Whether nobody else can have the lock, as far as this node knows.
+    /// Returns `true` if the lease is still valid, as far as this node knows.
     pub fn is_held(&self) -> bool {
-        // A process that stood still may ask before its tasks have gone on.
+        // After a process pause, the renewal task may not have noticed the expiry yet.
         self.held.has_changed().is_ok() && Instant::now() < *self.held.borrow()
     }
 
     /// Resolves when the lock is lost, because the lease could not be renewed or the network has closed.
-    /// Nobody else has it before that, unless this process stood still.
+    /// No other node holds the lock before then, unless this process was paused.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut held = self.held.clone();
         async move { while held.changed().await.is_ok() {} }
     }
 
-    /// Gives the lock back, and returns when others can have it. Does nothing if it was lost. If it fails,
-    /// others can have the lock when the lease is over.
+    /// Releases the lock, unless it was already lost. On failure, the lease is left to expire.
     pub async fn release(mut self) -> Result<(), Error<()>> {
         let released = give_back(self.attempt.release()).await;
         self.attempt.is_on = false;

@@ -52,9 +52,9 @@ pub struct Map<K: Key, V: Value, const IS_WRITER: bool = WRITER> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// A [`Map`] that is only read here.
+/// A read-only [`Map`] handle.
 pub type MapReader<K, V> = Map<K, V, READER>;
-/// A [`Map`] that is written here.
+/// A writable [`Map`] handle.
 pub type MapWriter<K, V> = Map<K, V, WRITER>;
 
 handle!(Map [K: Key, V: Value] [K, V] (K, V));
@@ -75,12 +75,12 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         }
     }
 
-    /// Opens the map to read it.
+    /// Opens the map as a reader.
     pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> MapReader<K, V> {
         Self::reader_with_config(network, store_id, CollectionConfig::default())
     }
 
-    /// Opens the map to read it, with settings.
+    /// Opens the map as a reader, with settings.
     pub fn reader_with_config(
         network: &Network,
         store_id: impl Into<StoreId>,
@@ -98,17 +98,17 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         Some((key, shared.value(item.schema(), item.value())?))
     }
 
-    /// Number of entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.shared.len()
     }
 
-    /// Whether there is no entry.
+    /// Returns `true` if there is no entry.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether there is an entry with this key.
+    /// Returns `true` if there is an entry with this key.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -127,8 +127,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.value(item.schema(), item.value())
     }
 
-    /// How long the entry with this key stays if nobody writes it, as of the latest write. `None` if it
-    /// is not there, or stays until it is removed.
+    /// Returns the remaining TTL as of the latest write, or `None` if `key` is absent or has none.
     pub fn ttl<Q>(&self, key: &Q) -> Option<Duration>
     where
         K: Borrow<Q>,
@@ -150,19 +149,19 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         Ok(self.get(key))
     }
 
-    /// All entries, as they are at the time of the call, in no particular order.
+    /// Iterates over a snapshot of the entries, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> {
         let items = self.shared.store.frozen().table.into_items();
         items.filter_map(|item| Self::entry(&self.shared, 0, &item))
     }
 
-    /// All keys, as they are at the time of the call, in no particular order.
+    /// Iterates over a snapshot of the keys, in no particular order.
     pub fn keys(&self) -> impl Iterator<Item = K> {
         let items = self.shared.store.frozen().table.into_items();
         items.filter_map(|item| self.shared.key(item.key()))
     }
 
-    /// All values, as they are at the time of the call, in no particular order.
+    /// Iterates over a snapshot of the values, in no particular order.
     pub fn values(&self) -> impl Iterator<Item = V> {
         let items = self.shared.store.frozen().table.into_items();
         items.filter_map(|item| self.shared.value(item.schema(), item.value()))
@@ -192,15 +191,14 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .submit((key, value), operation.map_err(Refusal::clone))
     }
 
-    /// Sets the value of a key, whether it had one or not, and removes the entry when `ttl` is over.
-    /// Watchers are told that it has [expired](crate::collections::Change::Expired).
+    /// Inserts or replaces an entry that [expires](crate::collections::Change::Expired) after
+    /// `ttl`.
     ///
-    /// Another `insert` ends this time to live. An exchange, [`Map::update`] and [`Map::add`] change the
-    /// value and leave the time as it is; [`Map::set_ttl`] changes only the time.
+    /// A later `insert` clears the TTL. Compare-exchange, [`Map::update`] and [`Map::add`] keep it,
+    /// and [`Map::set_ttl`] changes it.
     ///
-    /// No member's clock ends the entry: time is what passes between two commits of one leader. While there
-    /// is no leader it stands still, and a leader's clock that is set forward takes at most a quarter of
-    /// the time that is left, or a quarter of a second.
+    /// Time is measured between commits of the same leader, so it stops while there is no leader. A
+    /// forward jump of the leader's clock costs at most a quarter of the remaining TTL, or 250 ms.
     pub fn insert_with_ttl(
         &self,
         key: K,
@@ -220,8 +218,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .submit((key, value), operation.map_err(Refusal::clone))
     }
 
-    /// Has the entry with this key stay for as long as `ttl` says from now on; `None`: until it is
-    /// removed. [`Version::applied`] tells whether it was there.
+    /// Resets an entry's TTL; `None` clears it. [`Version::applied`] tells whether the key existed.
     pub fn set_ttl(
         &self,
         key: &K,
@@ -235,11 +232,10 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .submit(key.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Changes the value of a key: gives `change` the current one, and sets or removes it as it says.
-    /// `None` stands for no value. Returns the new value.
+    /// Replaces the value of `key` with `change(current)` and returns it. `None` means absent.
     ///
-    /// If somebody else writes the key meanwhile, `change` is called again with what they have written.
-    /// Whoever stops waiting leaves it open whether the last attempt takes effect.
+    /// `change` is called again after a concurrent write to the key. If the future is dropped, the
+    /// last attempt may still take effect.
     ///
     /// ```no_run
     /// # use mosaik::collections::{Error, Map};
@@ -264,8 +260,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             let encoded = Encoded::default()
                 .key(&key)
                 .and_then(|it| it.option(new.as_ref()));
-            // What is expected are the bytes that are there: values that are equal need not be encoded
-            // alike.
+            // Compare the stored bytes, because equal values may encode differently.
             let operation = encoded.as_ref().map(|it| KeyedOperation::Exchange {
                 key: Raw(it.nth(0)),
                 expected: there.as_ref().map(|item| Raw(item.value())),
@@ -310,13 +305,12 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .submit((key, expected, new), operation.map_err(Refusal::clone))
     }
 
-    /// Several changes that are done together, if conditions hold.
+    /// Starts an atomic, conditional [`Transaction`].
     pub fn transaction(&self) -> Transaction<K, V> {
         Transaction::new(self.shared.clone())
     }
 
-    /// Sets the values of several keys, all at once: nobody ever sees only some of them. An entry
-    /// that comes later in `entries` replaces an earlier one with the same key.
+    /// Inserts several entries atomically. For duplicate keys, the last entry wins.
     ///
     /// All entries together may take up to 16 MiB.
     pub fn extend<I>(
@@ -353,7 +347,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .submit(key.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Removes the entries with these keys, all at once. [`Version::applied`] tells whether there was
+    /// Removes the entries with these keys atomically. [`Version::applied`] tells whether there was
     /// any.
     pub fn remove_many<I>(
         &self,
@@ -373,9 +367,9 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
 }
 
 impl<K: Key, V: Integer> Map<K, V, WRITER> {
-    /// Adds to the number of a key, which is 0 if it has none. Has no effect if the sum is not within
-    /// the type, see [`Version::applied`]. All members add the same, so nobody has to try again because
-    /// of others. [`Map::update`] also returns the sum.
+    /// Atomically adds to the value of a key, treating an absent key as 0. Has no effect on
+    /// overflow, see [`Version::applied`]. Concurrent additions never conflict. Use [`Map::update`]
+    /// if you need the sum.
     ///
     /// ```no_run
     /// # use mosaik::collections::{Error, Map};
@@ -403,7 +397,7 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
     }
 }
 
-/// The entry that was put in as this one: a key, and a value after it.
+/// Returns the `nth` key-value pair.
 fn entry(encoded: &Encoded, nth: usize) -> Entry<'_> {
     Entry {
         key: Raw(encoded.nth(2 * nth)),

@@ -19,8 +19,7 @@ use {
 
 /// A replicated value that is written once and stays for ever.
 ///
-/// Of several writers, the first one is heard. [`Version::applied`] tells each of them whether it was
-/// that one.
+/// The first write wins. [`Version::applied`] tells each writer whether it won.
 ///
 /// ```no_run
 /// use mosaik::collections::{CollectionConfig, Once};
@@ -47,16 +46,16 @@ pub struct Once<T: Value, const IS_WRITER: bool = WRITER> {
     types: PhantomData<fn() -> T>,
 }
 
-/// A [`Once`] that is only read here.
+/// A read-only [`Once`] handle.
 pub type OnceReader<T> = Once<T, READER>;
-/// A [`Once`] that is written here.
+/// A writable [`Once`] handle.
 pub type OnceWriter<T> = Once<T, WRITER>;
 
 handle!(Once [T: Value] [T] T);
 single!(Once, OnceReader, OnceKind, "value");
 
 impl OnceKind {
-    /// Says what the value is worth, where that is less than it seems.
+    /// Warns if the settings allow two different values to be written.
     fn tell(role: Role, config: &CollectionConfig) {
         if role == Role::Writer {
             let what = "a value that is written once can be written twice";

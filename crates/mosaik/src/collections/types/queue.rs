@@ -30,8 +30,8 @@ use {
 
 /// A replicated priority queue: entries with a key each, in the order of their priorities.
 ///
-/// Entries of the same priority are in the order in which they got it. A queue with a capacity takes
-/// no new entries while it is full; [`Version::applied`] tells whether one was taken.
+/// Entries of equal priority are ordered by when that priority was assigned. A full queue rejects
+/// new entries, see [`Version::applied`].
 ///
 /// ```no_run
 /// use mosaik::collections::PriorityQueue;
@@ -62,10 +62,10 @@ pub struct PriorityQueue<
     types: PhantomData<fn() -> (P, K, V)>,
 }
 
-/// A [`PriorityQueue`] that is only read here.
+/// A read-only [`PriorityQueue`] handle.
 pub type PriorityQueueReader<P, K, V, const CAP: u64 = { u64::MAX }> =
     PriorityQueue<P, K, V, CAP, READER>;
-/// A [`PriorityQueue`] that is written here.
+/// A writable [`PriorityQueue`] handle.
 pub type PriorityQueueWriter<P, K, V, const CAP: u64 = { u64::MAX }> =
     PriorityQueue<P, K, V, CAP, WRITER>;
 /// A [`PriorityQueue`] of at most `CAP` entries.
@@ -95,7 +95,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         }
     }
 
-    /// Opens the queue to read it.
+    /// Opens the queue as a reader.
     pub fn reader(
         network: &Network,
         store_id: impl Into<StoreId>,
@@ -103,7 +103,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         Self::reader_with_config(network, store_id, CollectionConfig::default())
     }
 
-    /// Opens the queue to read it, with settings.
+    /// Opens the queue as a reader, with settings.
     pub fn reader_with_config(
         network: &Network,
         store_id: impl Into<StoreId>,
@@ -125,22 +125,22 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         ))
     }
 
-    /// Number of entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.shared.len()
     }
 
-    /// Whether there is no entry.
+    /// Returns `true` if there is no entry.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Number of entries that the queue has room for.
+    /// Returns the maximum number of entries.
     pub const fn capacity(&self) -> u64 {
         CAP
     }
 
-    /// Whether there is an entry with this key.
+    /// Returns `true` if there is an entry with this key.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -169,13 +169,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.shared.key(Queued::of(&item)?.priority)
     }
 
-    /// The entry with the lowest priority, and of those the one that has had it for longest.
+    /// Returns the entry with the lowest priority. Ties go to the earliest assigned.
     pub fn get_min(&self) -> Option<(P, K, V)> {
         let first = self.shared.store.read().state.first().cloned();
         first.and_then(|item| Self::entry(&self.shared, 0, &item))
     }
 
-    /// The entry with the highest priority, and of those the one that has had it for longest.
+    /// Returns the entry with the highest priority. Ties go to the earliest assigned.
     pub fn get_max(&self) -> Option<(P, K, V)> {
         let first = self.shared.store.read().state.first_of_highest().cloned();
         first.and_then(|item| Self::entry(&self.shared, 0, &item))
@@ -191,18 +191,18 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.get_min().map(|(priority, ..)| priority)
     }
 
-    /// All entries, as they are at the time of the call, the lowest priority first.
+    /// Iterates over a snapshot of the entries, the lowest priority first.
     pub fn iter(&self) -> impl Iterator<Item = (P, K, V)> {
         self.iter_asc()
     }
 
-    /// All entries, as they are at the time of the call, the lowest priority first.
+    /// Iterates over a snapshot of the entries, the lowest priority first.
     pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> {
         let items = self.shared.store.frozen().order.into_iter();
         items.filter_map(|(_, item)| Self::entry(&self.shared, 0, &item))
     }
 
-    /// All entries, as they are at the time of the call, the highest priority first. Entries of the
+    /// Iterates over a snapshot of the entries, the highest priority first. Entries of the
     /// same priority are in the reverse order, too.
     pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> {
         let items = self.shared.store.frozen().order.into_iter().rev();
@@ -232,7 +232,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .submit((priority, key, value), operation.map_err(Refusal::clone))
     }
 
-    /// Adds several entries, all at once. Has no effect if there is no room for all of them, see
+    /// Adds several entries atomically. Has no effect if there is no room for all of them, see
     /// [`Version::applied`].
     pub fn extend<I>(
         &self,
@@ -329,8 +329,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.shared.submit((), Ok(QueueOperation::Clear))
     }
 
-    /// Removes the entry with this key. [`Version::applied`] tells whether there was one: of several
-    /// nodes that remove the same entry at the same time, it does so to one.
+    /// Removes the entry with this key. [`Version::applied`] tells whether it existed, so only one
+    /// of several concurrent removals sees `true`.
     pub fn remove(
         &self,
         key: &K,
@@ -344,7 +344,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .submit(key.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Removes the entries with these keys, all at once. [`Version::applied`] tells whether there was
+    /// Removes the entries with these keys atomically. [`Version::applied`] tells whether there was
     /// any.
     pub fn remove_keys<I>(
         &self,
@@ -390,7 +390,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
-/// The entry that was put in as this one: a priority, a key, and a value after them.
+/// Returns the `nth` triple of priority, key and value.
 fn pushed(encoded: &Encoded, nth: usize) -> Pushed<'_> {
     Pushed {
         priority: Raw(encoded.nth(3 * nth)),

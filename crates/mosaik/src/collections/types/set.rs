@@ -38,9 +38,9 @@ pub struct Set<T: Key, const IS_WRITER: bool = WRITER> {
     types: PhantomData<fn() -> T>,
 }
 
-/// A [`Set`] that is only read here.
+/// A read-only [`Set`] handle.
 pub type SetReader<T> = Set<T, READER>;
-/// A [`Set`] that is written here.
+/// A writable [`Set`] handle.
 pub type SetWriter<T> = Set<T, WRITER>;
 
 handle!(Set [T: Key] [T] T);
@@ -60,12 +60,12 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         shared.key(item.key())
     }
 
-    /// Opens the set to read it.
+    /// Opens the set as a reader.
     pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> SetReader<T> {
         Self::reader_with_config(network, store_id, CollectionConfig::default())
     }
 
-    /// Opens the set to read it, with settings.
+    /// Opens the set as a reader, with settings.
     pub fn reader_with_config(
         network: &Network,
         store_id: impl Into<StoreId>,
@@ -74,17 +74,17 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         Set::open(network, store_id.into(), config.into(), Role::Reader)
     }
 
-    /// Number of values.
+    /// Returns the number of values.
     pub fn len(&self) -> usize {
         self.shared.len()
     }
 
-    /// Whether there is no value.
+    /// Returns `true` if there is no value.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether the set has this value.
+    /// Returns `true` if the set has this value.
     pub fn contains<Q>(&self, value: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -93,8 +93,8 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.shared.find::<T, Q>(value).is_some()
     }
 
-    /// How long a value stays, as of the latest write. `None` if it is not there, or stays until it is
-    /// removed.
+    /// Returns the remaining TTL as of the latest write, or `None` if `value` is absent or has
+    /// none.
     pub fn ttl<Q>(&self, value: &Q) -> Option<Duration>
     where
         T: Borrow<Q>,
@@ -105,7 +105,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         left.map(Duration::from_millis)
     }
 
-    /// Whether the set has this value, as of the latest write anywhere. See
+    /// Returns `true` if the set has this value, as of the latest write anywhere. See
     /// [`Map::get_strong`](crate::collections::Map::get_strong).
     pub async fn contains_strong<Q>(&self, value: &Q) -> Result<bool, Error<()>>
     where
@@ -123,7 +123,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         ours.table.len() <= theirs.table.len() && ours.table.iter().all(has)
     }
 
-    /// All values, as they are at the time of the call, in no particular order.
+    /// Iterates over a snapshot of the values, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = T> {
         let items = self.shared.store.frozen().table.into_items();
         items.filter_map(|item| self.shared.key(item.key()))
@@ -150,8 +150,8 @@ impl<T: Key> Set<T, WRITER> {
         self.shared.submit(value, operation.map_err(Refusal::clone))
     }
 
-    /// Adds a value, and removes it when `ttl` is over. Has no effect if it is there already, see
-    /// [`Version::applied`]; [`Set::set_ttl`] has it stay for longer. How time is counted is said at
+    /// Adds a value that expires after `ttl`. Has no effect if it is already present, see
+    /// [`Version::applied`]; use [`Set::set_ttl`] to extend it. For how time is measured, see
     /// [`Map::insert_with_ttl`](crate::collections::Map::insert_with_ttl).
     pub fn insert_with_ttl(
         &self,
@@ -169,8 +169,8 @@ impl<T: Key> Set<T, WRITER> {
         self.shared.submit(value, operation.map_err(Refusal::clone))
     }
 
-    /// Has a value stay for as long as `ttl` says from now on; `None`: until it is removed.
-    /// [`Version::applied`] tells whether it was there.
+    /// Resets a value's TTL; `None` clears it. [`Version::applied`] tells whether the value
+    /// existed.
     pub fn set_ttl(
         &self,
         value: &T,
@@ -184,7 +184,7 @@ impl<T: Key> Set<T, WRITER> {
             .submit(value.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Adds several values, all at once. [`Version::applied`] tells whether any of them was not there
+    /// Adds several values atomically. [`Version::applied`] tells whether any of them was not there
     /// before.
     pub fn extend<I>(
         &self,
@@ -216,7 +216,7 @@ impl<T: Key> Set<T, WRITER> {
             .submit(value.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Removes several values, all at once. [`Version::applied`] tells whether any of them was there.
+    /// Removes several values atomically. [`Version::applied`] tells whether any of them was there.
     pub fn remove_many<I>(
         &self,
         values: I,

@@ -33,8 +33,7 @@ use {
 /// # }
 /// ```
 ///
-/// An index means what it means when the write is committed. If others write at the same time, that
-/// can be another value than this node has shown there.
+/// Indices are resolved at commit time, so concurrent writes can change which value they refer to.
 ///
 /// See [the module](super) for what all collections have in common.
 pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
@@ -42,9 +41,9 @@ pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
     types: PhantomData<fn() -> T>,
 }
 
-/// A [`Vec`] that is only read here.
+/// A read-only [`Vec`] handle.
 pub type VecReader<T> = Vec<T, READER>;
-/// A [`Vec`] that is written here.
+/// A writable [`Vec`] handle.
 pub type VecWriter<T> = Vec<T, WRITER>;
 
 handle!(Vec [T: Value] [T] (u64, T));
@@ -59,12 +58,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         }
     }
 
-    /// Opens the vector to read it.
+    /// Opens the vector as a reader.
     pub fn reader(network: &Network, store_id: impl Into<StoreId>) -> Self {
         Self::reader_with_config(network, store_id, CollectionConfig::default())
     }
 
-    /// Opens the vector to read it, with settings.
+    /// Opens the vector as a reader, with settings.
     pub fn reader_with_config(
         network: &Network,
         store_id: impl Into<StoreId>,
@@ -86,12 +85,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         item.and_then(|item| self.value(&item))
     }
 
-    /// Number of values.
+    /// Returns the number of values.
     pub fn len(&self) -> usize {
         self.shared.len()
     }
 
-    /// Whether there is no value.
+    /// Returns `true` if there is no value.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -121,18 +120,18 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.item(|list| list.0.get(usize::try_from(index).ok()?))
     }
 
-    /// All values in order, as they are at the time of the call.
+    /// Iterates over a snapshot of the values in order.
     pub fn iter(&self) -> impl Iterator<Item = T> {
         let items = self.shared.store.frozen().0.into_iter();
         items.filter_map(|item| self.value(&item))
     }
 
-    /// Whether the vector has this value. Takes longer the longer the vector is.
+    /// Returns `true` if the vector contains `value`. Takes linear time.
     pub fn contains(&self, value: &T) -> bool {
         self.index_of(value).is_some()
     }
 
-    /// The index of the first value that is equal to this one. Takes longer the longer the vector is.
+    /// Returns the index of the first element equal to `value`. Takes linear time.
     pub fn index_of(&self, value: &T) -> Option<u64> {
         let list = self.shared.store.frozen();
         let is_same = self.shared.is_same(value)?;
@@ -193,7 +192,7 @@ impl<T: Value> Vec<T, WRITER> {
         self.put(value, Place::At(index))
     }
 
-    /// Adds several values at the end, all at once. They may take up to 16 MiB together.
+    /// Adds several values at the end atomically. They may take up to 16 MiB together.
     pub fn extend<I>(
         &self,
         entries: I,
