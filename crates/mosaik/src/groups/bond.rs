@@ -21,16 +21,16 @@ use {
     tokio::sync::watch,
 };
 
-/// What a bond's owner can do for it.
+/// Bond operations that the driver implements.
 pub(crate) trait BondControl: Send + Sync {
-    /// Ends the bond, telling the other side why. It has ended once its owner says so.
+    /// Asks the driver to close the bond and send the reason to the peer.
     fn close(&self, reason: ApplicationClose);
 
     /// The measured round trip of the connection.
     fn rtt(&self) -> Option<Duration>;
 }
 
-/// A peer as it described itself latest; all bonds with it share one.
+/// A peer's latest entry, shared by all bonds with that peer.
 #[derive(Debug)]
 pub(crate) struct PeerCell(Mutex<Arc<SignedPeerEntry>>);
 
@@ -39,7 +39,6 @@ impl PeerCell {
         Arc::new(Self(Mutex::new(entry)))
     }
 
-    /// The peer has a newer entry.
     pub(crate) fn set(&self, entry: Arc<SignedPeerEntry>) {
         *self.0.lock() = entry;
     }
@@ -49,7 +48,7 @@ impl PeerCell {
     }
 }
 
-/// The part of a bond that does not know the group's machine.
+/// Bond state that does not depend on the state machine type.
 pub(crate) struct BondState {
     id: Digest,
     peer: Arc<PeerCell>,
@@ -74,12 +73,11 @@ impl BondState {
         })
     }
 
-    /// The peer as it described itself latest.
     pub(crate) fn entry(&self) -> Arc<SignedPeerEntry> {
         self.peer.get()
     }
 
-    /// Whether the peer's tickets let it write, which they do where none are asked for.
+    /// Returns whether the peer may write. Always `true` if no writer ticket is required.
     pub(crate) fn may_write(&self) -> bool {
         !self.reads_only.load(Ordering::Relaxed)
     }
@@ -88,7 +86,7 @@ impl BondState {
         self.reads_only.store(!may_write, Ordering::Relaxed);
     }
 
-    /// The bond has ended. The first reason stays.
+    /// Marks the bond as closed. Only the first reason is kept.
     pub(crate) fn set_closed(&self, reason: ApplicationClose) {
         self.closed.send_if_modified(|closed| {
             let first = closed.is_none();
@@ -116,7 +114,7 @@ impl<M: StateMachine> Bond<M> {
     pub async fn close(self, reason: impl CloseReason) {
         let ended = self.terminated();
         self.state.control.close(reason.into());
-        // How it ended does not matter to who ended it.
+        // The caller does not need the close reason.
         drop(ended.await);
     }
 
@@ -187,14 +185,14 @@ impl<M: StateMachine> fmt::Display for Bond<M> {
 
 type Map = BTreeMap<PeerId, Arc<BondState>>;
 
-/// Peers without a bond of which is known when the last one ended.
+/// Maximum number of disconnected peers whose disconnect time is kept.
 const ENDED: usize = 1_024;
 
-/// The side that makes and removes a group's bonds.
+/// The driver's handle for adding and removing a group's bonds.
 pub(crate) struct BondsSender {
     bonds: watch::Sender<Arc<Map>>,
     since: Instant,
-    /// When the last bond with a peer ended, of those that have none.
+    /// When each disconnected peer lost its bond.
     ended: Mutex<BTreeMap<PeerId, Instant>>,
 }
 
@@ -235,8 +233,7 @@ impl BondsSender {
         removed
     }
 
-    /// For how long there has been no bond with a peer, as far as this process can tell; `None`
-    /// while there is one.
+    /// Returns how long this process has had no bond with the peer, or `None` if it has one.
     pub(crate) fn silence(&self, peer: &PeerId) -> Option<Duration> {
         if self.bonds.borrow().contains_key(peer) {
             return None;
@@ -245,14 +242,14 @@ impl BondsSender {
         Some(ended.unwrap_or(self.since).elapsed())
     }
 
-    /// Ends all there are, for the same reason.
+    /// Closes all bonds.
     pub(crate) fn end(&self, reason: &ApplicationClose) {
         for bond in self.bonds.send_replace(Arc::default()).values() {
             bond.set_closed(reason.clone());
         }
     }
 
-    /// The bonds, as the users of a group with this machine see them.
+    /// Returns the public view of the bonds.
     pub(crate) fn bonds<M: StateMachine>(&self) -> Bonds<M> {
         Bonds {
             bonds: Mutex::new(self.bonds.subscribe()),
@@ -263,7 +260,7 @@ impl BondsSender {
 
 /// This node's bonds in a group. Each call returns the current situation.
 pub struct Bonds<M: StateMachine> {
-    /// Remembers what was looked at last.
+    /// Tracks the last version that was read.
     bonds: Mutex<watch::Receiver<Arc<Map>>>,
     machine: PhantomData<fn() -> M>,
 }
@@ -298,7 +295,7 @@ impl<M: StateMachine> Bonds<M> {
         self.now().keys().copied().collect()
     }
 
-    /// The ids of the peers that may write. Others are not to be believed what the state is.
+    /// Returns the peers that may write. Only they are trusted as sources of state.
     pub(crate) fn peers(&self) -> Vec<PeerId> {
         let now = self.now();
         let writers = now.iter().filter(|(_, bond)| bond.may_write());
@@ -310,7 +307,7 @@ impl<M: StateMachine> Bonds<M> {
         self.now().get(peer).is_some_and(|bond| bond.may_write())
     }
 
-    /// The bonds, which count as looked at.
+    /// Returns the bonds and marks them as seen.
     fn now(&self) -> Arc<Map> {
         Arc::clone(&self.bonds.lock().borrow_and_update())
     }

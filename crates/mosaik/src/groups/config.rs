@@ -82,10 +82,10 @@ impl ConfigBuilder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Durability {
-    /// It does not: after a restart it is a new member, and catches up from the others.
+    /// The log is lost: after a restart, the node catches up as a new member.
     #[default]
     Memory,
-    /// It does: the member writes to disk before it acknowledges anything.
+    /// The log is kept: the member writes to disk before it acknowledges anything.
     Disk,
 }
 
@@ -103,9 +103,9 @@ pub struct GroupConfig {
     machine: UniqueId,
     sync: UniqueId,
     auth: Vec<Arc<dyn TicketValidator>>,
-    /// Admit those who may write, if anybody may only read.
+    /// Validators for write access. If there are none, every member may write.
     writers: Vec<Arc<dyn TicketValidator>>,
-    /// Of the validators. Asked for here and never again: it is the program's code.
+    /// Validator signatures, cached because computing them runs user code.
     auth_signature: UniqueId,
     /// What the validators contribute to the id, in order.
     signatures: Vec<UniqueId>,

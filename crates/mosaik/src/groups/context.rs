@@ -64,7 +64,7 @@ pub(crate) struct Applying {
 }
 
 impl Applying {
-    /// To apply the commands that follow `committed`.
+    /// Creates a context for the commands after `committed`.
     pub(crate) fn new(network_id: NetworkId, group_id: GroupId, committed: Cursor) -> Self {
         Self {
             network_id,
@@ -76,7 +76,7 @@ impl Applying {
         }
     }
 
-    /// What the machine is told of this member's log and term.
+    /// Sets the log position and term that the machine sees.
     pub(crate) const fn set_member(&mut self, log_position: Cursor, current_term: Term) {
         self.log_position = log_position;
         self.current_term = current_term;
@@ -99,7 +99,7 @@ impl Applying {
                 Some(next.command)
             });
             machine.apply_batch(&mut batch, self);
-            // What a machine leaves in its batch is not for the next one.
+            // Skip any commands that the machine left in its batch.
             batch.for_each(drop);
         }
     }
@@ -127,7 +127,7 @@ impl ApplyContext for Applying {
     }
 
     fn committed_time(&self) -> SystemTime {
-        // Times beyond what the system can express are the last it can.
+        // Saturate times that the system cannot represent.
         let since = Duration::from_millis(self.time.get().0);
         SystemTime::UNIX_EPOCH
             .checked_add(since)

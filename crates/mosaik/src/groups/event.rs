@@ -119,8 +119,8 @@ pub enum Event {
     Resumed,
     /// The other members have removed this one. It asks to be admitted again.
     Removed,
-    /// A member without a ticket to write tried to write, vote or lead. It was not heeded. Told once for
-    /// each bond.
+    /// A member without a writer ticket tried to write, vote or lead, and was ignored. Reported
+    /// once per bond.
     NotAllowed(PeerId),
     /// A peer sent something that no correct member sends, and was disconnected.
     Violation {

@@ -137,11 +137,11 @@ impl<M: StateMachine> Group<M> {
         let death = timing
             .heartbeat_interval
             .saturating_mul(timing.max_missed_heartbeats);
-        let patience = [death, timing.election_timeout, timing.bootstrap_delay]
+        let wait_limit = [death, timing.election_timeout, timing.bootstrap_delay]
             .into_iter()
             .fold(STALL_REPORTED, Duration::saturating_add);
         let started = Instant::now();
-        while started.elapsed() < patience {
+        while started.elapsed() < wait_limit {
             if *self.0.shared.ended.borrow() {
                 return Some(Err(ManageError::Ended));
             }

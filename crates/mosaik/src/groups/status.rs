@@ -118,7 +118,7 @@ pub struct GroupStatus {
     pub(crate) is_membership_committed: bool,
     /// Index of the log entry that set this membership.
     pub(crate) membership_index: u64,
-    /// Voters that have come back as new members, without what they had.
+    /// Voters that have rejoined as new members after losing their data.
     pub(crate) lost_voters: Vec<PeerId>,
     /// Why the group has stopped on this node, if it has. With [`Halted::CannotStartOver`], only
     /// the state machine has stopped, and the member still takes part in the group.
@@ -139,13 +139,12 @@ impl GroupStatus {
     }
 }
 
-/// A member as programs see it; `None` for bytes that are no node's key, which no peer that was
-/// authenticated can have.
+/// Converts a core member's identity. Returns `None` for an invalid key, which an authenticated
+/// peer cannot have.
 pub(crate) fn peer_id(member: &Member) -> Option<PeerId> {
     PeerId::from_bytes(&member.peer.0).ok()
 }
 
-/// The members, as programs see them.
 pub(crate) fn members(membership: &consensus::Membership) -> Vec<GroupMember> {
     membership
         .members()

@@ -1,7 +1,6 @@
-//! What the store of a node that does not run says of its groups.
+//! Reads group status from the store of a stopped node.
 //!
-//! The core that would go on from it is asked, as at a start. What it wants to store or to say then is
-//! dropped, so nothing changes.
+//! Starts a core from the stored data and discards its outputs, so the store is not modified.
 
 use {
     super::{
@@ -16,17 +15,17 @@ use {
 
 /// A group as it is stored.
 pub(crate) struct Stored {
-    /// The node that the member is.
+    /// The id of the member's node.
     pub(crate) node: Option<PeerId>,
-    /// As of when the node stopped.
+    /// The status when the node stopped.
     pub(crate) status: GroupStatus,
 }
 
-/// A group of the store, which must hold it. May block.
+/// Reads a group, which must exist in the store. May block.
 pub(crate) fn stored(store: &mut DiskStore, group: GroupId) -> Result<Stored, StoreError> {
     let Opened { restored, .. } = store::open(store, group, 0)?;
     let Some(hard) = &restored.hard_state else {
-        // Joined, and stopped before there was anything to remember.
+        // The node stopped before it stored anything for the group.
         return Ok(Stored {
             node: None,
             status: GroupStatus::default(),

@@ -55,7 +55,7 @@ impl<M: StateMachine> Runner<M> {
     fn replica(&mut self) -> &mut Replica<M> {
         self.replica
             .as_mut()
-            .expect("it is back before anything else is done")
+            .expect("blocking work has returned the replica")
     }
 
     /// Runs until the group ends.
@@ -345,7 +345,7 @@ impl<M: StateMachine> Runner<M> {
         let mut replica = self
             .replica
             .take()
-            .expect("it is back before anything else is done");
+            .expect("blocking work has returned the replica");
         let (done, end) = oneshot::channel();
         self.block(move || {
             let result = what(&mut replica);
@@ -436,7 +436,7 @@ impl<M: StateMachine> Runner<M> {
 impl<M: StateMachine> Drop for Runner<M> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let why = "what applies commands has panicked";
+            let why = "the task that applies commands has panicked";
             self.halt(Halted::Other(why.into()));
         }
         self.applier.close();

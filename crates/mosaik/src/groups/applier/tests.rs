@@ -1,5 +1,4 @@
-//! What becomes of commands, outcomes and queries while the state is being replaced by that of
-//! others, or saved.
+//! Tests commands, outcomes and queries while a snapshot is being restored or saved.
 
 use {
     super::*,
@@ -27,7 +26,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Keeps all numbers. Its sessions begin with none, and take what they are given.
+/// Stores all numbers. A sync session clears them and adds those that it receives.
 #[derive(Default)]
 struct Sheet(Vec<u32>);
 
@@ -35,13 +34,13 @@ struct Replace;
 
 #[derive(Clone, Serialize, Deserialize)]
 enum Say {
-    /// For providers.
+    /// A request to the provider.
     Please,
     Here(Vec<u32>),
     Unreadable(Unreadable),
 }
 
-/// Panics where it is decoded.
+/// Panics when decoded.
 #[derive(Clone, Serialize)]
 struct Unreadable;
 
@@ -124,7 +123,7 @@ impl StateSyncProvider for Asked {
         let Say::Please = message else {
             return Err(message);
         };
-        // Shows that it was asked, and what it would have given.
+        // Record the size of the state that the provider would have served.
         self.0 = cx.state_machine().0.len();
         let said = u32::try_from(self.0).expect("few");
         cx.feed_command(said).map_err(|_| Say::Please)
@@ -209,7 +208,7 @@ fn node() -> Node {
     }
 }
 
-/// One command an entry.
+/// Builds entries with one command each.
 fn entries(indices: core::ops::RangeInclusive<u32>) -> Vec<CommittedEntry> {
     indices
         .map(|index| {
@@ -285,7 +284,7 @@ impl Node {
         settled
     }
 
-    /// What the driver was told, but for how much is applied.
+    /// Returns the commands sent to the driver, except progress reports.
     fn told(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         self.inbox.take(&mut commands);
@@ -408,7 +407,7 @@ async fn a_session_that_replaces_another_has_to_end_what_that_one_has_begun() {
     let node = node();
     node.apply(1..=2);
     node.tear().await;
-    // This one has not begun yet, and the log leads beyond it.
+    // The log passes this session's target before the session changes anything.
     node.synchronise(6);
     node.is_torn().await;
     node.apply(3..=8);
@@ -451,7 +450,7 @@ async fn what_waits_is_not_applied_to_another_lineage() {
     assert_eq!(settled.outcome, Outcome::Unknown);
     let answer = within("an answer", answer).await.expect("told");
     assert!(matches!(answer, Err(QueryError::Offline(()))), "{answer:?}");
-    // This machine cannot start over, and says so: its state was half changed.
+    // The state is partially updated, and the machine reports that it cannot reset.
     let told = node.told();
     assert!(matches!(&told[..], [Command::Halted { .. }]), "{told:?}");
 }

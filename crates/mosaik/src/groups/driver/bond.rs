@@ -172,9 +172,9 @@ impl Member {
         });
         let full = lane.send(hello).is_err();
         if bond.up.is_none() {
-            let patience = io.now + io.config.handshake_timeout;
+            let expires_at = io.now + io.config.handshake_timeout;
             let timer = Timer::Bond(self.slot, key);
-            io.timers.set(timer, &mut bond.timer, Some(patience));
+            io.timers.set(timer, &mut bond.timer, Some(expires_at));
         }
         if full {
             io.peers.cut(&bond.peer, ProtocolViolation::REASON.code);

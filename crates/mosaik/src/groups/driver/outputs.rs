@@ -334,7 +334,7 @@ impl Member {
         }
         let mut message = Message::decode(message).map_err(|_| "a message that cannot be read")?;
         if message.from.peer != key {
-            return Err("a message in another's name");
+            return Err("message with a forged sender");
         }
         if !self.may_say(key, peer, &mut message) {
             return Ok(());

@@ -488,7 +488,7 @@ impl Peers {
                 }
             }
             (Err(error), LaneKind::Bulk) => {
-                tracing::debug!(peer = %peer.fmt_short(), %error, "no lane for large things");
+                tracing::debug!(peer = %peer.fmt_short(), %error, "failed to open bulk lane");
                 entry.bulk = Out::None;
                 Change::None
             }

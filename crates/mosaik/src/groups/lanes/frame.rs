@@ -93,7 +93,7 @@ pub(crate) enum FrameError {
     TooLarge { len: usize, max: usize },
     #[error("frame kind {0} is not spoken here")]
     Kind(u8),
-    #[error("a frame of {0} bytes is not what its kind measures")]
+    #[error("invalid length of {0} bytes for this frame kind")]
     Length(usize),
 }
 

@@ -1,4 +1,4 @@
-//! Replicas without a driver: what they ask of it is carried out by hand.
+//! Tests replicas by executing their requests without a driver.
 
 use {
     super::{
@@ -35,7 +35,7 @@ use {
 struct Notes {
     seen: Vec<(u32, Cursor)>,
     starts_over: bool,
-    /// What makes its state another than the same commands would.
+    /// Makes the state diverge from other members'.
     fault: u8,
 }
 
@@ -92,7 +92,6 @@ fn entry_of(id: u8) -> SignedPeerEntry {
     entry.sign(&secret).unwrap()
 }
 
-/// A replica and the ways out of it.
 struct Node<M: StateMachine = Notes> {
     id: PeerId,
     inbox: Arc<Inbox>,
@@ -141,7 +140,7 @@ fn node(id: u8) -> Node {
     node_with(id, Kept::default(), PanicPolicy::Halt, true)
 }
 
-/// A store that is somebody's own.
+/// An application-defined store.
 #[derive(Default)]
 struct Kept(InMemoryLogStore<u32>);
 
@@ -244,7 +243,7 @@ fn member(node: &Node) -> Member {
     Member::new(PeerKey(*node.id.as_bytes()), 1)
 }
 
-/// Lets `joiner` ask `source` until its session comes to an end, or has nothing to say.
+/// Exchanges messages until the joiner's session ends or goes idle.
 async fn talk(joiner: &mut Node, source: &mut Node, deliver: bool) -> Option<CaughtUp> {
     poll_fn(|cx| {
         loop {
@@ -289,7 +288,7 @@ async fn a_session_brings_a_replica_to_where_others_are_and_entries_go_on_from_t
     assert_eq!(end, Some(expected));
     assert_eq!(joiner.replica.committed().index(), 700);
     assert!(joiner.seen() == source.seen()[..700]);
-    // Entries that reach back are passed over as far as they are known.
+    // Entries that were already applied are skipped.
     joiner.replica.apply(&all[65..]).unwrap();
     assert!(joiner.seen() == source.seen());
     let (ours, theirs) = (&joiner.replica.parts.log, &source.replica.parts.log);
@@ -339,7 +338,7 @@ fn a_store_that_outlives_the_process_keeps_what_is_the_same() {
     let all = entries(30, 1_000);
     let mut log = Kept::default();
     for index in 1..=250u32 {
-        // From the 205th on it holds what was never committed.
+        // Stored commands from index 205 on were never committed.
         let term = if index < 205 {
             1 + (index - 1) / 200
         } else {
@@ -361,8 +360,7 @@ fn a_store_that_outlives_the_process_keeps_what_is_the_same() {
     }
 }
 
-/// Each side of a group that forms counts its terms from one: a command of the same place and term
-/// was taken for the same command.
+/// Terms restart in each lineage, so an equal index and term do not imply the same command.
 #[test]
 fn a_store_that_knows_another_life_of_the_group_keeps_nothing_of_it() {
     let all = entries(3, 1_000);
@@ -458,7 +456,6 @@ fn commands_before_one_that_cannot_be_read_are_applied() {
     assert_eq!(node.seen().len(), 1);
 }
 
-/// Notes what it is told to add.
 #[derive(Default)]
 struct Sums(Vec<(i64, Cursor)>);
 
@@ -489,7 +486,7 @@ impl StateMachine for Sums {
     }
 }
 
-/// The entry with its commands marked as read back, as they are since they are.
+/// Marks the entry's commands as checked for decodability.
 fn read_back(mut committed: CommittedEntry, commands: &[Bytes]) -> CommittedEntry {
     let Ok(EntryBody::Commands(encoded)) = committed.entry.decode() else {
         panic!("it has commands");
@@ -530,7 +527,7 @@ fn what_an_earlier_version_took_and_nobody_could_read_is_skipped() {
     });
     assert_eq!(places.collect::<Vec<_>>(), [2, 4]);
 
-    // Others may be able to read what was taken since, so this member stops.
+    // Other members may be able to decode a checked command, so this member halts.
     let mut node = fresh();
     let commands = [new(1), old(2), new(3)];
     let entry = read_back(committed(1, 1, 0, &commands), &commands);
@@ -562,7 +559,7 @@ fn commands_that_nobody_looks_for_are_not_kept_twice() {
     assert!(node.replica.parts.log.last().is_zero());
 }
 
-/// Two members of these lineages, the second with a fault, and whether each notices.
+/// Returns where each of two members detects divergence. The second has the fault.
 fn notices(lineages: [u8; 2], fault: u8) -> [Vec<Index>; 2] {
     let mut nodes = [node(1), node(2)];
     nodes[0].bond(2);
@@ -604,7 +601,7 @@ fn members_whose_states_differ_notice_and_others_do_not() {
     let differs = |index: u64| Index::from(index);
     let nothing = <[Vec<Index>; 2]>::default();
     assert_eq!(notices([1, 1], 0), nothing);
-    // At 50 the second was behind when the first spoke.
+    // The second member had not reached 50 when the first sent its digest.
     let expected = [
         vec![differs(25), differs(50)],
         vec![differs(25), differs(50)],

@@ -155,8 +155,8 @@ fn snapshot(index: u64) -> Meta {
     }
 }
 
-/// What a member makes of a store: its log's begin and end, and what it takes as applied; and the
-/// first entry that it hands out, with the number of commands before it.
+/// Restarts a member. Returns its log's start, end and applied index, and the first entry to apply
+/// with the number of commands before it.
 fn restarted(store: &mut MemoryStore, log: &DiskLog) -> ([u64; 3], Option<(u64, u64)>) {
     let opened = open(store, log.group, 1).expect("opened");
     let config = consensus::Config::new(GroupKeyId([1; 32]), PEER, 7, 1);

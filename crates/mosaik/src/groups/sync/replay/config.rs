@@ -3,7 +3,7 @@
 use {
     super::{
         LogReplayProvider, LogReplaySession, LogReplaySyncMessage,
-        fetch::{Left, Patience},
+        fetch::{Left, Timeouts},
     },
     crate::groups::{
         cursor::Cursor,
@@ -95,8 +95,8 @@ impl<M: StateMachine> LogReplaySync<M> {
     }
 
     /// How long members are waited for: for their states, and for parts of them.
-    pub(super) fn patience(&self) -> Patience {
-        Patience {
+    pub(super) fn timeouts(&self) -> Timeouts {
+        Timeouts {
             state: self.state_timeout.unwrap_or(self.fetch_timeout),
             part: self.fetch_timeout,
         }

@@ -141,7 +141,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         let complete = counted == Some(entries.len() as u64 - 1);
         let commands = with_times(entries, times).filter(|_| complete);
         let Some(commands) = commands.filter(|commands| self.can_be(commands)) else {
-            self.distrust(from, "sent commands that cannot be right");
+            self.distrust(from, "sent invalid commands");
             return;
         };
         if !self.plan.answered(from, first, Some(*range.end())) {

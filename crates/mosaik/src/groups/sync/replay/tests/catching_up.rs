@@ -1,4 +1,4 @@
-//! What a session promises to the member that catches up.
+//! Tests catching up by log replay.
 
 use {
     super::world::{Manner, Sync, World},
@@ -27,7 +27,7 @@ async fn several_members_share_the_work_and_order_is_kept() {
         world.check(Index::from(10_000));
         let served: Vec<_> = world.others.iter().map(|other| other.served).collect();
         assert_eq!(served.iter().sum::<usize>(), 10_000);
-        // With the latest first, those who spoke first may not be heard before it is all done.
+        // With reversed delivery, the session may finish before the earliest replies arrive.
         let shared = served.iter().all(|served| *served >= 1_000);
         assert!(shared || reordered, "{served:?}");
     }
@@ -194,7 +194,7 @@ async fn what_is_replicated_meanwhile_follows_and_only_what_is_committed_is_appl
     let mut session = sync.create_session(&mut world.joiner, target, commit, rest(61, 63, 2));
     let at = |index: u64| Cursor::new(Term::from(2), Index::from(index));
     session.buffer(at(63), rest(64, 66, 2), &mut world.joiner);
-    // A new leader has something else there; and something that follows nothing known.
+    // A new leader overwrites a buffered command, and another batch arrives after a gap.
     session.buffer(at(64), rest(65, 65, 3), &mut world.joiner);
     session.buffer(at(80), rest(81, 90, 3), &mut world.joiner);
     let end = world.run(&mut session).await;
@@ -212,8 +212,8 @@ fn manners() -> impl Strategy<Value = Vec<Manner>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    // Two commands at a time at least: one that is given as the answer to another question that
-    // was asked can be right, as far as anybody can tell. Members are believed what they hold.
+    // Batches have at least two commands, because a single shifted command can look like a valid
+    // response to another request. Members trust each other's log contents.
     #[test]
     fn one_honest_member_is_enough(
         others in manners(),

@@ -1,4 +1,4 @@
-//! What is promised where the log was cut: the state of another member, and what follows it.
+//! Tests catching up from a snapshot after compaction.
 
 use {
     super::{
@@ -14,12 +14,12 @@ use {
     tokio::time::Instant,
 };
 
-/// Members that have cut their logs, each with a state of some parts.
+/// Creates members with compacted logs and multi-part snapshots.
 fn cut(manners: &[Manner]) -> World {
     cut_after(20, manners)
 }
 
-/// The same after so many commands, of which four are as large as one part.
+/// Like `cut`, with a given number of commands. Four commands fill one part.
 fn cut_after(commands: u8, manners: &[Manner]) -> World {
     let mut world = World::new(0, manners);
     for other in &mut world.others {
@@ -48,7 +48,7 @@ async fn who_lacks_what_was_cut_gets_the_state_of_one_member_in_parts() {
     assert_eq!(end, world.others[0].committed);
     check(&world);
     let parts: Vec<_> = world.others.iter().map(|other| other.parts).collect();
-    // Six parts: five of commands, and what stands between them.
+    // Five parts of commands, plus one for the encoding overhead.
     assert_eq!(parts.iter().sum::<usize>(), 6, "{parts:?}");
     assert_eq!(parts.iter().filter(|parts| **parts > 0).count(), 1);
     let largest = world.others.iter().map(|other| other.largest).max();
@@ -89,9 +89,9 @@ async fn members_of_equal_position_share_the_work_and_nobody_waits_for_one_that_
     }
 }
 
-/// Has a session get half of a state from one member; says from which.
+/// Fetches half of a snapshot and returns the member that served it.
 async fn half(world: &mut World, session: &mut LogReplaySession<Notes>) -> usize {
-    // What each holds, one's state, and half of its parts.
+    // Two availability responses, one snapshot offer, and half of the parts.
     world.arriving = 2 + 1 + 3;
     let waits = poll_fn(|cx| Poll::Ready(world.step(session, cx).is_pending())).await;
     let from = usize::from(world.others[0].parts == 0);

@@ -1,4 +1,4 @@
-//! Members in memory: one catches up, the others answer it, well or badly.
+//! An in-memory group in which one member catches up from correct or faulty peers.
 
 use {
     crate::{
@@ -33,7 +33,7 @@ use {
 pub(super) type Sync = LogReplaySync<Notes>;
 pub(super) type Message = LogReplaySyncMessage<Vec<u8>>;
 
-/// Notes every command with its place and time.
+/// Records every command with its position and time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Notes(
     pub(super) Vec<(Vec<u8>, Cursor, SystemTime)>,
@@ -41,7 +41,7 @@ pub(super) struct Notes(
     pub(super) Saves,
 );
 
-/// What a machine does that is asked to save its state, or to restore one.
+/// How the machine behaves in `save` and `restore`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Saves {
     #[default]
@@ -49,9 +49,9 @@ pub(super) enum Saves {
     Yes,
     /// Only a copy of it can be saved.
     Copied,
-    /// It does not restore what was saved.
+    /// Saves but does not restore.
     Only,
-    /// It panics at what was saved.
+    /// Panics in `restore`.
     Panics,
 }
 
@@ -118,7 +118,7 @@ impl StateMachine for Notes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Manner {
     Honest,
-    /// Says what it holds, and then nothing.
+    /// Reports its availability, then stops answering.
     Silent,
     /// Says it holds everything, and sends nothing of it.
     Refuses,
@@ -132,13 +132,13 @@ pub(super) enum Manner {
     TermsFall,
     /// Sends terms that are later than the log's.
     TermsRise,
-    /// Sends times for other numbers of commands.
+    /// Sends the wrong number of timestamps.
     TimesMiscount,
     /// Sends everything twice.
     Repeats,
     /// Sends other parts of its state than it was asked for.
     Garbles,
-    /// Says that its state is of another log.
+    /// Offers a snapshot of another lineage.
     Strays,
 }
 
@@ -353,12 +353,12 @@ pub(super) struct World {
     pub(super) answers: VecDeque<(PeerId, Message)>,
     /// Whether the latest answer arrives first.
     pub(super) reordered: bool,
-    /// How many answers arrive yet.
+    /// How many more answers will be delivered.
     pub(super) arriving: usize,
 }
 
 impl World {
-    /// `manners` members that all hold `commands` commands of three terms.
+    /// Creates one member per manner, each holding `commands` commands across three terms.
     pub(super) fn new(commands: u64, manners: &[Manner]) -> Self {
         let mut world = Self {
             joiner: Member::new(1),
@@ -393,7 +393,7 @@ impl World {
         self.others.last_mut().unwrap()
     }
 
-    /// All have applied what they hold, and cut their logs.
+    /// Makes the other members apply and compact their logs.
     pub(super) fn cut(&mut self) {
         self.joiner.machine.1 = Saves::Yes;
         for other in &mut self.others {
@@ -420,7 +420,7 @@ impl World {
         sync.create_session(&mut self.joiner, target, target.index(), Vec::new())
     }
 
-    /// Lets everyone talk until the session is done; within ten virtual minutes.
+    /// Runs the session to completion, within ten virtual minutes.
     pub(super) async fn run(&mut self, session: &mut LogReplaySession<Notes>) -> Cursor {
         let done = poll_fn(|cx| self.step(session, cx));
         tokio::time::timeout(Duration::from_mins(10), done)
@@ -428,7 +428,7 @@ impl World {
             .expect("the session comes to an end")
     }
 
-    /// Lets everyone talk until nothing is left to say.
+    /// Delivers messages until none are left.
     pub(super) fn step(
         &mut self,
         session: &mut LogReplaySession<Notes>,
@@ -454,7 +454,7 @@ impl World {
         }
     }
 
-    /// Takes the joiner's questions to the others, and what they say to the way back.
+    /// Delivers the joiner's requests and queues the responses.
     fn ask(&mut self, cx: &mut Context<'_>) {
         let joiner = self.joiner.id();
         for (to, message) in core::mem::take(&mut self.joiner.outbox) {
@@ -491,7 +491,7 @@ impl World {
         }
     }
 
-    /// The joiner knows and did what the first of the others holds, up to `index`.
+    /// Asserts that the joiner matches the first peer up to `index`.
     pub(super) fn check(&self, index: Index) {
         let source = &self.others[0].log;
         assert_eq!(self.joiner.machine.0.len(), index.as_usize());
@@ -508,7 +508,7 @@ impl World {
     }
 }
 
-/// What arrives of a message, and its length.
+/// Encodes and decodes a message, and returns it with its encoded length.
 fn travelled(message: &Message) -> (Message, usize) {
     let bytes = try_serialize(message).unwrap();
     (deserialize(&bytes).unwrap(), bytes.len())
