@@ -88,7 +88,7 @@ impl ConfigBuilder {
     }
 }
 
-/// From 100 ms by 1.5 to 15 s, half of it jitter, for 5 minutes.
+/// Grows from 100 ms to 15 s by a factor of 1.5, with 50% jitter, for 5 minutes.
 fn default_backoff() -> backoff::ExponentialBackoff {
     backoff::ExponentialBackoffBuilder::new()
         .with_initial_interval(Duration::from_millis(100))

@@ -8,7 +8,7 @@
 //!             2 end      varint(code)     no more items, for this reason (`transport::close`)
 //! ```
 //!
-//! A producer that gives up a consumer resets the sub-stream instead, see [`Reset`].
+//! To disconnect a consumer, the producer resets the sub-stream instead; see [`Reset`].
 //!
 //! Varints are LEB128, at most five bytes. The length is bounded before anything is allocated.
 
@@ -88,17 +88,17 @@ impl Control {
     }
 }
 
-/// How a producer gives up a consumer. Nothing else would reach one that does not read.
+/// The reset code that disconnects a consumer. Unlike a frame, it reaches a stalled reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reset {
     /// The reason (`transport::close`).
     pub(super) code: u32,
-    /// Where the subscription would have ended, if the producer has: [`Reset::missed`] counts from it.
+    /// The subscription's final item count, if the producer has closed.
     end: Option<u32>,
 }
 
 impl Reset {
-    /// Ends are told modulo this, which is more than any producer's buffer holds.
+    /// The final count is sent modulo this value, which exceeds any buffer size.
     const MODULUS: u64 = (1 << 30) - 1;
 
     /// `end` is the number of items that the subscription would have had.
@@ -136,16 +136,15 @@ pub(super) enum Frame<'b> {
     Control(Control),
 }
 
-/// What stands at the front of some bytes.
+/// The result of parsing one frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Parsed<'b> {
     /// A frame, and how many bytes it takes.
     Frame(Frame<'b>, usize),
-    /// The front of a frame that takes at least this many bytes.
+    /// An incomplete frame of at least this many bytes.
     Incomplete(usize),
 }
 
-/// Why bytes are not frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FrameError {
     #[error("item of {len} bytes exceeds the limit of {max}")]
@@ -277,7 +276,7 @@ mod tests {
         }
         let goes_on = Reset::from_code(Reset::new(10_413, None).to_code());
         assert_eq!((goes_on.code, goes_on.missed(7)), (10_413, None));
-        // Whatever a peer may send.
+        // Extreme values from a peer must not overflow.
         assert!(Reset::from_code((1 << 62) - 1).missed(u64::MAX).is_some());
     }
 

@@ -1,4 +1,4 @@
-//! What a consumer says when it subscribes, and what the producer replies.
+//! The handshake messages of a subscription.
 
 use {
     bytes::Bytes,
@@ -7,36 +7,35 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// The greeting of a subscription.
+/// The consumer's subscription request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subscribe {
     /// `Criteria::to_wire`.
     pub(super) criteria: Bytes,
     /// The subscription that this one continues.
     pub(super) resume: Option<Resume>,
-    /// What the consumer's type is made of, see `types`; may be empty.
+    /// The shape of the consumer's item type (see `types`). May be empty.
     pub(super) shape: Bytes,
 }
 
 /// The producer's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Reply {
-    /// Nothing is, where the two types differ.
+    /// Meaningless if the two item types are incompatible.
     pub(super) subscribed: Subscribed,
-    /// How long there has been the producer, where it had accepted items before: it waits for a
-    /// [`Since`] then. Clocks are not compared, only how long something has been there.
+    /// The producer's age, if it has already accepted items. It then expects a [`Since`]. Using an
+    /// age avoids comparing clocks.
     pub(super) age: Option<Duration>,
-    /// What the producer's type is made of, see `types`; may be empty.
+    /// The shape of the producer's item type (see `types`). May be empty.
     pub(super) shape: Bytes,
 }
 
-/// Says which items a consumer is owed by a producer that had accepted some before it subscribed:
-/// one byte.
+/// Where a subscription starts if the producer has already accepted items. Sent as one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Since {
-    /// Those from now on: the producer was there first.
+    /// At the next item, because the producer existed first.
     Now,
-    /// All of them: the consumer was there first.
+    /// At the first item, because the consumer existed first.
     First,
 }
 
@@ -45,7 +44,7 @@ impl Since {
         self as u8
     }
 
-    /// Whatever is not the first is now: it costs only who says it.
+    /// Decodes unknown values as `Now`, which affects only their sender.
     pub(super) const fn from_byte(byte: u8) -> Self {
         if byte == Self::First as u8 {
             Self::First
@@ -64,7 +63,7 @@ pub(super) struct Resume {
 }
 
 impl Resume {
-    /// The place of the next item in the producer's order, for one that takes everything.
+    /// Returns the offset of the next item. Valid only for unfiltered subscriptions.
     pub(super) const fn position(&self) -> u64 {
         self.subscribed.start.saturating_add(self.received)
     }
@@ -73,12 +72,11 @@ impl Resume {
 /// A subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subscribed {
-    /// Names this life of the producer.
+    /// Identifies this incarnation of the producer.
     pub(super) session: u64,
-    /// Names the subscription within it.
+    /// Identifies the subscription within the session.
     pub(super) subscription: u64,
-    /// The place in the producer's order of the first item, or of the first of those that are
-    /// announced as missed, for one that takes everything.
+    /// The offset of the first item, delivered or missed. Valid only for unfiltered subscriptions.
     pub(super) start: u64,
 }
 

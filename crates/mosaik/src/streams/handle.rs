@@ -30,8 +30,7 @@ pub(super) struct Inner {
     pub(super) producers: Mutex<HashMap<StreamId, Vec<(TypeId, Registered)>>>,
     /// Subscriptions that each peer has here.
     pub(super) subscribers: Mutex<HashMap<PeerId, usize>>,
-    /// Has a token for every subscription that is served: a producer's writers go on when its
-    /// last handle is dropped, and the producer is not found here any more.
+    /// Tracks every served subscription, since writers outlive their producer's last handle.
     pub(super) served: TaskTracker,
     /// Ends every consumer, and says that no producer can be opened any more.
     pub(super) closing: CancellationToken,
@@ -54,7 +53,7 @@ impl Streams {
             served: TaskTracker::new(),
             closing: CancellationToken::new(),
         }));
-        // The links must not keep the streams, which keep the links.
+        // A weak reference avoids a cycle between the links and the streams.
         let weak = Arc::downgrade(&streams.0);
         links.serve(Protocol::Stream, move |incoming| {
             let streams = weak.upgrade().map(Self);
@@ -67,8 +66,7 @@ impl Streams {
         streams
     }
 
-    /// A place for one more subscription of a peer, if it may have one. Some of its sub-streams are
-    /// left to it for everything else that two nodes have to say to each other.
+    /// Acquires a subscription permit for a peer, reserving some sub-streams for other protocols.
     pub(super) fn subscriber(&self, peer: PeerId) -> Option<Subscriber> {
         let all = self.0.links.limits().substreams_per_peer as usize;
         let others = (all / 64).max(4).min(all / 2);
@@ -82,7 +80,7 @@ impl Streams {
         Some(Subscriber { streams, peer })
     }
 
-    /// Advertises a stream as long as somebody may subscribe to it here.
+    /// Advertises the stream if a local producer accepts subscriptions, or else withdraws it.
     pub(super) fn update_advertised(&self, stream_id: &StreamId) {
         let producers = self.0.producers.lock();
         let mut of_stream = producers.get(stream_id).into_iter().flatten();
@@ -91,7 +89,7 @@ impl Streams {
         }
     }
 
-    /// Forgets a producer to which nobody can come back.
+    /// Unregisters a producer that has nothing left to deliver.
     pub(super) fn retire(&self, shared: &Arc<Shared>) {
         let mut producers = self.0.producers.lock();
         if let Some(of_stream) = producers.get_mut(&shared.config.stream_id) {
@@ -102,8 +100,8 @@ impl Streams {
         }
     }
 
-    /// Consumers to which something that producers accepted is still to be handed over, and how many
-    /// items that is, together. Producers that were dropped are among them until they are done.
+    /// Returns the number of consumers with undelivered items, and the total of those items.
+    /// Includes dropped producers that are still draining.
     pub(crate) fn backlog(&self) -> (usize, u64) {
         let producers = self.0.producers.lock();
         let all = producers.values().flatten();
@@ -111,8 +109,8 @@ impl Streams {
             .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 
-    /// Resolves when nobody is on the way any more for whom producers hold their first items. Until
-    /// then others must be able to learn of them.
+    /// Resolves when no producer waits for expected consumers. The node must stay discoverable
+    /// until then.
     pub(crate) async fn opened(&self) {
         let producers: Vec<_> = {
             let producers = self.0.producers.lock();
@@ -124,9 +122,9 @@ impl Streams {
         }
     }
 
-    /// Ends every consumer at once, closes every producer, and waits until subscribers have all
-    /// that was accepted, by producers that were dropped before as well. One that takes nothing for 5 s
-    /// is given up; one that keeps taking, however slowly, is served to the end.
+    /// Ends all consumers, closes all producers and waits for their items to be delivered,
+    /// including those of dropped producers. Gives up on a subscriber only after 5 s without
+    /// progress.
     pub(crate) async fn close(&self) {
         // Producers that are opened later are closed from the start.
         self.0.closing.cancel();
@@ -159,7 +157,7 @@ impl Streams {
     }
 }
 
-/// One subscription among those that its peer may have.
+/// A permit for one subscription of a peer.
 pub(super) struct Subscriber {
     streams: Streams,
     peer: PeerId,

@@ -1,12 +1,11 @@
-//! What a consumer reports while it reads, and what its producer makes of it.
+//! Progress reports (acknowledgements) from a consumer to its producer.
 //!
 //! A report is the number of items of this subscription that the consumer has, 8 bytes,
 //! little-endian. It has three uses:
 //!
-//! - **Confirmation.** What is not reported is not delivered: a producer that loses nothing keeps it,
-//!   and one that ends waits for it.
-//! - **A sign of life.** A consumer whose queue is full reports while its program takes items, be it
-//!   slowly, though it has no more items than before.
+//! - **Confirmation.** A lossless producer retains unreported items, and a closing producer waits
+//!   for them to be reported.
+//! - **Heartbeat.** A consumer with a full queue repeats its report while the application reads.
 //! - **A bound on small writes.** The transport keeps what a program has not read from a sub-stream
 //!   in pieces, one a packet at least, and ends the whole connection when one sub-stream lies in more
 //!   than 1,024 of them. Its flow control counts bytes only: a consumer that stands still while its
@@ -16,9 +15,8 @@
 //!   the smallest size; with the last, partial packet of each full write and all small writes that
 //!   makes less than 910 pieces.
 //!
-//! A consumer reports when it has got [`REPORT_ITEMS`] items or more since the last report, so a
-//! producer that waits, having sent more items than that, surely hears; when it has got
-//! [`REPORT_BYTES`], so that little has to be kept; and when no more items come for [`CALM`].
+//! A consumer reports after [`REPORT_ITEMS`] items, which unblocks a waiting producer; after
+//! [`REPORT_BYTES`], which limits retained data; and after [`CALM`] without new items.
 //!
 //! [`Limits::substream_window_bytes`]: crate::primitives::Limits::substream_window_bytes
 
@@ -34,7 +32,7 @@ use {
 
 /// Writes of at least this size are not counted.
 pub(super) const FULL_WRITE_BYTES: usize = 8 << 10;
-/// Smaller writes under way at one time.
+/// Maximum number of unreported small writes.
 const SMALL_WRITES: usize = 256;
 /// Items after which a consumer reports. Each small write has one at least.
 const REPORT_ITEMS: u64 = 128;
@@ -46,14 +44,14 @@ const _: () = assert!(
 );
 /// When no items have come for this long, a consumer reports those it has.
 pub(super) const CALM: Duration = Duration::from_millis(20);
-/// How often a consumer whose queue is full looks whether its program takes something.
+/// Interval at which a consumer with a full queue checks for application progress.
 pub(super) const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
 
 /// The producer's side: what the consumer reported last.
 #[derive(Default)]
 pub(super) struct Reported {
     items: AtomicU64,
-    /// Told of every report; whether they have ended.
+    /// Notified on every report. The value is `true` once the reports have ended.
     ended: watch::Sender<bool>,
 }
 
@@ -62,7 +60,7 @@ impl Reported {
     pub(super) async fn listen(&self, recv: &mut RecvStream, mut heard: impl FnMut(u64)) {
         let mut report = [0; 8];
         while recv.read_exact(&mut report).await.is_ok() {
-            // A consumer that reports nonsense gets its own link into trouble only.
+            // Not validated: a false count harms only the consumer's own link.
             let items = u64::from_le_bytes(report);
             self.items.store(items, Ordering::Release);
             heard(items);
@@ -71,7 +69,7 @@ impl Reported {
         self.ended.send_replace(true);
     }
 
-    /// News of reports, from now on: whether they have ended.
+    /// Subscribes to reports. The value is `true` once they have ended.
     pub(super) fn news(&self) -> watch::Receiver<bool> {
         self.ended.subscribe()
     }
@@ -80,13 +78,12 @@ impl Reported {
 /// The producer's side: the small writes that are under way.
 #[derive(Default)]
 pub(super) struct SmallWrites {
-    /// Items sent with each of them and all before.
+    /// The cumulative item count at the end of each write.
     ends: VecDeque<u64>,
     sent: u64,
 }
 
 impl SmallWrites {
-    /// Notes a write.
     pub(super) fn wrote(&mut self, items: u64, bytes: usize) {
         self.sent += items;
         if bytes < FULL_WRITE_BYTES && items > 0 {
@@ -109,7 +106,7 @@ impl SmallWrites {
 pub(super) struct Reporter {
     send: SendStream,
     reported: u64,
-    /// Bytes that came since.
+    /// Bytes received since the last report.
     bytes: usize,
 }
 
@@ -140,7 +137,7 @@ impl Reporter {
         self.report_now(items).await
     }
 
-    /// Reports that the consumer has `items` in all, or that its program takes some of them.
+    /// Reports the total `items` unconditionally, which also serves as a heartbeat.
     pub(super) async fn report_now(&mut self, items: u64) -> Result<(), WriteError> {
         self.reported = items;
         self.bytes = 0;
@@ -150,7 +147,7 @@ impl Reporter {
     /// Reports for the last time; resolves when the producer has heard it, or is gone.
     pub(super) async fn end(mut self, items: u64) {
         if self.report_now(items).await.is_ok() && self.send.finish().is_ok() {
-            // Either end is fine.
+            // An error only means that the producer is gone.
             let _ = self.send.stopped().await;
         }
     }

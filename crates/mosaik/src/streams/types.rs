@@ -1,9 +1,7 @@
-//! Whether a producer and a consumer mean the same: both say what their type is made of when the
-//! consumer subscribes.
+//! Checks that the item types of a producer and a consumer are compatible.
 //!
-//! Both come to the same answer from the same two shapes, so neither has to tell the other. Where a
-//! type cannot be told, the two are taken to be the same, and values that cannot be read end the
-//! subscription.
+//! The two exchange type shapes in the handshake and reach the same verdict independently. If a
+//! shape is missing, the types are assumed to match, and an undecodable item ends the subscription.
 
 use {
     crate::{
@@ -15,10 +13,10 @@ use {
     std::sync::Arc,
 };
 
-/// What a producer's items are made of.
+/// The shape of a producer's item type.
 pub(super) struct Offered {
     shape: Option<Arc<Shape>>,
-    /// Consumers whose type is another.
+    /// Consumers whose type mismatch was already reported.
     told: Told,
 }
 
@@ -30,7 +28,7 @@ impl Offered {
         }
     }
 
-    /// The shape as the consumer gets it; empty where there is none.
+    /// Returns the encoded shape, or no bytes if there is none.
     pub(super) fn to_wire(&self) -> Bytes {
         self.shape
             .as_ref()
@@ -38,19 +36,19 @@ impl Offered {
             .unwrap_or_default()
     }
 
-    /// What keeps a consumer that wants `wanted` from reading the items.
+    /// Returns the mismatch, if any, with the consumer's shape `wanted`.
     pub(super) fn differs(&self, wanted: &[u8]) -> Option<Mismatch> {
         let reader = Shape::from_wire(wanted).ok()?;
         reader.reads(self.shape.as_ref()?).err()
     }
 
-    /// Whether the program is to be told of a consumer whose type is another.
+    /// Returns whether this consumer's type mismatch should be reported.
     pub(super) fn is_news(&self, consumer: PeerId) -> bool {
         self.told.is_news(consumer)
     }
 }
 
-/// What a consumer's items are made of, if that takes no more than `max` bytes.
+/// Returns the encoded shape of `D` if it fits in `max` bytes.
 pub(super) fn wanted<D: Datum>(max: usize) -> Bytes {
     let shape = Shape::of::<D>().map(|shape| shape.to_wire());
     shape.filter(|wire| wire.len() <= max).unwrap_or_default()

@@ -18,7 +18,7 @@ use {
 };
 
 /// How often the clocks are compared.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After a pause this long, peers may have timed out our connections.
 const SLEPT: Duration = Duration::from_secs(2);
 
@@ -61,9 +61,9 @@ pub(crate) async fn watch(links: Links) {
     let mut clocks = Clocks::now();
     loop {
         tokio::select! {
-            () = tokio::time::sleep(LOOK) => {
+            () = tokio::time::sleep(CHECK_INTERVAL) => {
                 let now = Clocks::now();
-                let slept = clocks.stood_still(&now, LOOK);
+                let slept = clocks.stood_still(&now, CHECK_INTERVAL);
                 clocks = now;
                 if slept >= SLEPT {
                     tracing::info!(?slept, "woke up, connecting again");
@@ -118,7 +118,7 @@ mod tests {
                     before.wall + seconds
                 },
             };
-            before.stood_still(&now, LOOK).as_secs()
+            before.stood_still(&now, CHECK_INTERVAL).as_secs()
         };
         assert_eq!(after(1, 1), 0);
         assert_eq!(after(1, 3_600), 3_599, "the machine slept");

@@ -238,7 +238,7 @@ impl GroupOverview {
 
     /// Returns the reason to refuse recovery, if any. `death` is the group's dead-voter timeout.
     fn objection(&self, death: Duration) -> Option<String> {
-        let patience = death.max(LEAST_SILENCE);
+        let max_wait = death.max(LEAST_SILENCE);
         let voters = self.voters().count();
         let is_stalled = self.stall.is_some();
         let majority = voters / 2 + 1;
@@ -246,7 +246,7 @@ impl GroupOverview {
         // Voters that fell silent too recently to count as lost.
         let recent = self.voters().filter_map(|voter| {
             let silence = Duration::from_millis(voter.silent_ms?);
-            (!voter.is_lost && silence < patience).then_some(patience.checked_sub(silence)?)
+            (!voter.is_lost && silence < max_wait).then_some(max_wait.checked_sub(silence)?)
         });
         let recent: Vec<_> = recent.collect();
         Some(if let Some(why) = &self.halted {
@@ -265,7 +265,7 @@ impl GroupOverview {
             format!(
                 "some voters have been silent for less than {} s and may only be late; try again in \
                  {wait} s",
-                patience.as_secs()
+                max_wait.as_secs()
             )
         } else {
             return None;

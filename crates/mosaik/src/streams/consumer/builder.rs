@@ -29,7 +29,7 @@ use {
     tokio::sync::{Notify, broadcast},
 };
 
-/// Events kept for a listener that lags; it is told how many it lost.
+/// Capacity of the event channel.
 const EVENTS_BACKLOG: usize = 256;
 
 /// The settings of a consumer.
@@ -134,10 +134,10 @@ impl<'s, D: Datum> Builder<'s, D> {
 
     /// Subscribes to the `count` producers for which `rank` returns the lowest numbers, instead of to all.
     ///
-    /// If one of them ends, cannot be reached or refuses this consumer, the next best takes its place
-    /// until it serves again. Producers are ranked again when their discovery entry or round-trip time
-    /// changes. Among producers of the same rank, the consumer stays with those that serve it, so rank
-    /// round-trip times in steps: a difference that changes all the time would be followed each time.
+    /// The next best producer substitutes for one that ends, is unreachable or refuses this
+    /// consumer. Ranks are recomputed when a discovery entry or round-trip time changes, and ties
+    /// favour connected producers. Round RTTs to coarse steps, or jitter will cause frequent
+    /// switching.
     ///
     /// ```no_run
     /// # async fn example(network: &mosaik::Network) {
@@ -231,8 +231,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     }
 }
 
-/// Tells the network that this node has a consumer of a stream, as long as it lives: producers that
-/// start wait for it.
+/// A guard that advertises this consumer, so that new producers wait for it.
 pub(super) struct Wanted {
     streams: Streams,
     stream_id: StreamId,
@@ -258,7 +257,7 @@ impl Drop for Wanted {
 pub(super) struct Taken(AtomicU64);
 
 impl Taken {
-    /// Says that the program has taken an item. Only one thread may do so at a time.
+    /// Counts one item. Must not be called concurrently.
     pub(super) fn add(&self) {
         self.0.store(self.get().wrapping_add(1), Ordering::Relaxed);
     }
@@ -268,24 +267,23 @@ impl Taken {
     }
 }
 
-/// What a consumer's handle, coordinator and workers share.
+/// State shared by a consumer's handle, coordinator and workers.
 pub(super) struct Shared<D> {
     pub(super) config: ConsumerConfig,
-    /// Which producers it takes items from.
+    /// The admission policy for producers.
     pub(super) policy: Policy,
-    /// Which of them, if not from all.
+    /// Restricts subscriptions to the best-ranked producers.
     pub(super) preferred: Option<Preferred>,
     pub(super) streams: Streams,
     pub(super) queue: Arc<Queue<D>>,
     pub(super) stats: Arc<Stats>,
-    /// Made for the first who listens: its backlog takes more memory than the rest of a consumer.
+    /// Created lazily, because the channel is larger than the rest of the consumer.
     events: OnceLock<broadcast::Sender<ConsumerEvent>>,
     pub(super) channels: ChannelsSender,
     pub(super) meter: Meter,
-    /// A worker wants the coordinator to look: it has ended, or its producer's admission has.
+    /// Wakes the coordinator when a worker ends or a producer's admission expires.
     pub(super) look_again: Notify,
     pub(super) places: Mutex<Places>,
-    /// The producers it has had to do with.
     pub(super) sources: Sources,
     /// When the consumer was built.
     pub(super) since: Instant,
@@ -296,12 +294,11 @@ pub(super) struct Shared<D> {
 }
 
 impl<D> Shared<D> {
-    /// Looks again whether the consumer is online and connected to any producer; to be called
-    /// when its channels changed.
+    /// Recomputes the online and connected state. Call this after the channels change.
     pub(super) fn update_online(&self) {
         self.channels.touch();
         self.online.send_if_modified(|online| {
-            // Looked at in here, so that of two changes the later one decides.
+            // Read under the lock, so that a stale snapshot cannot overwrite a newer result.
             let channels = self.channels.snapshot();
             let connected = channels.values().any(ChannelInfo::is_connected);
             self.stats.set_connected(connected);
@@ -310,7 +307,6 @@ impl<D> Shared<D> {
         });
     }
 
-    /// Events from now on.
     pub(super) fn listen(&self) -> broadcast::Receiver<ConsumerEvent> {
         let events = self
             .events

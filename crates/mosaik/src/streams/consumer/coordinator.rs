@@ -1,4 +1,4 @@
-//! A consumer's coordinator: which producers it should be subscribed to, as entries change.
+//! A consumer's coordinator, which chooses the producers to subscribe to as the catalog changes.
 
 use {
     super::{
@@ -27,13 +27,13 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// Round trips that change all the time are looked at this often.
-const RTTS_CALM: Duration = Duration::from_millis(250);
+/// Minimum interval between reactions to round-trip time changes.
+const RTT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A worker and what it was told last.
+/// A handle to the worker for one producer.
 struct Worker {
     target: watch::Sender<Target>,
-    /// The version of the entry it was told, unless the producer has gone since.
+    /// The entry version last sent to the worker, or `None` if the producer has left.
     version: Option<PeerEntryVersion>,
     #[expect(dead_code, reason = "held for what its drop does")]
     task: AbortOnDropHandle<()>,
@@ -44,7 +44,7 @@ impl Worker {
         self.target.borrow().expiration.is_expired()
     }
 
-    /// Says to the worker why it is dropped.
+    /// Stops the worker and passes it the reason.
     fn end(self, why: Unwanted) {
         self.target.send_if_modified(|target| {
             target.unwanted = Some(why);
@@ -72,9 +72,8 @@ impl<D: Datum> Drop for CloseQueue<D> {
 
 /// Keeps a worker for every eligible producer until the consumer or its network ends.
 ///
-/// Discovery says whom to ask; it does not end what works. A producer that has left the catalog
-/// or no longer advertises the stream ends its subscriptions itself, after the last item, or its
-/// link is lost. Only one that is no longer admitted is cut off from here.
+/// Only producers that are no longer admitted are disconnected here. A producer that leaves the
+/// catalog or stops advertising the stream ends its subscriptions itself, or its link is lost.
 pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Wanted) {
     let _close = CloseQueue::open(Arc::clone(&shared));
     let discovery = shared.streams.0.discovery.clone();
@@ -98,7 +97,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Wanted) {
         let rtt_decides = look(&shared, &mut workers, &mut refused, &mut measuring);
         if credentials != now {
             credentials = now;
-            // Who refused this node may accept it now.
+            // Producers that refused this node may accept it now.
             for worker in workers.values() {
                 worker.target.send_modify(|_| {});
             }
@@ -110,12 +109,11 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Wanted) {
                     return;
                 }
             }
-            // A worker whose producer was gone has ended, and its receiver with it: should the
-            // producer be back already, it needs a new one.
+            // A worker has ended. If its producer is already back, it needs a new worker.
             () = shared.look_again.notified() => {}
             Ok(()) = admissions.changed() => {}
             _ = look_again.tick(), if shared.policy.needs_tickets() || has_preferred => {}
-            // Another producer may take the place of one that does not serve, and give it back.
+            // Fail over from an unavailable preferred producer, or back to it.
             Ok(()) = sources.changed(), if has_preferred => {}
             () = calm_change(&mut rtts, rtts_looked_at), if rtt_decides => {
                 rtts_looked_at = Instant::now();
@@ -125,16 +123,16 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Wanted) {
     }
 }
 
-/// Resolves when round trips have changed, some time after they were looked at last.
+/// Waits for round-trip times to change, rate-limited relative to `looked_at`.
 async fn calm_change(rtts: &mut watch::Receiver<()>, looked_at: Instant) {
-    tokio::time::sleep_until(looked_at + RTTS_CALM).await;
+    tokio::time::sleep_until(looked_at + RTT_CHECK_INTERVAL).await;
     if rtts.changed().await.is_err() {
-        // The catalog has ended as well, which is noticed there.
+        // The catalog has closed too, which ends the caller's loop.
         std::future::pending::<()>().await;
     }
 }
 
-/// What this node shows to be admitted by others.
+/// The credentials by which producers admit this node.
 #[derive(PartialEq)]
 struct Credentials {
     tags: BTreeSet<Tag>,
@@ -151,11 +149,10 @@ impl Credentials {
     }
 }
 
-/// Producers whose tickets are not good, and what is wrong with them, as the program was told.
+/// Producers with invalid tickets, and the reason last reported to the application.
 type Refused = HashMap<PeerId, &'static str>;
 
-/// Gives every producer that is wanted to its worker, and drops the workers of those that are
-/// not any more. Answers whether that depends on how far away they are.
+/// Reconciles workers with eligible producers. Returns whether the choice depends on RTTs.
 fn look<D: Datum>(
     shared: &Arc<Shared<D>>,
     workers: &mut HashMap<PeerId, Worker>,
@@ -180,7 +177,7 @@ fn look<D: Datum>(
         rtt_decides |= decides;
         let is_wanted = wanted(&peer);
         let denial = match is_wanted.then(|| shared.policy.known(&peer)) {
-            // A producer that works goes on until there is an answer.
+            // Keep an existing subscription while validation is pending.
             Some(None) => {
                 refused.extend(refused_before.get_key_value(&id));
                 continue;
@@ -237,7 +234,7 @@ fn look<D: Datum>(
     rtt_decides
 }
 
-/// Gives a producer to its worker, making one where there is none.
+/// Updates a producer's worker, or spawns one.
 fn assign<D: Datum>(
     shared: &Arc<Shared<D>>,
     workers: &mut HashMap<PeerId, Worker>,
@@ -257,7 +254,7 @@ fn assign<D: Datum>(
         .filter(|worker| !worker.target.is_closed())
     {
         Some(worker) if worker.version == version && !worker.is_expired() => {
-            // The same producer with another ticket is no news to a worker that waits.
+            // A changed ticket alone should not cut the worker's backoff short.
             worker.target.send_if_modified(|target| {
                 target.expiration = expiration;
                 false

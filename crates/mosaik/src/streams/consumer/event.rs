@@ -25,12 +25,12 @@ pub enum ConsumerEvent {
     /// reason `DifferentType` means that the consumer's type cannot read the producer's items; its
     /// text says what differs, and it is reported only once.
     ///
-    /// Or the consumer asks for tickets, and the producer has none that is good. The reason is then
-    /// `NotAllowed`, and its text says what is wrong with them. It is reported again when that changes.
+    /// Also reported, as `NotAllowed`, if the producer lacks a valid ticket that the consumer
+    /// requires. The text describes the problem, and the event repeats if the problem changes.
     Refused {
         /// The producer.
         producer: PeerId,
-        /// Why.
+        /// The reason for the refusal.
         reason: ApplicationClose,
     },
     /// The subscription ended and is no longer listed. The consumer tries again after its backoff,
@@ -49,8 +49,7 @@ pub enum ConsumerEvent {
         ///   says why.
         reason: ApplicationClose,
     },
-    /// Items were lost: the producer offered them while this consumer was disconnected, or it has
-    /// ended and given this consumer up.
+    /// Items were lost, because the consumer was disconnected or a closing producer dropped it.
     Missed {
         /// The producer.
         producer: PeerId,
@@ -62,7 +61,7 @@ pub enum ConsumerEvent {
     },
     /// Events were lost because the program did not take them in time.
     Lagged {
-        /// How many.
+        /// The number of lost events.
         count: u64,
     },
 }

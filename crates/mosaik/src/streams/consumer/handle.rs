@@ -33,8 +33,7 @@ use {
 pub struct Consumer<D: Datum> {
     shared: Arc<Shared<D>>,
     when: When,
-    /// Handed out to whoever has the consumer to itself, so that items need not be shared
-    /// between threads for the consumer to be.
+    /// Items drained from the queue. The wrapper makes the consumer `Sync` without `D: Sync`.
     taken: SyncWrapper<VecDeque<D>>,
     _coordinator: AbortOnDropHandle<()>,
 }
@@ -112,7 +111,7 @@ impl<D: Datum> Consumer<D> {
         tokio::select! {
             biased;
             item = self.next() => item,
-            // What came before the end is in the queue by then.
+            // All items are queued before their producer counts as finished.
             () = shared.sources.over() => self.try_recv().ok(),
         }
     }

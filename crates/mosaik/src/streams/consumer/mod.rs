@@ -1,4 +1,4 @@
-//! Consumers: one worker a producer, merged fairly into one bounded queue.
+//! Consumers: one worker per producer, merged fairly into one bounded queue.
 
 mod builder;
 mod coordinator;

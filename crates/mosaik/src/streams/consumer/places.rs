@@ -1,7 +1,6 @@
-//! [`Places`]: how far a consumer has come with each producer whose subscription has ended.
+//! [`Places`]: a consumer's resume offsets, one per producer.
 //!
-//! A producer may leave the catalog, or not be wanted for a while, and come back: what the consumer
-//! missed meanwhile is announced, and nothing comes twice, because it says where it stopped.
+//! On resubscribing, the offset lets the producer avoid duplicates and report missed items.
 
 use {
     crate::{
@@ -12,16 +11,14 @@ use {
     std::collections::VecDeque,
 };
 
-/// Producers remembered, the one whose subscription ended first being forgotten first. To one that
-/// was forgotten the consumer is a newcomer.
+/// Maximum number of offsets. The oldest is evicted, and its subscription then starts afresh.
 const MAX: usize = 256;
 
-/// Where subscriptions to producers ended, oldest first.
+/// Resume offsets, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Places(VecDeque<(PeerId, Resume)>);
 
 impl Places {
-    /// Where the last subscription to a producer ended.
     pub(super) fn of(&self, producer: &PeerId) -> Option<Resume> {
         let known = self.0.iter().rfind(|(peer, _)| peer == producer);
         known.map(|(_, resume)| *resume)
@@ -36,16 +33,16 @@ impl Places {
     }
 }
 
-/// What arrived of a subscription.
+/// Item counts of one subscription.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Received {
-    /// Items that found room in the queue: others do not reach the program.
+    /// Items that entered the consumer's queue.
     pub(super) delivered: u64,
     /// Items announced as missed.
     pub(super) missed: u64,
 }
 
-/// A subscription under way, whose place is remembered however it ends.
+/// A guard that saves a subscription's resume offset on drop.
 pub(super) struct Place<'s> {
     pub(super) places: &'s Mutex<Places>,
     pub(super) producer: PeerId,

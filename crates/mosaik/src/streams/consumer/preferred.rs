@@ -7,8 +7,8 @@ use {
     std::sync::Arc,
 };
 
-/// A producer that does not answer by then keeps no other from being subscribed to.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long to wait for a preferred producer before also trying the next best.
+const FAILOVER_DELAY: Duration = Duration::from_secs(2);
 
 type Rank = Arc<dyn Fn(&PeerInfo) -> u64 + Send + Sync>;
 
@@ -23,21 +23,20 @@ impl Preferred {
         tickets::ask("a ranking of producers", || (self.rank)(producer)).unwrap_or(u64::MAX)
     }
 
-    /// Moves the producers to be subscribed to to the front, and gives their number.
+    /// Moves the chosen producers to the front and returns their number.
     ///
-    /// One that refuses or cannot be reached is asked again from time to time, as without a preference,
-    /// but the next best takes its place until it serves.
+    /// Unavailable producers are still retried, while the next best ones substitute for them.
     pub(super) fn choose<T>(&self, producers: &mut [(PeerInfo, T)], sources: &Sources) -> usize {
         let standing = |id: &PeerId| match sources.since(id) {
             Some((SourceState::Connected, _)) => Standing::Serves,
-            Some((SourceState::Expected, since)) if since.elapsed() < PATIENCE => Standing::Asked,
+            Some((SourceState::Expected, since)) if since.elapsed() < FAILOVER_DELAY => Standing::Asked,
             Some((SourceState::Expected | SourceState::Refused | SourceState::Lost, _)) => {
                 Standing::Fails
             }
-            // One that has ended its stream may have another.
+            // A node whose producer has ended may start a new one.
             Some((SourceState::Ended, _)) | None => Standing::New,
         };
-        // Among equals, those stay that serve already.
+        // Break ties in favour of connected producers.
         producers
             .sort_by_cached_key(|(info, _)| (self.rank(info), standing(info.id()), *info.id()));
         let mut places = self.count;

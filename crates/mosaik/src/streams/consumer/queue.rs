@@ -1,11 +1,9 @@
-//! The queue between a consumer's workers and its program: a lane a producer, taken in turn.
+//! The queue from a consumer's workers to the application: one lane per producer, read round-robin.
 //!
-//! Every lane has a share, so a fast producer cannot keep the others out, and all lanes together,
-//! with what the program has taken over, hold no more than the consumer's limits, except for one
-//! item that is larger than what is left. A lane outlives its worker while it holds items, and a
-//! producer that comes back goes on in it: its items stay in order, and however often it ends and
-//! comes back, or others come in its place, the bounds are the same. A worker that waits for room
-//! has decoded no more than its lane had room for, and one item at least.
+//! Each lane has a quota, so a fast producer cannot starve the others. The lanes and the receiver's
+//! buffer together exceed the consumer's limits by at most one oversized item. A non-empty lane
+//! outlives its worker and is reused on reconnect, which preserves order and bounds. A blocked
+//! worker has decoded only what its lane had capacity for, or one item.
 
 use {
     crate::util::PeerId,
@@ -14,30 +12,28 @@ use {
     std::{collections::VecDeque, sync::Arc},
 };
 
-/// A lane's share is at least this many items, however many lanes there are.
+/// Minimum quota of a lane, in items.
 const LANE_ITEMS_MIN: usize = 8;
 
-/// Names a lane.
 type LaneId = u64;
 
-/// The queue of one consumer.
 pub(super) struct Queue<D>(Mutex<State<D>>);
 
 struct State<D> {
     lanes: Vec<Lane<D>>,
-    /// Which lane is first at the next turn.
+    /// The lane at which the next round starts.
     turn: usize,
     next_id: LaneId,
     receiver: Option<Waker>,
     closed: bool,
-    /// What all lanes hold, the surplus aside.
+    /// The total in all lanes, excluding the oversized item.
     held: Amount,
-    /// Whether a lane holds an item for which there was no room in bytes.
+    /// Whether a lane holds an item that exceeded the byte limit.
     has_surplus: bool,
     max: Amount,
 }
 
-/// Items and their encoded sizes together.
+/// An item count and the items' total encoded size.
 #[derive(Clone, Copy, Debug, Default)]
 struct Amount {
     items: usize,
@@ -45,7 +41,6 @@ struct Amount {
 }
 
 impl Amount {
-    /// Whether this much more stays within `max`.
     const fn leaves_room_for(self, more: Self, max: Self) -> bool {
         self.items + more.items <= max.items && self.bytes + more.bytes <= max.bytes
     }
@@ -63,8 +58,7 @@ struct Lane<D> {
     bytes: usize,
     /// Workers that wait for room.
     waiting: Vec<Waker>,
-    /// Its workers: one, or for a moment one that is being dropped as well. Without any the lane
-    /// goes when it is empty.
+    /// Number of workers, briefly two during a replacement. An empty lane with none is removed.
     workers: usize,
 }
 
@@ -72,7 +66,7 @@ struct Lane<D> {
 #[derive(Debug)]
 pub(super) struct Batch<D> {
     items: VecDeque<D>,
-    /// Their encoded sizes, those of neighbours that are equal as one: how many, and the size.
+    /// The items' encoded sizes, run-length encoded as `(count, size)`.
     sizes: VecDeque<(usize, usize)>,
     bytes: usize,
 }
@@ -144,7 +138,7 @@ impl<D> Batch<D> {
 }
 
 impl<D> Queue<D> {
-    /// A queue that, with what its receiver has taken over, holds no more than this.
+    /// Creates a queue. The limits include the items buffered by the receiver.
     pub(super) fn new(max_items: usize, max_bytes: usize) -> Self {
         Self(Mutex::new(State {
             lanes: Vec::new(),
@@ -154,7 +148,7 @@ impl<D> Queue<D> {
             closed: false,
             held: Amount::default(),
             has_surplus: false,
-            // Half is for the receiver, which takes over everything at once.
+            // Reserve half for the receiver, which drains the whole queue into its own buffer.
             max: Amount {
                 items: (max_items / 2).max(1),
                 bytes: (max_bytes / 2).max(1),
@@ -162,8 +156,7 @@ impl<D> Queue<D> {
         }))
     }
 
-    /// A producer's lane, the one that it left items in or a new one, for a worker that has it
-    /// until it drops the returned guard.
+    /// Attaches a worker to the producer's lane, creating the lane if needed.
     pub(super) fn lane(self: &Arc<Self>, producer: PeerId) -> LaneGuard<D> {
         let mut state = self.0.lock();
         let known = state.lanes.iter_mut().find(|one| one.producer == producer);
@@ -179,8 +172,7 @@ impl<D> Queue<D> {
         }
     }
 
-    /// Takes over what all lanes hold, in turn, into `taken`; `None` when the queue is closed
-    /// and empty.
+    /// Drains all lanes round-robin into `taken`. Yields `None` if the queue is closed and empty.
     pub(super) fn poll_take(
         &self,
         taken: &mut VecDeque<D>,
@@ -207,7 +199,7 @@ impl<D> Queue<D> {
         Poll::Ready(Some(()))
     }
 
-    /// No item follows; what is there can still be taken.
+    /// Closes the queue. Queued items can still be taken.
     pub(super) fn close(&self) {
         let receiver = {
             let mut state = self.0.lock();
@@ -257,7 +249,7 @@ impl<D> State<D> {
         self.lanes.iter().position(|lane| lane.id == id)
     }
 
-    /// What a lane may hold, as many as there are.
+    /// Returns the quota per lane for the current number of lanes.
     fn share(&self) -> Amount {
         let lanes = self.lanes.len().max(1);
         Amount {
@@ -266,7 +258,7 @@ impl<D> State<D> {
         }
     }
 
-    /// Moves what fits into a lane; answers whether anything did.
+    /// Moves as many items as fit into a lane, and returns whether any did.
     fn fill(&mut self, at: usize, batch: &mut Batch<D>) -> bool {
         let share = self.share();
         let lane = &mut self.lanes[at];
@@ -288,7 +280,7 @@ impl<D> State<D> {
             if self.held.leaves_room_for(one, self.max) {
                 self.held.add(one);
             } else if lane.items.is_empty() && !self.has_surplus {
-                // Once between two turns, or an item larger than the whole would never come.
+                // Allow one oversized item per round, or it could never be delivered.
                 self.has_surplus = true;
                 self.held.items += 1;
             } else {
@@ -309,7 +301,7 @@ pub(super) struct LaneGuard<D> {
 }
 
 impl<D> LaneGuard<D> {
-    /// How many items may be put in now; at least one, which may have to wait.
+    /// Returns the lane's free capacity in items, but at least 1.
     pub(super) fn room(&self) -> usize {
         let state = self.queue.0.lock();
         let of_lane = state.position(self.id).map_or(0, |at| {
@@ -460,7 +452,7 @@ mod tests {
     fn a_producer_that_comes_back_goes_on_behind_what_it_left() {
         let queue = Arc::new(Queue::new(64, 1 << 20));
         for _ in 0..3 {
-            // Whichever lane's turn it is.
+            // Repeat so that the round starts at different lanes.
             for item in 0..5 {
                 assert!(push(&queue.lane(peer(0)), [item], 1).is_empty());
             }

@@ -1,4 +1,4 @@
-//! From the transport's chunks to decoded items.
+//! Decodes items from the chunks of a QUIC stream.
 
 use {
     super::queue::Batch,
@@ -13,7 +13,7 @@ use {
 
 /// Chunks taken from the transport at a time; each is at most a packet's payload.
 const CHUNKS: usize = 64;
-/// What is kept of the buffer for items that span chunks.
+/// Capacity retained by the buffer that reassembles items spanning chunks.
 const KEPT_BYTES: usize = 64 << 10;
 
 /// Why reading ended.
@@ -29,14 +29,14 @@ pub(super) enum ReaderError {
     Truncated,
 }
 
-/// How far a read came.
+/// The outcome of a parse or fetch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Read {
     /// There may be more to parse.
     More,
-    /// Items in the batch came before this.
+    /// A control frame, which follows the items in the batch.
     Control(Control),
-    /// All that was fetched is parsed.
+    /// All fetched chunks have been parsed.
     Parsed,
     /// The transport's stream is finished.
     Finished,
@@ -84,9 +84,7 @@ impl Reader {
         Ok(Read::Parsed)
     }
 
-    /// Fetches what has arrived, waiting for something if there is nothing.
-    ///
-    /// Dropping the future loses nothing.
+    /// Waits for more chunks. Cancel safe.
     pub(super) async fn fetch(&mut self) -> Result<Read, ReaderError> {
         self.chunks.resize(CHUNKS, Bytes::new());
         match self.recv.read_many_chunks(&mut self.chunks).await? {
@@ -108,8 +106,7 @@ impl Reader {
 
 /// Parses frames that may span chunks.
 struct Parser {
-    /// The front of a frame whose rest has not arrived. Grows with what arrives, never with
-    /// what a length announces.
+    /// An incomplete frame. Grows as data arrives, regardless of the declared length.
     partial: Vec<u8>,
     max_item_bytes: usize,
     /// How items of the producer's type are read.
@@ -159,7 +156,7 @@ impl Parser {
         Ok(control)
     }
 
-    /// Completes the frame that earlier chunks began, as far as `chunk` reaches.
+    /// Continues an incomplete frame with bytes from `chunk`.
     fn complete<D: Datum>(
         &mut self,
         chunk: &mut Bytes,
@@ -188,7 +185,7 @@ impl Parser {
     }
 }
 
-/// Parses bytes that arrive in chunks of a size; whether all of them were frames.
+/// Parses the input in fixed-size chunks and returns whether it consists of valid frames.
 #[cfg(fuzzing)]
 pub(in crate::streams) fn parse_all(bytes: &[u8], chunk_bytes: usize) -> bool {
     let mut parser = Parser {

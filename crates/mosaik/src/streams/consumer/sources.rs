@@ -1,4 +1,4 @@
-//! [`Sources`]: the producers that a consumer has had to do with, and how far each has come.
+//! [`Sources`]: the state and item counts of each producer that a consumer has seen.
 
 use {
     crate::{streams::status::Stats, util::PeerId},
@@ -8,25 +8,24 @@ use {
     tokio::sync::watch,
 };
 
-/// Producers remembered; of those that are done the oldest is forgotten first.
+/// Maximum number of producers tracked. The oldest finished one is evicted first.
 const MAX: usize = 4_096;
-/// When all producers are done, another may just have started: it is heard of by then.
-const CALM: Duration = Duration::from_millis(500);
+/// Time allowed for discovering a new producer after all known ones have finished.
+const END_GRACE: Duration = Duration::from_millis(500);
 
 /// The state of a producer, as one consumer sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SourceState {
-    /// It offers the stream, but is not connected yet or has not reconnected yet.
+    /// The producer offers the stream but is not connected yet, or is reconnecting.
     Expected,
-    /// Items flow.
+    /// The subscription is active.
     Connected,
-    /// It has ended, and everything it had for this consumer has arrived.
+    /// The producer has ended, and all its items for this consumer have arrived.
     Ended,
-    /// It is gone without having announced its end: its process died, the connection to it broke,
-    /// or it has given this consumer up.
+    /// The producer died, lost its connection or dropped this consumer without ending the stream.
     Lost,
-    /// It refuses to serve this consumer, which asks again from time to time.
+    /// The producer refused the subscription. The consumer retries periodically.
     Refused,
 }
 
@@ -42,7 +41,7 @@ pub struct Source {
     pub received: u64,
     /// How many items were announced as missed.
     pub missed: u64,
-    /// Whether further items may be missing whose number is not known.
+    /// Whether an unknown number of further items may be missing.
     pub torn: bool,
 }
 
@@ -53,9 +52,8 @@ impl Source {
     }
 }
 
-/// A producer, and since when it is as it is.
 struct Known {
-    /// Without what came by the present subscription.
+    /// Totals that exclude the current subscription.
     source: Source,
     since: Instant,
     /// The counts of the present subscription, if there is one.
@@ -63,7 +61,7 @@ struct Known {
 }
 
 impl Known {
-    /// Adds what came by the present subscription, which is over.
+    /// Adds the counts of the subscription that just ended to the totals.
     fn settle(&mut self) {
         if let Some(stats) = self.present.take() {
             self.source.received += stats.datums() as u64;
@@ -86,12 +84,12 @@ impl Sources {
         }
     }
 
-    /// A producer offers the stream.
+    /// Records that a producer offers the stream.
     pub(super) fn expect(&self, producer: PeerId) {
         self.change(producer, |_| {});
     }
 
-    /// A producer serves this consumer: `stats` counts what comes.
+    /// Records a new subscription, whose items are counted in `stats`.
     pub(super) fn connect(&self, producer: PeerId, stats: &Arc<Stats>, is_new: bool) {
         self.change(producer, |known| {
             if !is_new {
@@ -102,7 +100,7 @@ impl Sources {
         });
     }
 
-    /// A subscription has ended, or there was none, and the producer is in another state now.
+    /// Records a producer's state after a subscription or an attempt has ended.
     pub(super) fn leave(&self, producer: PeerId, state: SourceState, torn: bool) {
         self.change(producer, |known| {
             known.settle();
@@ -136,7 +134,7 @@ impl Sources {
         self.news.send_replace(());
     }
 
-    /// Nobody asks a producer any more. One that was never reached is forgotten.
+    /// Records that a producer's worker has stopped. Forgets a producer that was never reached.
     pub(super) fn close(&self, producer: &PeerId) {
         let mut known = self.known.lock();
         if let Some(one) = known.get_mut(producer) {
@@ -171,7 +169,7 @@ impl Sources {
         Some((one.source.state, one.since))
     }
 
-    /// Resolves when the state of a producer has changed.
+    /// Subscribes to changes of producer states.
     pub(super) fn news(&self) -> watch::Receiver<()> {
         self.news.subscribe()
     }
@@ -189,7 +187,7 @@ impl Sources {
         known.values().map(with_present).collect()
     }
 
-    /// Whether there was a producer and none is left to wait for.
+    /// Returns whether at least one producer is known and all have finished.
     fn are_over(&self) -> bool {
         let known = self.known.lock();
         let mut states = known.values().map(|one| one.source.state);
@@ -197,7 +195,7 @@ impl Sources {
         !states.clone().any(waits) && states.any(|state| state != SourceState::Refused)
     }
 
-    /// Resolves when there was a producer, and for a moment none has been left to wait for.
+    /// Resolves once [`Self::are_over`] has held for [`END_GRACE`].
     pub(super) async fn over(&self) {
         let mut news = self.news.subscribe();
         loop {
@@ -206,18 +204,17 @@ impl Sources {
                 if !self.are_over() {
                     core::future::pending::<()>().await;
                 }
-                tokio::time::sleep(CALM).await;
+                tokio::time::sleep(END_GRACE).await;
             };
             tokio::select! {
                 () = calm => return,
-                // Its sender is here.
                 _ = news.changed() => {}
             }
         }
     }
 }
 
-/// Forgets the producer that has been done for the longest time, or any where none is.
+/// Evicts the oldest finished producer, or any producer if none has finished.
 fn forget_one(known: &mut HashMap<PeerId, Known>) {
     let is_alive = |one: &Known| one.source.state == SourceState::Connected;
     let oldest = known

@@ -1,19 +1,17 @@
-//! How long a worker waits between attempts: as its backoff says, within bounds of its own.
+//! Retry delays of a worker.
 //!
-//! Giving up is absent on purpose: what refuses today may accept tomorrow without any news of it.
+//! Workers never give up, because a producer may start accepting without notice.
 
 use {
     crate::{primitives::BackoffFactory, streams::backoff::Backoff},
     core::time::Duration,
 };
 
-/// A producer that serves as many as it may is asked this often, so that a place that becomes
-/// free is taken soon.
+/// Retry interval for a producer at capacity, short so that a free slot is taken quickly.
 const FULL: Duration = Duration::from_secs(1);
-/// No less than this is waited once the backoff has given up, however short its waits were.
+/// Minimum delay once the backoff is exhausted.
 const GIVEN_UP_MIN: Duration = Duration::from_secs(1);
 
-/// The waits of one worker.
 pub(super) struct Waits {
     backoff: Box<dyn Backoff + Send + Sync>,
     longest: Duration,
@@ -27,12 +25,11 @@ impl Waits {
         }
     }
 
-    /// Starts over with the first wait.
     pub(super) fn reset(&mut self) {
         self.backoff.reset();
     }
 
-    /// The next wait; a backoff that has given up goes on at its longest.
+    /// Returns the next delay. An exhausted backoff repeats its longest delay.
     pub(super) fn next(&mut self, full: bool) -> Duration {
         let wait = self.backoff.next_backoff();
         if let Some(wait) = wait {
@@ -47,7 +44,7 @@ impl Waits {
 mod tests {
     use {super::*, crate::streams::backoff::ExponentialBackoff, std::sync::Arc};
 
-    /// Two waits, and no more until it is reset.
+    /// A backoff that is exhausted after two delays.
     #[derive(Clone)]
     struct Two(u32);
 

@@ -42,19 +42,19 @@ use {
     tokio::sync::watch,
 };
 
-/// What is said of a subscription that is one too many.
+/// The message for a subscription that exceeds the per-peer limit.
 const TOO_MANY: &str = "TooManyConnections: the producer's node serves no more subscriptions of this \
      node (Limits::substreams_per_peer)";
-/// A subscription that lasted this long was a success: the next failure waits the first wait.
-const LASTED: Duration = Duration::from_secs(5);
-/// How long a producer whose connection broke is looked for, whether or not it is advertised. One that
-/// loses nothing holds this consumer's place as long.
-const RETURN: Duration = Duration::from_secs(10);
-/// The longest wait between two attempts meanwhile.
-const RETURN_WAIT: Duration = Duration::from_millis(500);
+/// A subscription that lasts this long resets the backoff.
+const STABLE_AFTER: Duration = Duration::from_secs(5);
+/// How long to keep reconnecting after a connection breaks, even to an unadvertised producer. A
+/// lossless producer retains the subscription for the same time.
+const RECONNECT_WINDOW: Duration = Duration::from_secs(10);
+/// Maximum retry delay while reconnecting.
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Bytes of a greeting besides the criteria and the shape, at most.
 const REST_OF_GREETING: usize = 1 << 10;
-/// How long the last report of a subscription may take.
+/// Timeout for sending a subscription's final report.
 const LAST_REPORT: Duration = Duration::from_secs(2);
 
 /// The producer, as the coordinator knows it now.
@@ -62,22 +62,22 @@ const LAST_REPORT: Duration = Duration::from_secs(2);
 pub(super) struct Target {
     pub(super) info: PeerInfo,
     pub(super) expiration: Expiration,
-    /// Set when the consumer wants it no more.
+    /// Set when the coordinator drops the producer.
     pub(super) unwanted: Option<Unwanted>,
-    /// Whether its entry is there and lists the stream.
+    /// Whether the producer is in the catalog and lists the stream.
     pub(super) advertised: bool,
 }
 
 /// Why a consumer does not want a producer.
 #[derive(Clone, Debug)]
 pub(super) enum Unwanted {
-    /// It is not what the consumer asks for.
+    /// The producer does not meet the consumer's requirements.
     Other,
-    /// Its tickets are not good.
+    /// The producer has no valid ticket.
     Denied(Denial),
 }
 
-/// Says that a producer is not asked any more.
+/// A guard that closes the producer's entry in `Sources` on drop.
 struct Asking<'s> {
     sources: &'s Sources,
     producer: PeerId,
@@ -98,9 +98,9 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
         sources: &shared.sources,
         producer,
     };
-    // Since when it has been sought.
+    // When reconnecting began.
     let mut sought: Option<Instant> = None;
-    // Whether the program knows that the producer's type is another.
+    // Whether a type mismatch has already been reported.
     let mut differs = false;
     loop {
         let target = targets.borrow_and_update().clone();
@@ -108,7 +108,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
             break;
         }
         if target.expiration.is_expired() {
-            // The coordinator admits it anew, or drops this worker.
+            // The coordinator either renews the admission or drops this worker.
             shared.look_again.notify_one();
             if targets.changed().await.is_err() {
                 break;
@@ -120,18 +120,18 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
         attempt.differs = differs;
         let ended = attempt.subscribe(sought).await;
         differs = ended == Ended::Refused(Some(DifferentType::REASON));
-        if matches!(ended, Ended::Connected(_)) && since.elapsed() >= LASTED {
+        if matches!(ended, Ended::Connected(_)) && since.elapsed() >= STABLE_AFTER {
             waits.reset();
         }
         sought = attempt.note(ended, sought);
-        // What is noted shows before the program is told how the attempt ended.
+        // Update the visible state before the application receives the event.
         drop(attempt);
         if !targets.borrow().advertised && sought.is_none() {
             break;
         }
         let mut wait = waits.next(ended == Ended::Refused(Some(NoCapacity::REASON)));
         if sought.is_some() {
-            wait = wait.min(RETURN_WAIT);
+            wait = wait.min(RECONNECT_DELAY);
         }
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
@@ -145,7 +145,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
         }
     }
     drop(asking);
-    // In this order: the coordinator tells by the receiver whether the worker has ended.
+    // Drop before notifying: the coordinator detects an ended worker by its closed receiver.
     drop(targets);
     shared.look_again.notify_one();
 }
@@ -155,26 +155,26 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
 enum Ended {
     /// There was a subscription, which ended for this reason.
     Connected(Reason),
-    /// There was none; the producer may have said why.
+    /// No subscription was established. Holds the producer's reason, if any.
     Refused(Option<Reason>),
 }
 
-/// One attempt at a subscription; its channel is shown as long as this lives.
+/// One subscription attempt. Its channel is listed until it is dropped.
 struct Attempt<'s, D: Datum> {
     shared: &'s Arc<Shared<D>>,
     target: Target,
-    /// Says until when the producer is admitted, while the subscription lasts.
+    /// Tracks the expiry of the producer's admission.
     admission: watch::Receiver<Target>,
     producer: PeerId,
     key: Digest,
     state: watch::Sender<State>,
     stats: Arc<Stats>,
     connected: bool,
-    /// Whether the last attempt has told that the producer's type is another.
+    /// Whether the previous attempt reported a type mismatch.
     differs: bool,
     /// When the producer was asked.
     asked: Instant,
-    /// What is told when nothing of the attempt is shown any more.
+    /// The event to emit after the channel has been removed.
     outcome: Option<ConsumerEvent>,
 }
 
@@ -209,14 +209,14 @@ impl<'s, D: Datum> Attempt<'s, D> {
         }
     }
 
-    /// Subscribes and reads; a producer that is sought is given no longer to answer than it is sought.
+    /// Subscribes and reads. When reconnecting, the remaining window bounds the handshake.
     async fn subscribe(&mut self, sought: Option<Instant>) -> Ended {
         let resume = self.shared.places.lock().of(&self.producer);
-        let patience =
-            sought.map(|since| (since + RETURN).saturating_duration_since(Instant::now()));
+        let max_wait =
+            sought.map(|since| (since + RECONNECT_WINDOW).saturating_duration_since(Instant::now()));
         let open = self.open(resume);
-        let opened = match patience {
-            Some(patience) => tokio::time::timeout(patience.max(RETURN_WAIT), open)
+        let opened = match max_wait {
+            Some(max_wait) => tokio::time::timeout(max_wait.max(RECONNECT_DELAY), open)
                 .await
                 .unwrap_or(Err(LinkError::Timeout)),
             None => open.await,
@@ -264,7 +264,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             }
         };
         if [Success::REASON, GracefulShutdown::REASON].contains(&reason) {
-            // The producer waits for it, and this program may end next.
+            // Send the final report now: the producer awaits it, and this process may exit.
             let last = reporter.end(place.received.delivered);
             if tokio::time::timeout(LAST_REPORT, last).await.is_err() {
                 tracing::debug!("the producer did not take the last report");
@@ -278,7 +278,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         Ended::Connected(reason)
     }
 
-    /// Notes how the attempt ended. Answers since when the producer has been sought, if it still is.
+    /// Records the outcome. Returns when reconnecting began, if it should continue.
     fn note(&self, ended: Ended, sought: Option<Instant>) -> Option<Instant> {
         let (state, torn, sought) = match ended {
             Ended::Connected(reason) if reason == Success::REASON => {
@@ -295,7 +295,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             Ended::Refused(Some(_)) => (SourceState::Refused, false, None),
             Ended::Refused(None) => {
                 let since = sought.unwrap_or_else(Instant::now);
-                if since.elapsed() < RETURN {
+                if since.elapsed() < RECONNECT_WINDOW {
                     return Some(since);
                 }
                 (SourceState::Lost, false, None)
@@ -305,12 +305,11 @@ impl<'s, D: Datum> Attempt<'s, D> {
         sought
     }
 
-    /// What this consumer is owed by a producer that has been there for `age` and had accepted items
-    /// before it answered.
+    /// Chooses where to start with a producer of the given `age` that has already accepted items.
     fn since(&self, age: Duration) -> Since {
         let mut here = self.shared.since.elapsed();
-        // The answer took a while, so who was built meanwhile may be either. Who asks for the last
-        // items knows that it may be late, and the others want everything.
+        // Latency can make it unclear which side was built first. If so, assume that a consumer
+        // that asks for history came late, and that any other wants everything.
         if self.shared.config.criteria.history() > 0 {
             here = here.saturating_sub(self.asked.elapsed());
         }
@@ -344,7 +343,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             .await
     }
 
-    /// The producer, which comes to the same answer, ends the subscription.
+    /// Handles a type mismatch. The producer detects it too and ends the subscription.
     fn differ(&mut self, mismatch: &Mismatch) -> Ended {
         self.shared.meter.rejected.increment(1);
         if !self.differs {
@@ -381,7 +380,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
     }
 
     fn accepted(&mut self, resume: Option<Resume>, subscribed: &Subscribed) {
-        // Another life of the producer cannot say what was missed of the one before.
+        // A restarted producer cannot count items missed from its previous incarnation.
         let is_new = resume.is_none_or(|last| last.subscribed.session != subscribed.session);
         self.shared
             .sources
@@ -397,7 +396,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         });
     }
 
-    /// Reads until the subscription ends; answers why.
+    /// Reads until the subscription ends, and returns the reason.
     async fn read(
         &self,
         reader: &mut Reader,
@@ -408,10 +407,10 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let mut batch = Batch::default();
         loop {
             let mut read = reader.parse(&mut batch, lane.room());
-            // What was decoded before an error is good, and the program's.
+            // Deliver the items decoded before any error.
             self.deliver(&mut batch, lane, received, reporter).await;
             if matches!(read, Ok(Read::Parsed)) {
-                // The producer may wait for it before it sends what is waited for here.
+                // Report before waiting for data, since the producer may be blocked on the report.
                 told(&reporter.report(received.delivered).await);
                 read = if reporter.is_behind(received.delivered) {
                     let calm = tokio::time::timeout(report::CALM, reader.fetch());
@@ -443,7 +442,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                     }
                     return close::known(u64::from(reset.code));
                 }
-                // The end is said, not seen: a producer that dies in the middle finishes its sub-stream.
+                // Only an end frame is a clean end: a dying producer also finishes its sub-stream.
                 Ok(Read::Finished) | Err(ReaderError::Transport(_)) => {
                     return UnexpectedClose::REASON;
                 }
@@ -470,7 +469,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             return;
         }
         let (items, bytes) = (batch.len(), batch.bytes());
-        // Counted before they are handed over: the program may ask at once.
+        // Count first, so that the stats include every item the application has received.
         self.stats.add(items, bytes);
         self.shared.stats.add(items, bytes);
         let meter = &self.shared.meter;
@@ -493,7 +492,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 reporter.got(bytes);
                 return;
             }
-            // The program may take items all the time and leave no room yet.
+            // The application may be making progress even though the queue is still full.
             let now = self.shared.taken.get();
             let takes = std::mem::replace(&mut taken, now) != now;
             if takes || reporter.is_behind(received.delivered) {
@@ -529,15 +528,14 @@ impl<'s, D: Datum> Attempt<'s, D> {
     }
 }
 
-/// What a program is told of a producer that its consumer does not admit.
+/// Builds the close reason for a producer that this consumer does not admit.
 pub(super) fn not_allowed(why: &Denial) -> ApplicationClose {
     let mut reason = ApplicationClose::from(NotAllowed);
     reason.reason = format!("{NotAllowed}: {why}").into();
     reason
 }
 
-/// Makes nothing of a report that was not taken: the producer listens as long as it sends, and what it
-/// sent last says why it ended.
+/// Tolerates a failed report: the producer has stopped, and the read side gets the reason.
 fn told(reported: &Result<(), WriteError>) {
     if reported.is_err() {
         tracing::trace!("the producer listens no more");
@@ -547,7 +545,7 @@ fn told(reported: &Result<(), WriteError>) {
 impl<D: Datum> Drop for Attempt<'_, D> {
     fn drop(&mut self) {
         if self.shared.sources.state(&self.producer) == Some(SourceState::Connected) {
-            // Dropped before it ended.
+            // The attempt was cancelled.
             self.shared.sources.close(&self.producer);
         }
         self.state.send_replace(State::Terminated);

@@ -1,9 +1,8 @@
-//! What a consumer missed between a subscription and the one that continues it.
+//! Counts the items that a consumer misses while disconnected.
 //!
-//! Who takes everything says itself at which place of the producer's order it stopped, and needs
-//! no memory here. What a selection would have selected cannot be told later, so subscriptions
-//! that select are remembered for a while; who comes back after that is told that it may have
-//! missed something, and not how much.
+//! An unfiltered consumer's resume offset is enough for that. Filters cannot be applied afterwards,
+//! so filtered subscriptions keep counting for a while after they end. A consumer that returns
+//! later is notified of a possible loss without a count.
 
 use {
     super::fanout::SubscriptionId,
@@ -15,22 +14,21 @@ use {
     },
 };
 
-/// Subscriptions that ended are remembered this long, to tell who comes back what it missed.
+/// How long an ended subscription keeps counting missed items.
 const ABSENCE: Duration = Duration::from_mins(2);
-/// And this many of them at most, the oldest going first.
+/// Maximum number of ended subscriptions tracked. The oldest is evicted first.
 const ABSENT_MAX: usize = 256;
 
 /// Items missed since the subscription that another one continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missed {
-    /// This many.
     Counted(u64),
-    /// Nobody knows how many, or whether any.
+    /// An unknown number, possibly zero.
     Uncounted,
 }
 
 impl Missed {
-    /// What is known to be missed.
+    /// Returns a lower bound on the number of missed items.
     pub(super) const fn at_least(self) -> u64 {
         match self {
             Self::Counted(count) => count,
@@ -38,28 +36,28 @@ impl Missed {
         }
     }
 
-    /// What is missed by a consumer that was to be told this, was offered so many items after
-    /// it, and has been told of and received so many.
+    /// Returns the remaining loss after a subscription that began with the loss `self`. `received`
+    /// counts both delivered items and those announced as missed.
     pub(super) const fn and(self, offered: u64, received: u64) -> Self {
         match self {
             Self::Counted(missed) => Self::Counted((missed + offered).saturating_sub(received)),
-            // It is told before the first item: who received one has been told.
+            // The announcement precedes the first item, so it may not have arrived.
             Self::Uncounted if received == 0 => Self::Uncounted,
             Self::Uncounted => Self::Counted(offered.saturating_sub(received)),
         }
     }
 }
 
-/// A subscription that selects.
+/// A filtered subscription.
 pub(super) struct Selecting {
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,
     pub(super) selector: Selector,
-    /// What its consumer is told first.
+    /// The loss to announce before the first item.
     pub(super) missed: Missed,
 }
 
-/// One that ended and may be resumed.
+/// A filtered subscription that has ended and may be resumed.
 struct Absent {
     of: Selecting,
     /// Items it was or would have been offered.
@@ -87,7 +85,7 @@ impl Absences {
         }
     }
 
-    /// Counts an item for those that would have been offered it.
+    /// Counts an item for each absent consumer whose filter matches it.
     pub(super) fn push<D: Datum>(&mut self, item: &D) {
         if self.0.is_empty() {
             return;
@@ -175,7 +173,7 @@ mod tests {
         Criteria::default().sample(1, 2)
     }
 
-    /// What the consumer of a subscription says of it later.
+    /// Builds the resume request that the subscription's consumer would send.
     fn left(subscription: &Subscription, received: u64) -> Resume {
         let subscribed = Subscribed {
             session: SESSION,

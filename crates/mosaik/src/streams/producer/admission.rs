@@ -1,5 +1,4 @@
-//! Until when the subscribers are admitted, and how far away they may be. Who is admitted, the producer's
-//! [`Policy`](crate::tickets::Policy) says.
+//! Enforces admission expiry and round-trip time limits on subscribers.
 
 use {
     super::fanout::SubscriptionId,
@@ -14,11 +13,10 @@ use {
     tokio::sync::watch,
 };
 
-/// Time between two looks at how far away a consumer is.
-const RTTS_CALM: Duration = Duration::from_millis(250);
+/// Minimum interval between checks of a consumer's round-trip time.
+const RTT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Resolves when a consumer is found to be further away than this node uses peers. One that was not
-/// measured yet is not, and is measured.
+/// Resolves when a consumer's round-trip time exceeds this node's limit. Measures it if unknown.
 pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
     let id = consumer.id();
     let near = |rtt| discovery.is_eligible(&consumer.with_rtt(rtt));
@@ -34,7 +32,7 @@ pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
         if discovery.rtt(id).is_some_and(|rtt| !near(rtt)) {
             return;
         }
-        tokio::time::sleep(RTTS_CALM).await;
+        tokio::time::sleep(RTT_CHECK_INTERVAL).await;
         if rtts.changed().await.is_err() {
             // The network closes, which ends the subscription.
             return pending().await;
@@ -42,7 +40,7 @@ pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
     }
 }
 
-/// The entry by which a subscriber was admitted, and until when it is.
+/// The entry version that admitted a subscriber, and the admission's expiry.
 type Standing = (PeerEntryVersion, Expiration);
 
 /// The admissions of a producer's subscriptions, as they stand now.
@@ -50,7 +48,7 @@ type Standing = (PeerEntryVersion, Expiration);
 pub(super) struct Admissions(Mutex<HashMap<SubscriptionId, watch::Sender<Standing>>>);
 
 impl Admissions {
-    /// Adds a subscription's; it is removed when the guard is dropped.
+    /// Registers a subscription's admission until the guard is dropped.
     pub(super) fn open(
         self: &Arc<Self>,
         id: SubscriptionId,
@@ -66,8 +64,7 @@ impl Admissions {
         }
     }
 
-    /// Says until when a subscription is admitted by an entry, unless a newer one has been
-    /// looked at meanwhile.
+    /// Updates a subscription's expiry, unless an entry newer than `by` was already applied.
     pub(super) fn renew(&self, id: SubscriptionId, by: PeerEntryVersion, until: Expiration) {
         if let Some(known) = self.0.lock().get(&id) {
             known.send_if_modified(|known| {
@@ -108,7 +105,7 @@ pub(in crate::streams) async fn expired<T>(
 ) {
     loop {
         let left = until(&admission.borrow_and_update()).remaining();
-        // Wall clocks are set and machines sleep: long waits are looked at again.
+        // Cap the wait, since the wall clock may jump or the machine may sleep.
         let left = left.map(|left| left.to_std().unwrap_or_default().min(LOOK_AGAIN));
         if left.is_some_and(|left| left.is_zero()) {
             return;
@@ -121,7 +118,7 @@ pub(in crate::streams) async fn expired<T>(
         };
         tokio::select! {
             () = wait => {}
-            // Where nobody is left to renew it, it expires as it stands.
+            // If the sender is gone, the current expiry is final.
             Ok(()) = admission.changed() => {}
         }
     }
@@ -169,7 +166,7 @@ mod tests {
         assert_eq!(admission.standing.borrow().1, Expiration::Never);
         drop(admission);
         assert!(admissions.0.lock().is_empty());
-        // Renewed too late, which is nothing to complain about.
+        // A late renewal is ignored.
         admissions.renew(7, new, Expiration::in_1h());
     }
 
@@ -187,7 +184,7 @@ mod tests {
         let consumer = far.streams().consume::<u32>();
         let mut events = consumer.events();
         in_time("unmeasured, it is served", producer.when().online()).await;
-        // Every real measurement makes it seem nearer again.
+        // Keep injecting a high RTT, because real measurements lower it again.
         let pretend = async {
             loop {
                 let rtt = Duration::from_hours(1);
@@ -221,8 +218,8 @@ mod tests {
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
         let factor = std::env::var("TIME_FACTOR").ok();
         let factor = factor.and_then(|factor| factor.parse().ok());
-        let patience = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0_f64).max(0.1));
-        let ended = tokio::time::timeout(patience, future).await;
+        let max_wait = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0_f64).max(0.1));
+        let ended = tokio::time::timeout(max_wait, future).await;
         ended.unwrap_or_else(|_| panic!("not in time: {what}"));
     }
 }

@@ -42,7 +42,7 @@ pub struct ProducerConfig {
     pub buffer_size: usize,
     /// Whether consumers that fall behind are disconnected. If not, the slowest one sets the pace.
     pub disconnect_lagging: bool,
-    /// Who may subscribe.
+    /// The predicate that subscribers must meet.
     pub require: Require,
     /// The condition under which the producer is online.
     pub online_when: OnlineWhen,
@@ -212,7 +212,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         let stream_id = self.config.stream_id;
         let streams = self.streams;
 
-        // The program's code, which may take its time.
+        // Deriving the shape runs application code, which may be slow.
         let offered = Arc::new(Offered::new::<D>());
         let mut producers = streams.0.producers.lock();
         let of_stream = producers.entry(stream_id).or_default();
@@ -230,7 +230,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             streams.0.links.limits().producer_bytes,
         ));
         if streams.0.closing.is_cancelled() || streams.0.links.tasks().is_cancelled() {
-            // Nobody can come.
+            // The network is closing, so no consumer can subscribe.
             shared.close();
         }
         let core = Arc::new(Core::new(
@@ -255,15 +255,15 @@ impl<'s, D: Datum> Builder<'s, D> {
     }
 }
 
-/// Names one life of one producer: what is resumed is resumed at no other.
+/// Generates an incarnation id, so that no subscription resumes on a different producer.
 fn session() -> u64 {
     let mut session = [0; 8];
     session.copy_from_slice(&Digest::random().as_bytes()[..8]);
     u64::from_le_bytes(session)
 }
 
-/// The open producer of this type among those of a stream. The caller holds the producers' lock,
-/// which the last handle's drop takes: what is upgraded here is handed out, not dropped.
+/// Finds a stream's open producer of type `D`. The caller holds the producers lock, which dropping
+/// the last handle also takes, so an upgraded handle must not be dropped here.
 fn existing<D: Datum>(of_stream: &[(TypeId, Registered)]) -> Option<Producer<D>> {
     of_stream
         .iter()
@@ -272,7 +272,7 @@ fn existing<D: Datum>(of_stream: &[(TypeId, Registered)]) -> Option<Producer<D>>
         .map(Producer::new)
 }
 
-/// Whether an item that was framed before is wanted.
+/// Returns whether an encoded item matches `selector`.
 fn matches<D: Datum>(selector: &mut Selector, framed: &[u8]) -> bool {
     match frame::parse(framed, usize::MAX) {
         Ok(Parsed::Frame(Frame::Item(bytes), _)) => {

@@ -1,19 +1,14 @@
 //! The queue between a producer and its subscriptions.
 //!
-//! Every item is encoded once. Items that all subscriptions want stand once in a ring of chunks,
-//! through which each subscription moves its own cursor; what a subscription selected or was
-//! given from the history stands in a queue of its own, as references to the same bytes. A chunk
-//! goes when the last subscription has passed it.
+//! Each item is encoded once, into a shared ring of chunks in which every unfiltered subscription
+//! has a cursor. A chunk is freed when all cursors have passed it. Filtered and history items go
+//! into per-subscription queues that reference the same bytes.
 //!
-//! What the transport was given is not the consumer's yet. A queue that loses nothing keeps it
-//! until the consumer has confirmed it, and a consumer whose connection broke goes on where it
-//! stopped ([`Fanout::resume`]).
+//! A lossless queue retains sent items until they are confirmed, so that a consumer can reconnect
+//! ([`Fanout::resume`]). Until [`Fanout::release_first`], all items are retained for expected
+//! consumers ([`Fanout::begin_at_first`]).
 //!
-//! The queue may begin before its first subscription: until [`Fanout::release_first`] is called, it
-//! holds everything from the first item, for those who are on their way ([`Fanout::begin_at_first`]).
-//!
-//! The queue is bounded in items and in bytes. It decides nothing about who is too slow: the
-//! keeper does (`super::keeper`), from what it sees here.
+//! The queue is bounded in items and bytes. `super::keeper` decides which consumers are too slow.
 
 use {
     crate::{
@@ -34,8 +29,8 @@ use {
 
 /// A chunk is sealed at this size; larger items are chunks of their own.
 const CHUNK_BYTES: usize = 64 << 10;
-/// What a consumer has not confirmed may always be this much, however little the queue may hold: more
-/// than is under way on a connection that is in use, and than a consumer gets between two reports.
+/// Minimum limit on unconfirmed bytes. It exceeds both the data in flight on a connection and the
+/// data between two reports.
 const UNCONFIRMED_BYTES_MIN: usize = 2 << 20;
 /// Frames at least this long become chunks without being copied.
 pub(super) const LARGE_FRAME_BYTES: usize = 4 << 10;
@@ -46,11 +41,11 @@ pub(crate) type SubscriptionId = u64;
 #[derive(Debug)]
 struct Chunk {
     bytes: Bytes,
-    /// The items alone, without what frames them, bytes.
+    /// Size in bytes, excluding framing.
     payload: usize,
     first: u64,
     items: u64,
-    /// Subscriptions that have not passed it, and one for those who are on their way.
+    /// Subscriptions that have not passed this chunk, plus one while the first items are retained.
     pending: usize,
 }
 
@@ -62,40 +57,39 @@ impl Chunk {
 
 #[derive(Debug)]
 struct Subscription {
-    /// The next item of the ring; meaningless for one that selects.
+    /// Offset of the next item in the ring. Unused by filtered subscriptions.
     cursor: u64,
-    /// Frames that are only this subscription's: selected, or from the history.
+    /// The private queue of filtered or history frames.
     own: VecDeque<Bytes>,
     own_bytes: usize,
-    /// Whether it takes only what is pushed to it by id.
+    /// Whether the subscription is filtered, and so bypasses the ring.
     selects: bool,
-    /// Where the ring stood when it subscribed.
+    /// The ring's head when the subscription began.
     joined: u64,
-    /// Frames ever put into its own queue.
+    /// Total frames added to `own`.
     own_offered: u64,
     waker: Option<Waker>,
     cut: Option<Reason>,
-    /// Bytes of the batches that its writer has handed over whole.
+    /// Total bytes of completely written batches.
     passed_bytes: u64,
     line: Arc<Line>,
-    /// What its writer is handing over.
+    /// The batch being written.
     handing: Option<Batch>,
     unconfirmed: Unconfirmed,
-    /// Whether there is a writer; a place without one is held for a consumer that may come back.
+    /// Whether a writer is attached. If not, the subscription is waiting to be resumed.
     served: bool,
 }
 
-/// What the transport was given of a subscription, and what the consumer has confirmed of it.
+/// Tracks a subscription's sent and confirmed items.
 #[derive(Debug, Default)]
 struct Unconfirmed {
-    /// Frames and how many items are in each, oldest first; empty where nothing is kept.
+    /// Retained frames and their item counts, oldest first. Empty unless the queue is lossless.
     frames: VecDeque<(Bytes, u64)>,
     bytes: usize,
     /// Items given to the transport.
     given: u64,
-    /// Items confirmed.
     confirmed: u64,
-    /// Those of them whose frames are gone.
+    /// Confirmed items whose frames have been freed.
     gone: u64,
 }
 
@@ -105,7 +99,7 @@ impl Unconfirmed {
         self.frames.push_back((bytes, items));
     }
 
-    /// The consumer has so many items of this subscription.
+    /// Records that the consumer has received `items` items in total.
     fn confirm(&mut self, items: u64) {
         self.confirmed = self.confirmed.max(items.min(self.given));
         while let Some((bytes, items)) = self.frames.front()
@@ -117,7 +111,7 @@ impl Unconfirmed {
         }
     }
 
-    /// The frames that follow the confirmed items, one an item.
+    /// Returns the unconfirmed frames, one per item.
     fn rest(self) -> VecDeque<Bytes> {
         let mut skip = self.confirmed - self.gone;
         let mut rest = VecDeque::new();
@@ -135,7 +129,7 @@ impl Unconfirmed {
     }
 }
 
-/// What a subscription's writer and the queue tell each other without the queue's lock.
+/// State that a writer shares with the queue outside the queue's lock.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     /// Wakes the writer out of a write that waits for the peer.
@@ -145,7 +139,7 @@ pub(super) struct Line {
 }
 
 impl Line {
-    /// The consumer has reported: it, or its program, has taken something.
+    /// Counts a consumer's report as progress.
     pub(super) fn heard(&self) {
         self.reports.fetch_add(1, Ordering::Relaxed);
     }
@@ -156,7 +150,7 @@ impl Line {
         reports.wrapping_add(self.written_bytes.load(Ordering::Relaxed))
     }
 
-    /// The transport has taken this much more, be it a part of an item.
+    /// Counts written bytes as progress, even within an item.
     pub(super) fn wrote(&self, bytes: usize) {
         self.written_bytes
             .fetch_add(bytes as u64, Ordering::Relaxed);
@@ -164,7 +158,7 @@ impl Line {
 }
 
 impl Subscription {
-    /// Items it was ever offered, the ring being at `head`.
+    /// Returns the total items offered to this subscription, given the ring's `head`.
     const fn offered(&self, head: u64) -> u64 {
         let shared = if self.selects { 0 } else { head - self.joined };
         self.own_offered + shared
@@ -177,7 +171,6 @@ impl Subscription {
     }
 }
 
-/// How full the queue may become.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capacity {
     pub(super) items: usize,
@@ -185,7 +178,7 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// How much is kept of what one consumer has not confirmed, but for the last item.
+    /// Returns the limit on a consumer's unconfirmed bytes, which one item may exceed.
     fn unconfirmed_bytes(self) -> usize {
         self.bytes.max(UNCONFIRMED_BYTES_MIN)
     }
@@ -195,49 +188,49 @@ impl Capacity {
 #[derive(Debug)]
 pub(super) struct Fanout {
     capacity: Capacity,
-    /// Whether what the transport was given is kept until it is confirmed.
+    /// Whether the queue is lossless, retaining sent items until they are confirmed.
     keeps: bool,
     ring: VecDeque<Chunk>,
     ring_bytes: usize,
     open: BytesMut,
     open_items: u64,
-    /// The open chunk's items alone, bytes.
+    /// Size of the open chunk in bytes, excluding framing.
     open_payload: usize,
-    /// Whether everything is held from the first item on.
+    /// Whether all items are still retained for expected consumers.
     holds_first: bool,
-    /// Whether that ends when there is no room for another item.
+    /// Whether those items are released as soon as the queue is full.
     first_gives_way: bool,
     /// Items ever offered to the ring's subscriptions.
     head: u64,
     next_id: SubscriptionId,
     subscriptions: BTreeMap<SubscriptionId, Subscription>,
-    /// Subscriptions that follow the ring.
+    /// Number of unfiltered subscriptions.
     sharing: usize,
-    /// Subscriptions that select.
+    /// Number of filtered subscriptions.
     selecting: usize,
     /// Subscriptions whose writers may wait for an item.
     parked: usize,
-    /// Whether a sender found no room since the referee last looked.
+    /// Whether a sender found the queue full since the keeper's last check.
     refused: bool,
     closed: bool,
 }
 
-/// A subscription's standing, for the referee.
+/// A snapshot of a subscription's progress, for detecting slow consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
     pub(super) id: SubscriptionId,
-    /// Items it has not taken whole.
+    /// Number of items not yet completely written.
     pub(super) lag: usize,
-    /// Those items, bytes.
+    /// The size of those items.
     pub(super) lag_bytes: usize,
-    /// How much of them the transport has taken, bytes.
+    /// The part of `lag_bytes` that is already written.
     pub(super) part_bytes: usize,
-    /// Changes whenever the consumer takes something, be it a part of an item.
+    /// Changes whenever the consumer makes progress, even within an item.
     pub(super) moves: u64,
 }
 
 impl Fanout {
-    /// A queue that holds everything from its first item on, until it is told not to.
+    /// Creates a queue that retains all items until [`Fanout::release_first`].
     pub(super) fn new(capacity: Capacity, keeps: bool) -> Self {
         Self {
             capacity,
@@ -266,7 +259,7 @@ impl Fanout {
             .map_or(self.head - self.open_items, |chunk| chunk.first)
     }
 
-    /// Whether one more item may be pushed; a no is remembered for the referee.
+    /// Like [`Fanout::room`], but records a full queue for the keeper.
     pub(super) fn has_room(&mut self) -> bool {
         let mut room = self.room();
         if !room && self.first_gives_way && self.holds_first {
@@ -298,23 +291,21 @@ impl Fanout {
             .all(|one| one.lacks(self.head) == 0)
     }
 
-    /// How many chunks' worth of passing there is: subscriptions that follow the ring, and those on
-    /// their way.
+    /// Returns the initial `pending` count of a new chunk.
     fn followers(&self) -> usize {
         self.sharing + usize::from(self.holds_first)
     }
 
-    /// Whether everything is held from the first item on.
     pub(super) const fn holds_first(&self) -> bool {
         self.holds_first
     }
 
-    /// Whether everything is held from the first item on, and nothing may go.
+    /// Returns whether the first items must be retained even if the queue is full.
     pub(super) const fn awaits_first(&self) -> bool {
         self.holds_first && !self.first_gives_way
     }
 
-    /// Holds no more than those who have subscribed wait for.
+    /// Stops retaining items for consumers that have not subscribed yet.
     pub(super) fn release_first(&mut self) {
         if self.holds_first {
             self.seal();
@@ -323,15 +314,13 @@ impl Fanout {
         }
     }
 
-    /// Lets the first items go as soon as there is no room for others.
+    /// Allows the first items to be released as soon as the queue is full.
     pub(super) const fn let_first_give_way(&mut self) {
         self.first_gives_way = true;
     }
 
-    /// Moves a subscription that was given nothing yet to the first item. `select` answers which of
-    /// the frames it wants; it is asked for one that selects only.
-    ///
-    /// Answers whether that can be: everything must still be held.
+    /// Rewinds an unstarted subscription to the first item, applying `select` if it is filtered.
+    /// Returns `false` if the first items are no longer retained.
     pub(super) fn begin_at_first(
         &mut self,
         id: SubscriptionId,
@@ -368,11 +357,10 @@ impl Fanout {
         true
     }
 
-    /// Offers a frame to every subscription that does not select. Small frames are copied into
-    /// the open chunk, large ones are taken as they are.
+    /// Offers a frame to all unfiltered subscriptions. Only small frames are copied.
     pub(super) fn push(&mut self, frame: &mut FrameSource<'_>, wake: &mut Vec<Waker>) {
         if self.followers() == 0 {
-            // Counted all the same: who comes back is told how many it missed.
+            // Count the item anyway, so that returning consumers learn how many they missed.
             self.head += 1;
             return;
         }
@@ -412,7 +400,7 @@ impl Fanout {
         }
     }
 
-    /// Offers a frame to one subscription that selects.
+    /// Offers a frame to one filtered subscription.
     pub(super) fn push_selected(
         &mut self,
         id: SubscriptionId,
@@ -486,23 +474,21 @@ impl Fanout {
         (id, line)
     }
 
-    /// Says that a subscription has no writer any more. Its place is held, and what its consumer has
-    /// not confirmed, where that is kept; answers whether it is.
+    /// Detaches a subscription's writer. Returns whether the subscription is retained for resuming.
     pub(super) fn detach(&mut self, id: SubscriptionId) -> bool {
         let handing = self.subscriptions.get_mut(&id).and_then(|one| {
             one.served = false;
             one.handing.take()
         });
-        // The consumer may have got a part of it.
+        // Part of the batch in progress may have arrived.
         if let Some(batch) = handing {
             self.taken(id, &batch);
         }
         self.keeps && self.subscriptions.contains_key(&id)
     }
 
-    /// Continues a subscription whose consumer has received so many of its items, as a new one:
-    /// what was given to the transport and did not arrive comes first. The old one's writer, if it
-    /// has not noticed yet, finds its subscription gone.
+    /// Resumes a subscription under a new id, first resending the items that did not arrive. The
+    /// old subscription is removed, which stops its writer.
     pub(super) fn resume(
         &mut self,
         old: SubscriptionId,
@@ -543,7 +529,7 @@ impl Fanout {
         Some((id, line))
     }
 
-    /// The consumer has confirmed so many items of a subscription. Answers whether it has them all.
+    /// Records a consumer's confirmed item count, and returns whether it has every item.
     pub(super) fn confirm(
         &mut self,
         id: SubscriptionId,
@@ -563,8 +549,7 @@ impl Fanout {
         one.lacks(head) == 0
     }
 
-    /// Whether as much is kept for a subscription as may be, so that its consumer has to confirm
-    /// something first.
+    /// Returns whether a subscription has reached its limit on unconfirmed bytes.
     pub(super) fn awaits_confirmation(&self, id: SubscriptionId) -> bool {
         let one = self.subscriptions.get(&id);
         one.is_some_and(|one| one.unconfirmed.bytes >= self.capacity.unconfirmed_bytes())
@@ -610,8 +595,8 @@ impl Fanout {
         }
     }
 
-    /// Collects what a subscription has not taken, at most about `max_bytes` and at least one
-    /// frame, and moves its cursor behind it only when [`Fanout::taken`] is called.
+    /// Collects unsent frames: at least one, and up to about `max_bytes`. The cursor advances only
+    /// in [`Fanout::taken`].
     pub(super) fn collect(
         &mut self,
         id: SubscriptionId,
@@ -667,7 +652,7 @@ impl Fanout {
         batch
     }
 
-    /// How much a subscription has not taken, bytes.
+    /// Returns a subscription's unsent bytes.
     pub(super) fn waiting_bytes(&self, id: SubscriptionId) -> usize {
         let Some(subscription) = self.subscriptions.get(&id) else {
             return 0;
@@ -687,7 +672,7 @@ impl Fanout {
         subscription.own_bytes + sealed + self.open.len()
     }
 
-    /// Says that a collected batch has been handed to the transport.
+    /// Records that a collected batch has been written.
     pub(super) fn taken(&mut self, id: SubscriptionId, batch: &Batch) {
         let Some(subscription) = self.subscriptions.get_mut(&id) else {
             return;
@@ -746,12 +731,11 @@ impl Fanout {
         self.subscriptions.get(&id)?.cut
     }
 
-    /// Whether there is such a subscription.
     pub(super) fn contains(&self, id: SubscriptionId) -> bool {
         self.subscriptions.contains_key(&id)
     }
 
-    /// No item follows; writers drain what there is.
+    /// Closes the queue. Writers drain the remaining items.
     pub(super) fn close(&mut self, wake: &mut Vec<Waker>) {
         self.closed = true;
         self.parked = 0;
@@ -766,12 +750,12 @@ impl Fanout {
         self.closed
     }
 
-    /// Whether a subscription follows the ring.
+    /// Returns whether there is an unfiltered subscription.
     pub(super) const fn has_sharing(&self) -> bool {
         self.sharing > 0
     }
 
-    /// Items ever offered to those that follow the ring.
+    /// Returns the total items offered to unfiltered subscriptions.
     pub(super) const fn head(&self) -> u64 {
         self.head
     }
@@ -782,23 +766,23 @@ impl Fanout {
         Some(subscription.offered(self.head))
     }
 
-    /// How many subscriptions there are, places that are held included.
+    /// Returns the number of subscriptions, including detached ones.
     pub(super) fn len(&self) -> usize {
         self.subscriptions.len()
     }
 
-    /// How many subscriptions are served.
+    /// Returns the number of subscriptions that have a writer.
     pub(super) fn served(&self) -> usize {
         let served = self.subscriptions.values().filter(|one| one.served);
         served.count()
     }
 
-    /// Whether a sender found no room since this was last asked.
+    /// Returns whether a sender found the queue full since the last call.
     pub(super) fn take_refused(&mut self) -> bool {
         std::mem::take(&mut self.refused)
     }
 
-    /// How far each subscription is.
+    /// Returns the progress of each subscription.
     pub(super) fn standings(&self) -> Vec<Standing> {
         let standing = |(id, one): (&SubscriptionId, &Subscription)| {
             let shared = if one.selects {
@@ -827,7 +811,7 @@ pub(super) struct Batch {
     shared: u64,
     upto: u64,
     pub(super) bytes: usize,
-    /// The items alone, without what frames them, bytes.
+    /// Size in bytes, excluding framing.
     pub(super) payload: usize,
 }
 
@@ -841,7 +825,7 @@ impl Batch {
 pub(super) struct FrameSource<'b> {
     buffer: &'b mut BytesMut,
     start: usize,
-    /// The item alone, bytes.
+    /// Size in bytes, excluding framing.
     payload: usize,
     shared: Option<Bytes>,
 }

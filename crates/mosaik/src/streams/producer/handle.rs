@@ -60,11 +60,11 @@ pub struct Producer<D: Datum> {
     woke: Option<Instant>,
 }
 
-/// A program that sends without ever waiting keeps its runtime's worker, and with it the
-/// writers it woke there. It gives way once they have waited this long.
-const GIVE_WAY: Duration = Duration::from_micros(30);
+/// How long a sender may run after waking a writer before it yields. A sender that never waits
+/// would otherwise starve the writers queued on its Tokio worker.
+const YIELD_AFTER: Duration = Duration::from_micros(30);
 
-/// The one thing of a producer that lives as long as its clones.
+/// Shared by a producer's clones. Dropping it closes the producer.
 pub(super) struct Core<D: Datum> {
     shared: Arc<Shared>,
     streams: Streams,
@@ -90,7 +90,7 @@ impl<D: Datum> Core<D> {
         }
     }
 
-    /// Encodes an item into a frame, and pushes it when `admit` has nothing against it.
+    /// Encodes an item and queues it if `admit` succeeds.
     fn push(
         &self,
         item: D,
@@ -119,7 +119,7 @@ impl<D: Datum> Core<D> {
             let woke = Woke(!wake.is_empty());
             wake.into_iter().for_each(Waker::wake);
             if let (Pushed::Unwanted, Some(sink)) = (pushed, &self.undelivered) {
-                // A receiver that is gone does not want it either.
+                // Discard the item if the receiver was dropped.
                 let _ = sink.send(item);
             }
             Ok(woke)
@@ -140,7 +140,7 @@ impl<D: Datum> Drop for Core<D> {
     fn drop(&mut self) {
         self.shared.close();
         let stream_id = self.shared.config.stream_id;
-        // It is found by those whom it owes something until they have it.
+        // Stay registered while consumers still have items to fetch.
         if self.shared.is_over() {
             self.streams.retire(&self.shared);
         }
@@ -171,7 +171,7 @@ impl<D: Datum> Producer<D> {
 
     /// Whether it is time to let the writers run.
     fn gives_way(&mut self) -> bool {
-        let due = self.woke.is_some_and(|woke| woke.elapsed() >= GIVE_WAY);
+        let due = self.woke.is_some_and(|woke| woke.elapsed() >= YIELD_AFTER);
         if due {
             self.woke = None;
         }
@@ -219,11 +219,11 @@ impl<D: Datum> Producer<D> {
         shared.outcome()
     }
 
-    /// Closes the producer for all its clones because of a failure: there should have been more items.
+    /// Closes the producer for all its clones and marks the stream as incomplete.
     ///
-    /// Consumers still get what was accepted. Then they are told that it is not all
-    /// ([`Source::is_whole`](crate::streams::consumer::Source::is_whole) is `false`), as if the producer's
-    /// node had died.
+    /// Consumers still get the accepted items, but
+    /// [`Source::is_whole`](crate::streams::consumer::Source::is_whole) is `false`, as after a
+    /// crash.
     pub fn end_early(self) {
         let shared = &self.core.shared;
         shared.ends_early.store(true, Ordering::Release);
@@ -290,7 +290,7 @@ impl<D: Datum> Sink<D> for Producer<D> {
         room.map_err(|()| Error::Closed(None))
     }
 
-    /// Takes the item. When clones race for the last room, each that was ready gets its item in.
+    /// Queues the item. Clones that race for the last slot all succeed if they were polled ready.
     fn start_send(mut self: Pin<&mut Self>, item: D) -> Result<(), Error<D>> {
         if self.closed {
             return Err(Error::Closed(Some(item)));

@@ -1,11 +1,9 @@
-//! A producer's keeper: cuts who is too slow, and who is no longer admitted.
+//! A producer's background task that disconnects slow consumers and those no longer admitted.
 //!
-//! A consumer is too slow when senders find no room because of it, and either it took nothing
-//! for [`STUCK`], or it stayed a whole buffer behind for [`BEHIND`] while others kept up. One
-//! that is no faster than all the others sets the pace instead: cutting it would help nobody.
-//! What counts is whatever moves: bytes that the transport takes, for an item may be so large that
-//! the fastest consumer needs long for it, and items that the consumer's program takes, for there may
-//! be thousands of them between it and the transport.
+//! A consumer is too slow if it blocks senders and either makes no progress for [`STUCK`] checks,
+//! or lags a whole buffer behind others for [`BEHIND`] checks. If all are equally slow, they set
+//! the pace instead. Progress includes bytes written, since one item may be huge, and items taken
+//! by the consuming application, since thousands may be buffered there.
 
 use {
     super::{
@@ -25,21 +23,19 @@ use {
     tokio::{sync::broadcast::error::RecvError, time::MissedTickBehavior},
 };
 
-/// How often the queue is looked at while senders find no room.
-const LOOK: Duration = Duration::from_millis(50);
-/// Looks without taking anything after which a consumer that holds senders up is cut: 5 s, for its
-/// program may do something that takes a while with each item. While others keep up, [`BEHIND`]
-/// decides earlier.
+/// Interval between checks while the queue is full.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Checks without progress before a blocking consumer is disconnected. The resulting 5 s allow for
+/// slow processing of a single item.
 const STUCK: u32 = 100;
-/// Looks at a whole buffer behind the others after which a consumer is cut: 250 ms. Less would
-/// cut off who was only not scheduled for a moment.
+/// Checks for which a consumer may lag a whole buffer behind: 250 ms, to tolerate scheduling
+/// delays.
 const BEHIND: u32 = 5;
 
-/// Starts the keeper of a producer. It ends when the last subscription of a producer that closed
-/// has: until then items are handed over, and only to who is admitted.
+/// Spawns the keeper, which enforces admission until the producer has closed and drained.
 pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
     let tasks = streams.0.links.tasks().clone();
-    // Closing waits for it.
+    // Network shutdown waits for this token.
     let served = streams.0.served.token();
     let (streams, shared) = (streams.clone(), Arc::clone(shared));
     tasks.spawn(async move {
@@ -58,7 +54,7 @@ pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
     });
 }
 
-/// What the referee remembers of a subscription between two looks.
+/// A subscription's progress as of the previous check.
 #[derive(Clone, Copy, Default)]
 struct Record {
     moves: u64,
@@ -66,12 +62,12 @@ struct Record {
     behind: u32,
 }
 
-/// Decides who is too slow, from what it sees at each look.
+/// Detects slow consumers.
 #[derive(Default)]
 struct Referee(HashMap<SubscriptionId, Record>);
 
 impl Referee {
-    /// Looks at a full queue; answers who has to go.
+    /// Checks a full queue and returns the subscriptions to disconnect.
     fn look(&mut self, standings: &[Standing]) -> Vec<SubscriptionId> {
         // The queue is as full as its bounds in items and bytes allow, so the largest lag is a
         // whole buffer.
@@ -89,7 +85,7 @@ impl Referee {
             } else {
                 0
             };
-            // Who has more than half of it is not a whole buffer behind, though no item is whole.
+            // Partly written items count: with over half the bytes, the lag is not a whole buffer.
             let has_half = one.part_bytes > one.lag_bytes / 2;
             record.behind = if holds_up && someone_keeps_up && !has_half {
                 record.behind + 1
@@ -108,7 +104,7 @@ impl Referee {
     }
 }
 
-/// Ends when the producer closes: after that nobody is held up.
+/// Disconnects slow consumers until the producer closes.
 async fn cut_slow(shared: &Shared) {
     loop {
         shared.refused.notified().await;
@@ -119,7 +115,7 @@ async fn cut_slow(shared: &Shared) {
                 if state.fanout.is_closed() {
                     return;
                 }
-                // Senders that still wait count as refused anew.
+                // A queue that is still full may still be blocking senders.
                 if !state.fanout.take_refused() && state.fanout.room() {
                     break;
                 }
@@ -129,12 +125,12 @@ async fn cut_slow(shared: &Shared) {
                 tracing::debug!(subscription = id, "consumer is too slow");
                 shared.cut(id, TooSlow::REASON);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }
 
-/// Looks again at who is admitted when entries change, and when tickets or validators may have.
+/// Revalidates subscribers when discovery entries, tickets or validators change.
 async fn readmit(streams: &Streams, shared: &Shared) {
     let mut events = streams.0.discovery.events();
     let mut news = shared.policy.news();
@@ -143,10 +139,10 @@ async fn readmit(streams: &Streams, shared: &Shared) {
     loop {
         let changed = tokio::select! {
             event = events.recv() => match event {
-                // One that had left the catalog is discovered again.
+                // A subscriber that left the catalog can be rediscovered.
                 Ok(Event::PeerUpdated(entry) | Event::PeerDiscovered(entry)) => Some(*entry.id()),
                 Ok(_) => continue,
-                // Some were missed: look at all.
+                // Events were lost, so recheck all subscribers.
                 Err(RecvError::Lagged(_)) => None,
                 Err(RecvError::Closed) => return,
             },
@@ -164,8 +160,7 @@ async fn readmit(streams: &Streams, shared: &Shared) {
     }
 }
 
-/// Looks again whether a subscription's consumer is admitted, and until when. `consumer` is what was
-/// known of it when it subscribed, which counts where it has left the catalog.
+/// Revalidates one subscriber. Falls back to `consumer` if the peer has left the catalog.
 pub(super) fn look_again(
     streams: &Streams,
     shared: &Shared,
@@ -175,7 +170,7 @@ pub(super) fn look_again(
     let known = streams.0.discovery.entry(consumer.id());
     let peer = known.as_ref().unwrap_or(consumer);
     match shared.policy.known(peer) {
-        // It stays until there is an answer, which is news.
+        // Validation is pending. Its result triggers another check.
         None => {}
         Some(Ok(until)) => shared.admissions.renew(id, peer.update_version(), until),
         Some(Err(why)) => {
@@ -189,7 +184,7 @@ pub(super) fn look_again(
 mod tests {
     use super::*;
 
-    /// Items of a hundred bytes.
+    /// Builds a `Standing` with 100-byte items.
     fn one(id: u64, lag: usize, taken: u64) -> Standing {
         Standing {
             id,

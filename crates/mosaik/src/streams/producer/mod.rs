@@ -1,4 +1,4 @@
-//! Producers: one queue a stream, a writer a subscription.
+//! Producers: one queue per stream and one writer per subscription.
 
 mod absence;
 mod admission;

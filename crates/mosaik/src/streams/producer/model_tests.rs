@@ -16,17 +16,17 @@ enum Op {
     Subscribe {
         selects: bool,
         history: usize,
-        /// Whether it was there before the queue.
+        /// Whether the consumer existed before the queue.
         first: bool,
     },
     Unsubscribe(usize),
-    /// Everybody who was there has come.
+    /// All expected consumers have subscribed.
     ReleaseFirst,
     Confirm {
         who: usize,
         part: u8,
     },
-    /// The connection breaks, a part of what was given having arrived.
+    /// The connection breaks after some of the sent items have arrived.
     Resume {
         who: usize,
         part: u8,
@@ -67,16 +67,16 @@ struct Expected {
     confirmed: u64,
     /// How many of the items are being handed over.
     handing: usize,
-    /// Items that came back when it was resumed.
+    /// Items requeued on resume.
     returned: usize,
 }
 
-/// As many of `count` as `part` of 255 is.
+/// Scales `count` by `part / 255`.
 fn part_of(count: usize, part: u8) -> usize {
     count * usize::from(part) / 255
 }
 
-/// Whether the subscription wants an item that those of `selected` want.
+/// Returns whether the mask `selected` includes subscription `id`.
 const fn wants(id: u64, selected: u8) -> bool {
     selected >> (id % 8) & 1 == 1
 }
@@ -106,9 +106,9 @@ struct Run {
     fanout: Fanout,
     model: BTreeMap<u64, Expected>,
     next: u32,
-    /// Everything that was pushed, and who wants it.
+    /// Every pushed item with its mask of matching subscriptions.
     pushed: Vec<(u32, u8)>,
-    /// What subscriptions that were resumed were called first.
+    /// The original ids of resumed subscriptions.
     names: BTreeMap<u64, u64>,
 }
 
@@ -176,7 +176,7 @@ impl Run {
         let mut items = expected.given.split_off(arrived);
         let returned = items.len();
         items.append(&mut expected.items);
-        // Whom a selecting subscription's items are for depends on its name here.
+        // The model's filters depend on the original id.
         self.names.insert(id, self.name(old));
         let continued = Expected {
             selects: expected.selects,
@@ -188,7 +188,7 @@ impl Run {
         self.model.insert(id, continued);
     }
 
-    /// What a subscription was called first.
+    /// Returns a subscription's original id.
     fn name(&self, id: u64) -> u64 {
         self.names.get(&id).copied().unwrap_or(id)
     }

@@ -1,8 +1,7 @@
-//! A producer's opening: it holds everything from its first item on until those who were there
-//! before it have subscribed.
+//! A producer's startup phase, which retains all items until existing consumers have subscribed.
 //!
-//! Whom to wait for is known from the peers' entries, which say what they consume. That costs a
-//! producer no time unless its buffer is full while somebody is still missing: `send` waits then.
+//! Discovery entries list the consumers to expect. `send` waits only if the buffer fills up while
+//! one of them is missing.
 
 use {
     super::shared::Shared,
@@ -13,15 +12,14 @@ use {
     tokio::sync::Notify,
 };
 
-/// A consumer that was built just before the producer is heard of by then.
-const NEWS: Duration = Duration::from_millis(200);
-/// Nobody is waited for any longer, once the producer accepts items.
-const WITHIN: Duration = Duration::from_secs(5);
-/// When nobody is missing, the first items are held this much longer as long as there is room for
-/// others: for who comes though nobody had heard of it.
+/// Time allowed for discovering a consumer that was built just before the producer.
+const DISCOVERY_DELAY: Duration = Duration::from_millis(200);
+/// Maximum wait for consumers once the producer is online.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Extra time to retain the first items for undiscovered consumers, unless the buffer fills up.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// Who has come, and how often: each of a peer's consumers subscribes on its own.
+/// Subscription attempts per peer. Each consumer on a peer subscribes separately.
 #[derive(Default)]
 pub(super) struct Arrivals {
     come: Mutex<HashMap<PeerId, u32>>,
@@ -40,7 +38,7 @@ impl Arrivals {
     }
 }
 
-/// Lets the first items go, however the opening ends.
+/// A guard that releases the first items on drop.
 struct Opening<'s>(&'s Shared);
 
 impl Drop for Opening<'_> {
@@ -49,7 +47,7 @@ impl Drop for Opening<'_> {
     }
 }
 
-/// Holds the first items as long as somebody may come for them.
+/// Retains the first items while consumers are expected.
 pub(super) async fn run(streams: &Streams, shared: &Shared) {
     let _opening = Opening(shared);
     tokio::select! {
@@ -57,7 +55,7 @@ pub(super) async fn run(streams: &Streams, shared: &Shared) {
         () = shared.closed_unused() => {}
         () = async {
             shared.first_online().await;
-            tokio::time::sleep(WITHIN).await;
+            tokio::time::sleep(SUBSCRIBE_TIMEOUT).await;
         } => {
             let stream = shared.config.stream_id;
             tracing::debug!(%stream, "a consumer that was expected has not come");
@@ -70,10 +68,10 @@ pub(super) async fn run(streams: &Streams, shared: &Shared) {
     }
 }
 
-/// Resolves when everybody who was there has come.
+/// Resolves when all existing consumers have subscribed.
 async fn everybody(streams: &Streams, shared: &Shared) {
     let discovery = &streams.0.discovery;
-    tokio::join!(discovery.settled(), tokio::time::sleep(NEWS));
+    tokio::join!(discovery.settled(), tokio::time::sleep(DISCOVERY_DELAY));
     let mut catalog = discovery.catalog_watch();
     let mut admissions = shared.policy.news();
     loop {
@@ -95,16 +93,16 @@ async fn everybody(streams: &Streams, shared: &Shared) {
     }
 }
 
-/// Whether a peer that consumes the stream, and may, has not subscribed as often as it will.
+/// Returns whether an eligible peer advertises more consumers than have subscribed.
 fn is_anybody_missing(streams: &Streams, shared: &Shared) -> bool {
     let discovery = &streams.0.discovery;
     let stream = &shared.config.stream_id;
     discovery.infos().iter().any(|peer| {
-        // One that does not list its streams is not waited for.
+        // Do not wait for peers that do not list their streams.
         let consumers = peer.consumers_of(stream).unwrap_or(0);
         consumers > shared.arrivals.of(peer.id())
             && discovery.is_eligible(peer)
-            // Who has not been judged yet may be admitted.
+            // A peer whose validation is pending may still be admitted.
             && !matches!(shared.policy.known(peer), Some(Err(_)))
     })
 }

@@ -1,4 +1,4 @@
-//! The producing side of a subscription's start.
+//! The producer's side of the subscription handshake.
 
 use {
     super::{
@@ -33,11 +33,10 @@ use {
     tokio::sync::watch,
 };
 
-/// How long a producer that loses nothing holds the place of a consumer whose connection broke, with
-/// all that it has not confirmed. `send` waits meanwhile when the buffer is full.
-const HELD: Duration = Duration::from_secs(10);
+/// How long a lossless producer retains a disconnected consumer's subscription and unconfirmed
+/// items. `send` waits if the buffer fills up meanwhile.
+const RESUME_WINDOW: Duration = Duration::from_secs(10);
 
-/// A subscription that is admitted.
 struct Admitted {
     shared: Arc<Shared>,
     offered: Arc<Offered>,
@@ -80,7 +79,7 @@ async fn admit(
     let serving: Vec<Registered> = {
         let producers = streams.0.producers.lock();
         let of_stream = producers.get(&incoming.resource).into_iter().flatten();
-        // The oldest first: one that has closed may owe the consumer something.
+        // Oldest first: a closed producer may still have items for this consumer.
         let serves = |one: &&Registered| one.shared.serves(greeting.resume.as_ref());
         let serving = of_stream.map(|(_, one)| one).filter(serves);
         serving.cloned().collect()
@@ -104,7 +103,7 @@ async fn admit(
     }
     let admitted = shared.policy.admit(&peer).await;
     let expiration = admitted.map_err(|_| refuse(NotAllowed::REASON))?;
-    // Who has let a peer in may have looked at the connections that there are now.
+    // Validation may have covered only the connections that are still open.
     if !incoming.is_connected() {
         return Err(refuse(NotAllowed::REASON));
     }
@@ -118,7 +117,7 @@ async fn admit(
     })
 }
 
-/// Tells a consumer what the items are made of, from which it sees what keeps it from reading them.
+/// Replies with the item shape, so that the consumer can diagnose the type mismatch.
 async fn differ(streams: &Streams, incoming: Incoming, admitted: &Admitted, mismatch: &Mismatch) {
     let shared = &admitted.shared;
     shared.meter.rejected.increment(1);
@@ -144,15 +143,15 @@ async fn differ(streams: &Streams, incoming: Incoming, admitted: &Admitted, mism
         return;
     };
     if send.finish().is_ok() {
-        // The consumer has it, or has had its time.
-        let patience = streams.0.links.limits().handshake_timeout;
-        drop(tokio::time::timeout(patience, send.stopped()).await);
+        // Give the reply time to arrive.
+        let max_wait = streams.0.links.limits().handshake_timeout;
+        drop(tokio::time::timeout(max_wait, send.stopped()).await);
     }
 }
 
 async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     let shared = Arc::clone(&admitted.shared);
-    // Closing waits for it, so it is there before the subscription is and goes after it.
+    // Network shutdown waits for this token, so it must outlive the subscription.
     let served = streams.0.served.token();
     let resume = admitted.greeting.resume;
     let Some(mut subscription) = shared.subscribe(incoming.peer, &admitted.criteria, resume) else {
@@ -161,7 +160,7 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
         shared.arrivals.add(incoming.peer);
         return incoming.refuse(NoCapacity).await;
     };
-    // Should the network close meanwhile.
+    // Default to `Lost` in case shutdown cancels this task.
     subscription.ended = Ended::Lost;
     let ended = attend(streams, incoming, admitted, &mut subscription).await;
     tracing::debug!(peer = %subscription.peer.fmt_short(), ?ended, "subscription ended");
@@ -169,7 +168,7 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     if ended == Ended::Lost && shared.detach(subscription.id) {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,
-            () = tokio::time::sleep(HELD) => {}
+            () = tokio::time::sleep(RESUME_WINDOW) => {}
             () = hurried(&shared) => {}
         }
     }
@@ -190,7 +189,7 @@ async fn attend(
         expiration,
         ..
     } = admitted;
-    // One that does not hear that it has subscribed does so again.
+    // A consumer that misses the reply subscribes again.
     let unheard = if subscription.continues {
         Ended::Lost
     } else {
@@ -214,8 +213,8 @@ async fn attend(
     };
     if subscription.before.is_some() {
         let mut since = [0];
-        let patience = streams.0.links.limits().handshake_timeout;
-        let read = tokio::time::timeout(patience, recv.read_exact(&mut since));
+        let max_wait = streams.0.links.limits().handshake_timeout;
+        let read = tokio::time::timeout(max_wait, recv.read_exact(&mut since));
         if !matches!(read.await, Ok(Ok(()))) {
             return unheard;
         }
@@ -238,7 +237,7 @@ async fn attend(
         stats: Arc::new(Stats::new(streams.labels(&shared.config.stream_id))),
     };
     let channel = Channel::open(subscription, channel, state);
-    // An entry that came since it was admitted was looked at for other channels only.
+    // The keeper skipped this channel for any entry update since admission.
     let known = streams.0.discovery.entry(&subscription.peer);
     if known.is_some_and(|known| known.update_version() != admitted_by) {
         keeper::look_again(streams, &shared, subscription.id, &consumer);
@@ -257,7 +256,7 @@ async fn attend(
 
 /// Resolves some time after the network began to close.
 async fn hurried(shared: &Shared) {
-    // Its sender is there as long as the producer.
+    // Cannot fail: `shared` owns the sender.
     let _ = shared
         .hurries
         .subscribe()
@@ -273,7 +272,7 @@ pub(super) struct Peers {
     pub(super) link: LinkUse,
 }
 
-/// A channel that is shown to the program as long as this lives.
+/// A guard that keeps a channel listed in the producer's status.
 struct Channel {
     shared: Arc<Shared>,
     key: Digest,
@@ -317,7 +316,7 @@ impl Drop for Channel {
     }
 }
 
-/// The key of a subscription's channel, and back.
+/// Converts a subscription id to its channel key.
 fn key_of(id: SubscriptionId) -> Digest {
     Digest::from_u64(id)
 }

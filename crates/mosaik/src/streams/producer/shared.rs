@@ -1,4 +1,4 @@
-//! What a producer's handles, writers, server and keeper share.
+//! State shared by a producer's handles, writers, server and keeper.
 
 use {
     super::{
@@ -37,16 +37,15 @@ use {
     tokio::sync::{Notify, watch},
 };
 
-/// A consumer that takes nothing for this long is not waited for by a producer that ends, unless the
-/// producer waits for all.
+/// How long a closing producer waits for a stalled consumer, unless the producer is lossless.
 pub(super) const STUCK: Duration = Duration::from_secs(5);
-/// How often it is looked at whether a consumer takes anything.
-const LOOK: Duration = Duration::from_millis(250);
+/// Interval between checks of a consumer's progress.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Selects from the history: whether an encoded item is wanted.
 type Matches = fn(&mut Selector, &[u8]) -> bool;
 
-/// A producer as its node holds it: without its type, without keeping it alive.
+/// A type-erased registry entry that does not keep the producer open.
 #[derive(Clone)]
 pub(in crate::streams) struct Registered {
     pub(in crate::streams) shared: Arc<Shared>,
@@ -61,10 +60,10 @@ impl Registered {
     }
 }
 
-/// What of a producer does not depend on its datum.
+/// The producer state that is independent of the item type.
 pub(in crate::streams) struct Shared {
     pub(in crate::streams) config: ProducerConfig,
-    /// Who may subscribe.
+    /// The admission policy for subscribers.
     pub(super) policy: Policy,
     pub(super) session: u64,
     pub(super) state: Mutex<State>,
@@ -77,13 +76,13 @@ pub(in crate::streams) struct Shared {
     pub(super) arrivals: Arrivals,
     /// Whether the producer was ever online.
     was_online: watch::Sender<bool>,
-    /// Whether the network closes, so that nobody may take for ever.
+    /// Set during network shutdown, when even lossless producers drop stalled consumers.
     pub(super) hurries: watch::Sender<bool>,
-    /// Whether more items should have come than there are.
+    /// Set by `Producer::end_early` to mark the stream as incomplete.
     pub(super) ends_early: AtomicBool,
     /// A consumer has confirmed everything there was.
     confirmed: Notify,
-    /// A sender found no room.
+    /// A sender found the queue full.
     pub(super) refused: Notify,
     /// A subscription ended.
     ended: Notify,
@@ -139,15 +138,15 @@ pub(super) struct State {
     tally: Tally,
 }
 
-/// What is known of a subscription besides its items.
+/// A subscription's metadata.
 #[derive(Clone, Copy)]
 struct Place {
     peer: PeerId,
-    /// What its consumer is told first.
+    /// The loss to announce before the first item.
     missed: Missed,
-    /// What its consumer has missed of this producer, that included.
+    /// The consumer's total loss from this producer, including `missed`.
     lack: Lack,
-    /// The subscription that it continues, by which its consumer calls it until it hears of this one.
+    /// The id of the resumed subscription, which the consumer uses until it gets our reply.
     continues: Option<SubscriptionId>,
 }
 
@@ -172,7 +171,6 @@ struct History {
     items: usize,
 }
 
-/// What became of an item that was pushed.
 pub(super) enum Pushed {
     /// At least one subscription has it.
     Offered,
@@ -180,19 +178,19 @@ pub(super) enum Pushed {
     Unwanted,
 }
 
-/// A place in the queue; dropping it leaves the queue.
+/// A guard that unsubscribes from the queue on drop.
 pub(super) struct Subscription {
     pub(super) shared: Arc<Shared>,
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,
     pub(super) line: Arc<Line>,
-    /// Where in the producer's order it begins, what was missed before it included.
+    /// The offset of the first item, delivered or missed.
     pub(super) start: u64,
     /// Items missed since the subscription that this one continues.
     pub(super) missed: Missed,
-    /// Items that were accepted before, where the consumer may be owed them.
+    /// The number of earlier items, if the consumer may be entitled to them.
     pub(super) before: Option<u64>,
-    /// Whether it continues one whose place was held.
+    /// Whether this resumes a retained subscription.
     pub(super) continues: bool,
     pub(super) ended: Ended,
 }
@@ -209,9 +207,9 @@ pub(super) enum Next {
     Batch(Batch),
     /// End for this reason.
     Cut(Reason),
-    /// All is handed over and no more comes.
+    /// The producer has closed and every item is written.
     Drained,
-    /// Nothing: its consumer has subscribed anew.
+    /// Stop, because the consumer has resubscribed.
     Replaced,
 }
 
@@ -266,10 +264,10 @@ impl Shared {
         }
     }
 
-    /// Looks again whether the producer is online; to be called when its channels changed.
+    /// Recomputes whether the producer is online. Call this after its channels change.
     pub(super) fn update_online(&self) {
         let wake = {
-            // Evaluated under the lock, so that of two changes the later one decides.
+            // Evaluate under the lock, so that a stale result cannot overwrite a newer one.
             let mut state = self.state.lock();
             let met = self.conditions.is_condition_met() && !state.fanout.is_closed();
             state.online = met;
@@ -299,9 +297,8 @@ impl Shared {
         Poll::Pending
     }
 
-    /// Resolves when every consumer has confirmed all that was accepted, those that are expected
-    /// included. Of one that takes nothing no more is expected after a while, where the producer does
-    /// not wait for all.
+    /// Resolves when all current and expected consumers have confirmed every item. Only a lossless
+    /// producer keeps waiting for stalled consumers.
     pub(super) async fn confirmed(&self) {
         let mut last = (0, Instant::now());
         loop {
@@ -324,12 +321,12 @@ impl Shared {
             }
             tokio::select! {
                 () = news => {}
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
             }
         }
     }
 
-    /// Pushes an encoded item. `item` selects; `frame` is what is sent.
+    /// Queues `frame`, the encoding of `item`. Filters are evaluated on `item`.
     pub(super) fn push<D: Datum>(
         &self,
         state: &mut State,
@@ -356,8 +353,8 @@ impl Shared {
         }
     }
 
-    /// Adds a subscription; `None` when there are as many as the producer serves, or it closed. One
-    /// that closed still serves those who are owed what it accepted.
+    /// Adds a subscription. Returns `None` if the producer is at capacity, or is closed and has no
+    /// items for this consumer.
     pub(super) fn subscribe(
         self: &Arc<Self>,
         peer: PeerId,
@@ -382,7 +379,7 @@ impl Shared {
             Some(resume) => Missed::Counted(state.fanout.head().saturating_sub(resume.position())),
         };
         let mut selector = Selector::new(criteria.clone());
-        // Who resumes has had its history; it would get items twice.
+        // A resuming consumer has already received the history.
         let wanted = if resume.is_some() {
             0
         } else {
@@ -395,7 +392,7 @@ impl Shared {
         let (id, line) = state.fanout.subscribe(selects, history);
         let told = resume.and_then(|resume| {
             let old = resume.subscribed.subscription;
-            // Its connection may not be known to be lost.
+            // The old subscription may still look connected.
             let open = state.places.remove(&old).map(|place| place.lack);
             open.or_else(|| state.tally.returned(old))
         });
@@ -423,8 +420,7 @@ impl Shared {
         })
     }
 
-    /// Continues a subscription whose place is held, be it that its connection is not known to be
-    /// lost yet.
+    /// Resumes a retained subscription, even if its old connection still looks alive.
     fn resume(self: &Arc<Self>, peer: PeerId, resume: Resume) -> Option<Subscription> {
         let name = resume.subscribed.subscription;
         let mut wake = Vec::new();
@@ -434,12 +430,12 @@ impl Shared {
             let mut known = of_peer.map(|(id, place)| (*id, *place));
             let (old, place) =
                 known.find(|(id, place)| *id == name || place.continues == Some(name))?;
-            // Who has not heard of it has got nothing of it.
+            // A consumer that uses an earlier id has received nothing under this one.
             let received = if old == name { resume.received } else { 0 };
             let told = place.missed.at_least();
             let items = received.saturating_sub(told);
             let (id, line) = state.fanout.resume(old, items, &mut wake)?;
-            // Who received one item has been told what it missed before.
+            // The loss announcement precedes the first item, so it may have arrived already.
             let missed = if received > 0 && received >= told {
                 Missed::Counted(0)
             } else {
@@ -458,7 +454,7 @@ impl Shared {
             }
             (id, line, missed)
         };
-        // Its old writer, if there still is one.
+        // Wake the old writer, if any, so that it exits.
         wake.into_iter().for_each(Waker::wake);
         self.ended.notify_waiters();
         Some(Subscription {
@@ -477,7 +473,7 @@ impl Shared {
         })
     }
 
-    /// Gives a subscription that was given nothing yet what its consumer is owed.
+    /// Sets the starting point of a subscription that has not been sent anything yet.
     pub(super) fn since(&self, subscription: &mut Subscription, since: Since) {
         let (Some(before), Since::First) = (subscription.before, since) else {
             return;
@@ -495,7 +491,7 @@ impl Shared {
         let mut none = Selector::new(Criteria::default());
         let selector = match one {
             Some(one) => {
-                // It is asked for every item anew, from the first.
+                // Reset the selector, which now sees every item from the first.
                 one.selector = Selector::new(one.selector.criteria().clone());
                 &mut one.selector
             }
@@ -517,12 +513,12 @@ impl Shared {
         places.insert(id, place);
     }
 
-    /// Says that a subscription has lost its connection. Answers whether its place is held.
+    /// Detaches a disconnected subscription, and returns whether it is retained for resuming.
     pub(super) fn detach(&self, id: SubscriptionId) -> bool {
         self.state.lock().fanout.detach(id)
     }
 
-    /// Resolves when a subscription whose place is held was continued.
+    /// Resolves when a detached subscription has been resumed.
     pub(super) async fn resumed(&self, id: SubscriptionId) {
         loop {
             let ended = self.ended.notified();
@@ -569,14 +565,14 @@ impl Shared {
         self.ended.notify_waiters();
         self.confirmed.notify_waiters();
         if let Some((consumer, items)) = given_up {
-            // Who may come back is told then, and it is counted then.
+            // Losses of a consumer that may return are counted when it does.
             self.meter.dropped.increment(items);
             let (stream, consumer) = (self.config.stream_id, consumer.fmt_short());
             tracing::warn!(%stream, %consumer, items, ?ended, "a consumer did not get everything");
         }
     }
 
-    /// A consumer has reported that it has so many items of a subscription.
+    /// Records that a consumer has received `items` items in total.
     pub(super) fn confirm(&self, id: SubscriptionId, items: u64) {
         let mut wake = Vec::new();
         let all = self.state.lock().fanout.confirm(id, items, &mut wake);
@@ -591,15 +587,14 @@ impl Shared {
         self.state.lock().fanout.lacks(id)
     }
 
-    /// How many items a subscription would have had in the end; `None` while more may come.
+    /// Returns a subscription's final item count, or `None` while the producer is open.
     pub(super) fn end(&self, id: SubscriptionId) -> Option<u64> {
         let state = self.state.lock();
         let is_closed = state.fanout.is_closed();
         is_closed.then(|| state.fanout.offered(id)).flatten()
     }
 
-    /// The next thing for a subscription's writer to do: nothing with less than `min_bytes`, and
-    /// no more than about `max_bytes`.
+    /// Polls for a writer's next action. Batches range from `min_bytes` to about `max_bytes`.
     pub(super) fn poll_next(
         &self,
         id: SubscriptionId,
@@ -619,7 +614,7 @@ impl Shared {
             state.fanout.park(id, cx.waker());
             return Poll::Pending;
         }
-        // Of a producer that closed, what there is makes one last small batch at most.
+        // After closing, ignore `min_bytes`: at most one small batch remains.
         let more_may_come = !state.fanout.is_closed();
         if more_may_come && min_bytes > 1 && state.fanout.waiting_bytes(id) < min_bytes {
             state.fanout.park(id, cx.waker());
@@ -643,7 +638,7 @@ impl Shared {
         cut.or_else(|| (!state.fanout.contains(id)).then_some(Ended::Replaced))
     }
 
-    /// Says that a writer handed a batch to the transport, and lets senders on.
+    /// Records that a batch was written, and wakes blocked senders.
     pub(super) fn taken(&self, id: SubscriptionId, batch: &Batch) {
         let mut wake = Vec::new();
         {
@@ -661,7 +656,7 @@ impl Shared {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// No more items; writers hand over what there is and end.
+    /// Closes the producer. Writers drain the remaining items and exit.
     pub(super) fn close(&self) {
         let mut wake = Vec::new();
         {
@@ -678,12 +673,12 @@ impl Shared {
         self.refused.notify_one();
     }
 
-    /// The network closes: who takes nothing for a while is not waited for.
+    /// Signals network shutdown, after which stalled consumers time out.
     pub(in crate::streams) fn hurry(&self) {
         self.hurries.send_replace(true);
     }
 
-    /// Lets the first items go when there is no room for others.
+    /// Allows the first items to be released as soon as the queue is full.
     pub(super) fn let_first_give_way(&self) {
         let mut wake = Vec::new();
         {
@@ -695,7 +690,7 @@ impl Shared {
         self.confirmed.notify_waiters();
     }
 
-    /// Holds the first items for nobody any more.
+    /// Stops retaining the first items.
     pub(super) fn release_first(&self) {
         let mut wake = Vec::new();
         {
@@ -708,7 +703,7 @@ impl Shared {
         self.ended.notify_waiters();
     }
 
-    /// Resolves when nobody is on the way any more for whom the first items are held.
+    /// Resolves when the producer no longer waits for expected consumers.
     pub(in crate::streams) async fn opened(&self) {
         loop {
             let news = self.confirmed.notified();
@@ -719,7 +714,7 @@ impl Shared {
         }
     }
 
-    /// Whether the producer has closed and nobody is owed anything by it.
+    /// Returns whether the producer has closed and has nothing left to deliver.
     pub(super) fn is_over(&self) -> bool {
         self.state.lock().is_over()
     }
@@ -731,7 +726,7 @@ impl Shared {
             return true;
         }
         match resume.filter(|resume| resume.subscribed.session == self.session) {
-            // One that got the end of it wants the next.
+            // A consumer that has seen this producer end needs its successor.
             Some(resume) => {
                 let name = resume.subscribed.subscription;
                 let mut places = state.places.iter();
@@ -741,12 +736,12 @@ impl Shared {
         }
     }
 
-    /// What became of what was accepted, as it stands.
+    /// Returns the delivery outcome so far.
     pub(super) fn outcome(&self) -> Result<Delivered, Undelivered> {
         self.state.lock().tally.outcome()
     }
 
-    /// Items accepted that consumers have not confirmed, and how many consumers.
+    /// Returns the number of consumers with unconfirmed items, and the total of those items.
     pub(in crate::streams) fn backlog(&self) -> (usize, u64) {
         let state = self.state.lock();
         let lacks = state.places.keys().map(|id| state.fanout.lacks(*id));
@@ -763,7 +758,7 @@ impl Shared {
 
     /// Resolves when the producer was online for the first time.
     pub(super) async fn first_online(&self) {
-        // Its sender is here.
+        // Cannot fail: `self` owns the sender.
         let _ = self.was_online.subscribe().wait_for(|online| *online).await;
     }
 
@@ -790,7 +785,7 @@ impl Shared {
         }
     }
 
-    /// Resolves when the producer has closed and nobody is owed anything by it.
+    /// Resolves when the producer has closed and has nothing left to deliver.
     pub(super) async fn drained(&self) {
         self.closed().await;
         loop {
@@ -808,7 +803,7 @@ impl State {
         self.online
     }
 
-    /// Whether somebody may come for the first items, and there are some.
+    /// Returns whether any items are retained for expected consumers.
     fn is_missed(&self) -> bool {
         self.fanout.awaits_first() && self.fanout.head() > 0
     }
@@ -823,14 +818,14 @@ impl State {
         }
     }
 
-    /// Moves the senders out that may go on.
+    /// Moves the wakers of senders that can proceed into `wake`.
     fn release(&mut self, wake: &mut Vec<Waker>) {
         if !self.senders.is_empty() && self.fanout.room() {
             wake.append(&mut self.senders);
         }
     }
 
-    /// What a returning consumer that selects missed.
+    /// Returns the loss of a returning consumer with a filter.
     fn missed(&mut self, peer: PeerId, resume: Resume) -> Missed {
         if let Some(missed) = self.absences.take(peer, resume, Instant::now()) {
             return missed;
@@ -877,7 +872,7 @@ pub(super) fn with_scratch<R>(encode: impl FnOnce(&mut BytesMut) -> R) -> R {
     thread_local! {
         static SCRATCH: core::cell::Cell<BytesMut> = core::cell::Cell::default();
     }
-    /// What is kept between items; a larger buffer goes back to the allocator.
+    /// Maximum capacity retained between items.
     const KEPT_BYTES: usize = 64 << 10;
     // Taken, not borrowed: encoding an item may send another.
     let mut scratch = SCRATCH.take();

@@ -1,4 +1,4 @@
-//! What became of what a producer accepted: [`Tally`], and how a program is told.
+//! [`Tally`]: tracks whether a producer's items were delivered.
 
 use {
     super::fanout::SubscriptionId,
@@ -6,7 +6,7 @@ use {
     std::{collections::HashMap, error::Error},
 };
 
-/// Consumers that may come back are remembered one by one up to this many.
+/// Maximum number of disconnected consumers tracked individually.
 const ABSENT_MAX: usize = 4_096;
 
 /// Every consumer that the producer served has everything that was accepted for it.
@@ -23,12 +23,12 @@ pub struct Delivered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Undelivered {
-    /// How many consumers lack something.
+    /// The number of consumers that are missing items.
     pub consumers: usize,
     /// How many items these consumers have not confirmed or were told that they missed, in total.
     /// Losses whose number is not known are not included.
     pub items: u64,
-    /// The consumers that lack nothing.
+    /// The consumers that are not missing any items.
     pub delivered: Delivered,
 }
 
@@ -48,16 +48,15 @@ impl fmt::Display for Undelivered {
 
 impl Error for Undelivered {}
 
-/// What one consumer lacks.
+/// The items that one consumer is missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Lack {
     pub(super) items: u64,
-    /// Whether it lacks others, nobody knows how many.
+    /// Whether an unknown number of further items is missing.
     pub(super) uncounted: bool,
 }
 
 impl Lack {
-    /// This and so many items more.
     pub(super) const fn and(self, items: u64) -> Self {
         Self {
             items: self.items + items,
@@ -76,8 +75,7 @@ pub(super) struct Tally {
     delivered: Delivered,
     lacking: usize,
     items: u64,
-    /// Those whose consumers may come back: what they were told that they missed, and how many items
-    /// of the rest they have not confirmed.
+    /// Resumable subscriptions, each with its announced loss and number of unconfirmed items.
     absent: HashMap<SubscriptionId, (Lack, u64)>,
 }
 
@@ -106,13 +104,13 @@ impl Tally {
         }
     }
 
-    /// A consumer came back: what it has not confirmed is counted where it goes on. Answers what it was
-    /// told that it missed.
+    /// Removes a resumed subscription and returns its announced loss. The new subscription accounts
+    /// for the unconfirmed items.
     pub(super) fn returned(&mut self, id: SubscriptionId) -> Option<Lack> {
         self.absent.remove(&id).map(|(told, _)| told)
     }
 
-    /// How it stands, should nobody come back.
+    /// Returns the outcome, assuming that no consumer reconnects.
     pub(super) fn outcome(&self) -> Result<Delivered, Undelivered> {
         let mut all = Self {
             absent: HashMap::new(),

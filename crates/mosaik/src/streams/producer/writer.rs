@@ -26,7 +26,7 @@ use {
 
 /// How much one write takes from the queue at most; a single larger item goes whole.
 const WRITE_BYTES: usize = 256 << 10;
-/// How long a consumer's last report may take after it has said that it wants no more.
+/// Timeout for a consumer's final report after it stops the sub-stream.
 const LAST_REPORT: Duration = Duration::from_secs(1);
 
 /// How a subscription ended.
@@ -40,7 +40,7 @@ pub(super) enum Ended {
     Left,
     /// The connection was lost.
     Lost,
-    /// The consumer subscribed anew, and goes on there.
+    /// The consumer resumed on a new subscription.
     Replaced,
 }
 
@@ -51,7 +51,7 @@ impl Ended {
     }
 }
 
-/// Writes until the subscription ends; the link is held as long.
+/// Writes until the subscription ends, keeping the link open.
 pub(super) async fn run(
     subscription: &Subscription,
     stats: &Stats,
@@ -70,17 +70,17 @@ pub(super) async fn run(
             subscription.shared.confirm(subscription.id, items);
         };
         reported.listen(&mut recv, heard).await;
-        // Nothing follows from it: the sub-stream's end is noticed where it is written.
+        // The write side detects the end of the sub-stream.
         core::future::pending::<Ended>().await
     };
     let stopped = send.stopped();
     let stopped = async {
         match stopped.await {
-            // It has taken all that there was, which its last report says, or wants no more.
+            // The final report shows whether the consumer got everything or left early.
             Ok(_) => {
                 let mut reports = reported.news();
                 let last = reports.wait_for(|ended| *ended);
-                // One that does not come says nothing.
+                // Without a final report, the remaining items stay unconfirmed.
                 let _ = tokio::time::timeout(LAST_REPORT, last).await;
                 let Subscription { shared, id, .. } = subscription;
                 if shared.is_closed() && shared.lacks(*id) == 0 {
@@ -92,7 +92,7 @@ pub(super) async fn run(
             Err(_) => lost(&link),
         }
     };
-    // Who is no longer admitted gets no more, be it of what was accepted before.
+    // A consumer that loses admission gets no more items, even queued ones.
     let ended = tokio::select! {
         biased;
         ended = cut(subscription) => ended,
@@ -113,7 +113,7 @@ pub(super) async fn run(
     ended
 }
 
-/// What became of a subscription whose connection has ended: a peer that closes it says farewell.
+/// Classifies an ended connection. A deliberate close by the peer counts as leaving.
 fn lost(link: &LinkUse) -> Ended {
     let farewell = |close: &ApplicationClose| UnexpectedClose != *close;
     match link.connection().close_reason() {
@@ -122,7 +122,7 @@ fn lost(link: &LinkUse) -> Ended {
     }
 }
 
-/// Resolves when the subscription is cut, in the middle of a write as well.
+/// Resolves when the producer ends the subscription, even during a write.
 async fn cut(subscription: &Subscription) -> Ended {
     loop {
         subscription.line.interrupt.notified().await;
@@ -132,15 +132,14 @@ async fn cut(subscription: &Subscription) -> Ended {
     }
 }
 
-/// Resolves when the producer has closed and the consumer takes nothing for a while. A producer that
-/// waits for all does not mind unless its network closes.
+/// Resolves when a consumer stalls after the producer has closed. For a lossless producer, this
+/// applies only during network shutdown.
 async fn stuck(subscription: &Subscription) -> Ended {
-    /// How often it is looked at.
-    const LOOK: Duration = Duration::from_millis(500);
+    const CHECK_INTERVAL: Duration = Duration::from_millis(500);
     let Subscription { shared, line, .. } = subscription;
     shared.closed().await;
     if !shared.config.disconnect_lagging {
-        // Its sender is there as long as the subscription.
+        // Cannot fail: `shared` owns the sender.
         let _ = shared
             .hurries
             .subscribe()
@@ -149,7 +148,7 @@ async fn stuck(subscription: &Subscription) -> Ended {
     }
     let mut last = (line.moves(), Instant::now());
     while last.1.elapsed() < STUCK {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let moves = line.moves();
         if moves != last.0 {
             last = (moves, Instant::now());
@@ -158,7 +157,7 @@ async fn stuck(subscription: &Subscription) -> Ended {
     Ended::Cut(TooSlow::REASON)
 }
 
-/// Writes what there is until the producer closes, and then the end.
+/// Writes items until the producer closes, then writes the end frame.
 async fn serve(
     subscription: &Subscription,
     stats: &Stats,
@@ -167,7 +166,7 @@ async fn serve(
     link: &LinkUse,
 ) -> Ended {
     let Some(ended) = write(subscription, stats, send, reported).await else {
-        // Says itself why it takes no more.
+        // The caller finds out why the consumer stopped reading.
         return core::future::pending().await;
     };
     if ended != Ended::Drained {
@@ -182,7 +181,7 @@ async fn serve(
     let end = Control::End(reason.code).encode().freeze();
     if send.write_chunk(end).await.is_ok() && send.finish().is_ok() {
         let mut reports = reported.news();
-        // It reports no more when it knows that it has everything.
+        // The consumer ends its reports once it has received everything.
         if reports.wait_for(|ended| *ended).await.is_ok()
             && subscription.shared.lacks(subscription.id) == 0
         {
@@ -211,7 +210,7 @@ fn announcement(missed: Missed) -> Bytes {
     frames.freeze()
 }
 
-/// Answers how the subscription ended; `None` when the consumer takes no more.
+/// Returns how the subscription ended, or `None` if the consumer stopped reading.
 async fn write(
     subscription: &Subscription,
     stats: &Stats,

@@ -31,7 +31,7 @@ pub struct ChannelInfo {
     pub(crate) criteria: Arc<Criteria>,
     pub(crate) producer_id: PeerId,
     pub(crate) consumer_id: PeerId,
-    /// Shares the catalog's entry: a copy for every channel would cost a node with many streams.
+    /// Shares the catalog's entry, to save memory on nodes with many streams.
     pub(crate) peer: PeerInfo,
     pub(crate) state: watch::Receiver<State>,
     pub(crate) stats: Arc<Stats>,
@@ -96,7 +96,7 @@ impl ChannelInfo {
     }
 }
 
-/// The side that owns the channels and tells of their changes.
+/// Owns the channel map and notifies watchers of changes.
 #[derive(Debug)]
 pub(crate) struct ChannelsSender(watch::Sender<Arc<ActiveChannelsMap>>);
 
@@ -109,7 +109,6 @@ impl ChannelsSender {
         self.0.subscribe()
     }
 
-    /// The channels as they are now.
     pub(crate) fn snapshot(&self) -> Arc<ActiveChannelsMap> {
         Arc::clone(&self.0.borrow())
     }
@@ -133,7 +132,7 @@ impl ChannelsSender {
         });
     }
 
-    /// Tells of a change inside a channel.
+    /// Notifies watchers that a channel's state has changed.
     pub(crate) fn touch(&self) {
         self.0.send_modify(|_| {});
     }

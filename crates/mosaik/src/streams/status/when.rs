@@ -16,7 +16,7 @@ pub struct When {
     waiting: Option<Waiting>,
 }
 
-/// The side that says whether its owner is online.
+/// Publishes the online state of a producer or consumer.
 pub(crate) type Online = watch::Sender<bool>;
 
 impl When {
@@ -31,13 +31,13 @@ impl When {
         }
     }
 
-    /// Has it explained when a program waits for long.
+    /// Attaches the diagnostic that explains a long wait.
     pub(crate) fn explained_by(mut self, waiting: Waiting) -> Self {
         self.waiting = Some(waiting);
         self
     }
 
-    /// A program waits for this to be online.
+    /// Records that the application has started waiting to be online.
     pub(crate) fn begins(&self) {
         if let Some(waiting) = &self.waiting {
             waiting.begins();

@@ -42,7 +42,7 @@ pub(crate) struct Incoming {
     recv: RecvStream,
     link: LinkUse,
     /// Timeout for delivering the answer.
-    patience: Duration,
+    max_wait: Duration,
     /// Counts against the peer's quota of unanswered sub-streams.
     _place: OwnedSemaphorePermit,
 }
@@ -64,7 +64,7 @@ impl Incoming {
         reply: Bytes,
     ) -> Option<(SendStream, RecvStream, LinkUse)> {
         let answer = Answer::Accepted(reply).encode();
-        match timeout(self.patience, self.send.write_chunk(answer)).await {
+        match timeout(self.max_wait, self.send.write_chunk(answer)).await {
             Ok(Ok(())) => Some((self.send, self.recv, self.link.with_window())),
             Ok(Err(_)) => None,
             Err(_) => {
@@ -81,7 +81,7 @@ impl Incoming {
             send: self.send,
             recv: Reader::new(self.recv),
             link: self.link,
-            patience: self.patience,
+            max_wait: self.max_wait,
             requests: 1,
         }
     }
@@ -93,13 +93,13 @@ impl Incoming {
             send,
             recv,
             link,
-            patience,
+            max_wait,
             _place: place,
             ..
         } = self;
         // What the peer has sent and goes on sending is thrown away.
         drop((greeting, place, recv));
-        refuse(send, reason.into(), patience).await;
+        refuse(send, reason.into(), max_wait).await;
         drop(link);
     }
 }
@@ -114,7 +114,7 @@ pub(crate) struct Begun {
     pub(crate) recv: Reader,
     /// Keeps the link from being closed as idle before the answer arrives.
     link: LinkUse,
-    patience: Duration,
+    max_wait: Duration,
     /// Number of requests started on this sub-stream.
     requests: u32,
 }
@@ -139,7 +139,7 @@ impl Begun {
             self.refuse(ProtocolViolation).await;
             return None;
         }
-        let greeting = timeout(self.patience, self.recv.take(len)).await;
+        let greeting = timeout(self.max_wait, self.recv.take(len)).await;
         let Ok(Ok(greeting)) = greeting else {
             self.let_go();
             return None;
@@ -158,7 +158,7 @@ impl Begun {
     /// As [`Incoming::refuse`], if nothing has been written yet.
     pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
         drop(self.recv);
-        refuse(self.send, reason.into(), self.patience).await;
+        refuse(self.send, reason.into(), self.max_wait).await;
     }
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn accepted(reply: Bytes) -> Bytes {
 }
 
 /// Answers with a reason, and holds nothing else meanwhile.
-async fn refuse(mut send: SendStream, reason: Reason, patience: Duration) {
+async fn refuse(mut send: SendStream, reason: Reason, max_wait: Duration) {
     let told = async {
         if send
             .write_chunk(Answer::Refused(reason).encode())
@@ -180,7 +180,7 @@ async fn refuse(mut send: SendStream, reason: Reason, patience: Duration) {
             let _ = send.stopped().await;
         }
     };
-    if timeout(patience, told).await.is_err() {
+    if timeout(max_wait, told).await.is_err() {
         give_up(&mut send);
     }
 }
@@ -344,8 +344,8 @@ impl Links {
 
     /// Reads the header of one sub-stream and hands it to its protocol's server.
     async fn substream(self, link: LinkUse, send: SendStream, mut recv: RecvStream) {
-        let patience = self.0.limits.handshake_timeout;
-        let header = timeout(patience, self.header(&link, &mut recv)).await;
+        let max_wait = self.0.limits.handshake_timeout;
+        let header = timeout(max_wait, self.header(&link, &mut recv)).await;
         let late = Err(Unserved::Refused(HandshakeTimeout::REASON));
         match header.unwrap_or(late) {
             Ok((header, place)) => {
@@ -359,7 +359,7 @@ impl Links {
                     send,
                     recv,
                     link,
-                    patience,
+                    max_wait,
                     _place: place,
                 })
                 .await;
@@ -367,7 +367,7 @@ impl Links {
             Err(Unserved::Refused(reason)) => {
                 self.0.meter.refused_substream(reason.text);
                 drop(recv);
-                refuse(send, reason, patience).await;
+                refuse(send, reason, max_wait).await;
             }
             Err(Unserved::Ended) => {}
         }

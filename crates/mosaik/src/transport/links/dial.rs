@@ -53,9 +53,9 @@ impl Dials {
     }
 
     /// Waits for as long as a handshake may take before another one is begun.
-    async fn patience(&self) {
-        let patience = AGAIN.max(*self.pace.lock() * AGAIN_AFTER);
-        for _ in 0..patience.as_millis() / STEP.as_millis() {
+    async fn stagger(&self) {
+        let stagger = AGAIN.max(*self.pace.lock() * AGAIN_AFTER);
+        for _ in 0..stagger.as_millis() / STEP.as_millis() {
             tokio::time::sleep(STEP).await;
         }
     }
@@ -141,7 +141,7 @@ async fn connect(
     for _ in 1..HANDSHAKES {
         tokio::select! {
             Some(outcome) = attempts.next() => return outcome,
-            () = dials.patience() => attempts.push(begin()),
+            () = dials.stagger() => attempts.push(begin()),
         }
     }
     attempts.next().await.expect("there are some")

@@ -106,8 +106,8 @@ impl Links {
         let closed = weak.closed();
         tokio::pin!(closed);
         (server.take)(connection).await;
-        let patience = self.0.limits.handshake_timeout;
-        if tokio::time::timeout(patience, &mut closed).await.is_err() {
+        let max_wait = self.0.limits.handshake_timeout;
+        if tokio::time::timeout(max_wait, &mut closed).await.is_err() {
             if !(server.knows)(&peer) {
                 self.close_if_silent(&weak);
             }

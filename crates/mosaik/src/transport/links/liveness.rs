@@ -1,7 +1,7 @@
 //! Finds silent peers and unused connections.
 //!
 //! A killed process sends no reset over UDP. A connection in use is therefore pinged with a
-//! one-byte datagram after [`ASK_AFTER`] without traffic, and is lost after [`SILENCE`]. Local
+//! one-byte datagram after [`PING_AFTER`] without traffic, and is lost after [`SILENCE`]. Local
 //! pauses do not count and scheduling delays extend the timeout, so a starved process keeps its
 //! peers.
 
@@ -27,13 +27,13 @@ use {
 /// Interval between liveness checks.
 const TICK: Duration = Duration::from_millis(250);
 /// Silence after which the peer is pinged.
-const ASK_AFTER: Duration = Duration::from_millis(450);
+const PING_AFTER: Duration = Duration::from_millis(450);
 /// Silence after which the peer is lost.
 pub(super) const SILENCE: Duration = Duration::from_millis(1_700);
 /// Polling interval of [`Links::silence`].
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Consecutive polls without traffic after which [`Links::silence`] resolves.
-const SILENT_LOOKS: u32 = 4;
+const SILENT_POLLS: u32 = 4;
 /// A connection that nothing uses is closed after this long.
 const IDLE: Duration = Duration::from_secs(30);
 /// The connection that lost a dial race is closed when unused for this long.
@@ -59,7 +59,7 @@ pub(super) async fn watch(links: Links) {
         let ran = now.saturating_duration_since(last).min(TICK);
         let on_clock = |at: Instant| clock::Instant::ZERO + at.duration_since(start);
         lag.woke(on_clock(last + TICK), on_clock(now));
-        let patience = SILENCE + lag.grace(on_clock(now));
+        let max_wait = SILENCE + lag.grace(on_clock(now));
         last = now;
         let conns = links.connections();
         let mut next = HashMap::with_capacity(watched.len());
@@ -67,7 +67,7 @@ pub(super) async fn watch(links: Links) {
             links.0.meter.bytes(conn);
             if conn.in_use() {
                 let id = conn.connection.stable_id();
-                if let Some(state) = look(conn, watched.remove(&id), ran, patience) {
+                if let Some(state) = look(conn, watched.remove(&id), ran, max_wait) {
                     next.insert(id, state);
                 } else {
                     links.0.meter.lost.increment(1);
@@ -84,7 +84,7 @@ pub(super) async fn watch(links: Links) {
 
 impl Links {
     /// Pings all peers and closes unresponsive connections. Used after a long local pause.
-    pub(crate) async fn end_dead(&self, patience: Duration) {
+    pub(crate) async fn end_dead(&self, max_wait: Duration) {
         let received = |conn: &Conn| conn.connection.stats().udp_rx.datagrams;
         let before: Vec<_> = self
             .connections()
@@ -94,7 +94,7 @@ impl Links {
         for (_, conn) in &before {
             ask(conn);
         }
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(max_wait).await;
         for (before, conn) in before {
             if received(&conn) == before {
                 conn.set_lost();
@@ -126,19 +126,19 @@ impl Links {
         let (mut heard, mut silent) = (None, 0);
         loop {
             let before = Instant::now();
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let Some(conn) = self.best(peer) else {
                 // The caller's pending request reports the failure.
                 return std::future::pending().await;
             };
             let received = Some(conn.connection.stats().udp_rx.datagrams);
             // A late poll means that this process was paused and could not receive.
-            if heard != received || before.elapsed() > 2 * LOOK {
+            if heard != received || before.elapsed() > 2 * POLL_INTERVAL {
                 (heard, silent) = (received, 0);
                 continue;
             }
             silent += 1;
-            if silent >= SILENT_LOOKS {
+            if silent >= SILENT_POLLS {
                 return;
             }
             self.send_datagram(peer, DatagramKind::Ping, &[]);
@@ -151,20 +151,20 @@ fn look(
     conn: &Arc<Conn>,
     before: Option<Watched>,
     ran: Duration,
-    patience: Duration,
+    max_wait: Duration,
 ) -> Option<Watched> {
     let received = conn.connection.stats().udp_rx.datagrams;
     let silent = match before {
         Some(before) if before.received == received => before.silent + ran,
         _ => Duration::ZERO,
     };
-    if silent >= patience {
+    if silent >= max_wait {
         tracing::debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
         conn.set_lost();
         close(&conn.connection, UnexpectedClose::REASON);
         return None;
     }
-    if silent >= ASK_AFTER {
+    if silent >= PING_AFTER {
         ask(conn);
     }
     Some(Watched { received, silent })
@@ -182,8 +182,8 @@ fn close_if_unused(links: &Links, conn: &Arc<Conn>, now: Instant) {
         && links
             .best(&conn.peer())
             .is_some_and(|best| !Arc::ptr_eq(&best, conn));
-    let patience = if second { SECOND_IDLE } else { IDLE };
-    if now.saturating_duration_since(conn.idle_since()) >= patience && conn.retire() {
+    let max_wait = if second { SECOND_IDLE } else { IDLE };
+    if now.saturating_duration_since(conn.idle_since()) >= max_wait && conn.retire() {
         close(&conn.connection, Success::REASON);
     }
 }
