@@ -13,8 +13,7 @@ use {
     },
 };
 
-/// How long it takes to say so many times that this node is admitted by its own ticket, once that is known:
-/// for the benchmarks, which see no policies.
+/// Times repeated admission checks of this node with a cached verdict.
 #[doc(hidden)]
 pub async fn time_of_known_verdicts(
     network: &Network,
@@ -33,8 +32,7 @@ pub async fn time_of_known_verdicts(
     since.elapsed()
 }
 
-/// How many peers with these tickets are admitted, once all are judged: for the benchmarks, which see no
-/// policies.
+/// Validates peers with the given tickets, and returns how many are admitted.
 #[doc(hidden)]
 pub async fn admitted_of(
     network: &Network,

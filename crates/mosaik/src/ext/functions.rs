@@ -10,9 +10,9 @@ use crate::{
 pub trait FunctionHandler {
     /// The request.
     type Req: Datum;
-    /// The answer.
+    /// The response.
     type Res: Datum;
-    /// What the function returns instead of an answer if it cannot give one.
+    /// The function's error type.
     type Err: Datum;
     /// The handler's type.
     type Handler;

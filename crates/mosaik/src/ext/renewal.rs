@@ -1,4 +1,4 @@
-//! [`Renewal`]: has a node always show a ticket that is good.
+//! [`Renewal`]: keeps a node's ticket valid.
 
 use {
     crate::{
@@ -9,20 +9,20 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// The longest wait in one piece. The wall clock goes on while a machine sleeps, so it is looked at again.
-const PIECE: Duration = Duration::from_secs(10);
-/// Waits after the first failure, and after the last of many.
+/// Longest sleep before rechecking the wall clock, which keeps running during suspend.
+const MAX_SLEEP: Duration = Duration::from_secs(10);
+/// Backoff bounds for failed renewals.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_mins(1);
 
-/// Gets a node its tickets, each before the one before ends, as long as it is kept.
+/// Renews a node's ticket before it expires, until dropped.
 ///
 /// ```no_run
 /// use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Expiration, JwtTicketBuilder, Renewal};
 ///
 /// # fn example(network: &mosaik::Network, key: EdDsaSigningKey) {
 /// let (peer, tickets) = (network.local().id(), JwtTicketBuilder::new(key));
-/// // A real program asks whoever issues tickets.
+/// // A real application would contact its ticket issuer.
 /// let renewal = Renewal::start(network, move || {
 ///     let until = Expiration::after(ChronoDuration::hours(1));
 ///     let ticket = tickets.clone().expires_at(until).build(&peer);
@@ -31,10 +31,9 @@ const RETRY_MAX: Duration = Duration::from_mins(1);
 /// # }
 /// ```
 ///
-/// A ticket is renewed when about two thirds of its time are over, not at the same moment by all nodes that
-/// started together. The next one takes the place of the last in a single update of the node's entry, so
-/// what the ticket allows goes on. If renewing fails, a warning is logged and it is tried again, soon at
-/// first and then every minute.
+/// A ticket is renewed after about two thirds of its lifetime, with jitter. The new ticket replaces
+/// the old one in a single entry update, so access is not interrupted. A failed renewal logs a
+/// warning and is retried with a backoff of up to a minute.
 #[must_use = "tickets are renewed as long as it is kept"]
 pub struct Renewal {
     _task: AbortOnDropHandle<()>,
@@ -47,7 +46,7 @@ impl fmt::Debug for Renewal {
 }
 
 impl Renewal {
-    /// Gets the first ticket at once. `issue` gets a ticket, and says until when it is good.
+    /// Starts renewal and requests the first ticket. `issue` returns a ticket and its expiry.
     pub fn start<F, T, E>(network: &Network, issue: F) -> Self
     where
         F: FnMut() -> T + Send + 'static,
@@ -99,18 +98,18 @@ where
         let at =
             Expiration::after(chrono::Duration::from_std(next).unwrap_or(chrono::Duration::MAX));
         while let Some(left) = at.remaining().filter(|left| !left.is_zero()) {
-            tokio::time::sleep(left.to_std().unwrap_or_default().min(PIECE)).await;
+            tokio::time::sleep(left.to_std().unwrap_or_default().min(MAX_SLEEP)).await;
         }
     }
 }
 
-/// When a ticket is renewed that is good for so long: `chance` is from 0 to 1.
+/// Returns the delay before renewing a ticket that expires in `left`. `chance` is jitter, 0 to 1.
 fn early(left: Duration, chance: f64) -> Duration {
-    // One that is hardly good for anything is no reason to ask all the time.
+    // The lower bound prevents a busy loop with very short-lived tickets.
     left.mul_f64(0.6 + 0.1 * chance).max(RETRY / 4)
 }
 
-/// When it is tried again after so many failures in a row.
+/// Returns the retry delay after `failures` consecutive failures.
 fn again(failures: u32, chance: f64) -> Duration {
     let wait = Backoff::new(RETRY, RETRY_MAX).after(failures - 1);
     wait.mul_f64(0.75 + 0.5 * chance)

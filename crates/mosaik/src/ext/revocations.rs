@@ -1,4 +1,4 @@
-//! Where [`Revocations`] come from, besides the program: a file, or a set that nodes share.
+//! Loads [`Revocations`] from a file or a replicated set.
 
 use {
     crate::{
@@ -14,30 +14,30 @@ use {
     },
 };
 
-/// How often a file is read. What it says counts once two readings in a row agree: it may be half written.
-const EVERY: Duration = Duration::from_millis(500);
-/// Bytes of a file.
+/// File poll interval. Two consecutive reads must agree, since the file may be half written.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum file size in bytes.
 const MAX_FILE: u64 = 16 << 20;
-/// Changes of a set that come within this time are one.
-const CALM: Duration = Duration::from_millis(100);
+/// Debounce interval for changes to the set.
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
-/// What counts while a list of revocations cannot be read.
+/// The behaviour while a revocation list cannot be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Unreadable {
-    /// The list as it was read last.
+    /// Keep using the last list that was read.
     #[default]
     KeepLast,
-    /// Nobody is admitted, and those who were have to go.
+    /// Reject all peers, including those already admitted.
     RefuseAll,
 }
 
 /// Reads revocations from a file, and again whenever it changes, as long as the network is open.
 ///
-/// Each line is one [`Revocation`]. Empty lines and those that begin with `#` count for nothing. A change is
-/// noticed within two seconds. While the file cannot be read, or has a line that is no revocation, a
-/// warning is logged and `unreadable` says what counts.
+/// Each line is one [`Revocation`]. Empty lines and lines that start with `#` are ignored. Changes
+/// take effect within two seconds. If the file is unreadable or has an invalid line, a warning is
+/// logged and `unreadable` applies.
 ///
-/// Fails if there is no list to begin with, unless nobody is to be admitted then.
+/// Fails if the initial load fails, unless `unreadable` is `RefuseAll`.
 pub fn revocations_from_file(
     network: &Network,
     path: impl Into<PathBuf>,
@@ -59,13 +59,13 @@ pub fn revocations_from_file(
     network.discovery().tasks().spawn(async move {
         loop {
             file.look().await;
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
     Ok(list)
 }
 
-/// What a file says, or why it cannot be read.
+/// The file's content, or the read error.
 type Content = Result<Vec<u8>, String>;
 
 struct File {
@@ -92,7 +92,7 @@ impl File {
         }
     }
 
-    /// Has count what was read.
+    /// Parses the content and updates the list.
     fn apply(&mut self) -> Result<(), String> {
         self.applied = Some(self.seen.clone());
         let applied = apply(&self.list, &self.seen);
@@ -123,12 +123,11 @@ fn apply(list: &Revocations, content: &Content) -> Result<(), String> {
     list.replace(read).map_err(|error| error.to_string())
 }
 
-/// Takes revocations from a set that nodes share, as long as the network is open. Each value is one
-/// [`Revocation`] as text. Values that are none are left out, and a warning is logged.
+/// Follows a replicated set of revocations until the network closes.
 ///
-/// Whoever can write the set can revoke, so say [who may](crate::collections::CollectionConfig). Until
-/// this node knows the set's content for the first time, `unreadable` says whether anybody is admitted.
-/// From then on, what it knows counts.
+/// Each value is one [`Revocation`] as text. Invalid values are skipped with a warning. Any writer
+/// can revoke, so [restrict the writers](crate::collections::CollectionConfig). `unreadable`
+/// applies until the set first syncs; after that, the local replica is used.
 pub fn revocations_from_set<const IS_WRITER: bool>(
     network: &Network,
     set: &Set<String, IS_WRITER>,
@@ -153,7 +152,7 @@ pub fn revocations_from_set<const IS_WRITER: bool>(
                 known = Some(now);
             }
             updated.await;
-            tokio::time::sleep(CALM).await;
+            tokio::time::sleep(DEBOUNCE).await;
         }
     });
     list

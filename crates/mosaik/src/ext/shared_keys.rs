@@ -1,8 +1,8 @@
 //! Shares the idempotency keys of a function among its handlers, in a [`Map`].
 //!
-//! A handler claims a request with a key in a map before it begins, and writes there what it came to
-//! before it answers. So another one that gets the same request repeats the answer. If the first has
-//! died meanwhile, nobody knows how far it came, and the request is not begun again.
+//! A handler claims a request's key in the map before executing it, and stores the result before
+//! replying. Other handlers return the stored result. If the claiming handler dies, the outcome is
+//! unknown and the request is not executed again.
 
 use {
     crate::{
@@ -20,22 +20,21 @@ use {
     futures::future::BoxFuture,
 };
 
-/// How often a handler that waits for another one looks whether that is still there.
-const LOOK: Duration = Duration::from_secs(1);
-/// How long a handler that ends may take to say what it leaves undone.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+/// Interval for checking that the handler holding a claim is still alive.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time limit for a stopping handler to record its unfinished calls.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Requests with keys that handlers share, see
-/// [`Builder::share_keys`].
+/// The map in which handlers share idempotency keys. See [`Builder::share_keys`].
 pub type ClaimedCalls = Map<UniqueId, ClaimedCall>;
 
 impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
-    /// Has requests with an [idempotency key](crate::functions::caller::Call::key) carried out once by all
-    /// handlers together that share the map `calls`, which remembers them for as long as `keep`.
+    /// Deduplicates requests by [idempotency key](crate::functions::caller::Call::key) across all
+    /// handlers that share `calls`. Keys are retained for `keep`.
     ///
-    /// Each such call then takes two writes to the map. If the handler that has begun dies, others do not
-    /// begin again, and the caller gets [`CallError::Unknown`](crate::functions::CallError::Unknown).
-    /// Without this, a key is the promise of each handler for itself.
+    /// Each such call costs two writes to the map. If the executing handler dies, the call is not
+    /// repeated and the caller gets [`CallError::Unknown`](crate::functions::CallError::Unknown).
+    /// By default, each handler deduplicates only its own calls.
     pub fn share_keys(mut self, calls: ClaimedCalls, keep: Duration) -> Self {
         self.keys = Some(Box::new(MapKeys { map: calls, keep }));
         self
@@ -63,7 +62,7 @@ impl MapKeys {
         key: &UniqueId,
         request: &[u8],
     ) -> Claiming<'_> {
-        // Keys of one caller are nothing to another.
+        // Keys are scoped to the caller.
         let key = key.derive(caller.as_bytes());
         let me = discovery.catalog().local_id();
         let claim = ClaimedCall {
@@ -73,10 +72,10 @@ impl MapKeys {
             outcome: None,
         };
         loop {
-            // Looked out for before it is looked at.
+            // Subscribe before reading, so that no update is missed.
             let updated = self.map.when().updated();
             match self.map.get(&key) {
-                // It was not known whether it was written.
+                // An earlier write with an unknown outcome did succeed.
                 Some(there) if there.id == claim.id => break,
                 Some(there) if there.request != claim.request => return Claiming::Reused,
                 Some(ClaimedCall {
@@ -90,7 +89,7 @@ impl MapKeys {
                     }
                     tokio::select! {
                         () = updated => {}
-                        () = tokio::time::sleep(LOOK) => {}
+                        () = tokio::time::sleep(POLL_INTERVAL) => {}
                     }
                     continue;
                 }
@@ -105,7 +104,7 @@ impl MapKeys {
                     return Claiming::Unavailable;
                 }
                 Err(Error::NetworkDown) => return Claiming::Unavailable,
-                // Another one was faster, or it is not known whether this one was.
+                // Another handler won the claim, or the write's outcome is unknown.
                 Ok(_) | Err(_) => {}
             }
         }
@@ -138,7 +137,7 @@ impl MapClaim<'_> {
         };
         let written = if was_cancelled {
             // Others find out by themselves if this node is gone.
-            tokio::time::timeout(LAST_WORDS, write).await.ok()
+            tokio::time::timeout(SHUTDOWN_TIMEOUT, write).await.ok()
         } else {
             Some(write.await)
         };

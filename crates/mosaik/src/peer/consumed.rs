@@ -1,8 +1,7 @@
-//! [`Consumed`]: which streams a peer consumes, as its entry tells the producers that start.
+//! [`Consumed`]: the streams that a peer's entry lists as consumed.
 //!
-//! A producer that has just started looks here for the consumers that were there before it: they
-//! are to get its first item. What it reads is a hint about whom to wait for, for a moment, and
-//! says nothing about who may subscribe.
+//! A new producer briefly waits for the listed consumers, so that they get its first item. The list
+//! is only a hint, and does not control who may subscribe.
 
 use {
     crate::util::StreamId,
@@ -15,7 +14,7 @@ use {
 /// Streams that one entry lists: some 1 KiB, so that most entries still fit a gossip message.
 const LISTED: usize = 256;
 
-/// The same in a large network, where whoever does not list a stream does not find its producers.
+/// The limit with partial views, where a node must list a stream to find its producers.
 const LISTED_IN_CROWD: usize = 16_384;
 
 /// The first bytes of a stream's id. Two streams that share them cost a producer a short wait.
@@ -24,16 +23,16 @@ type Prefix = [u8; 4];
 /// The streams that a peer consumes, each with its number of consumers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Consumed {
-    /// All of them.
+    /// The complete list.
     Listed(BTreeSet<(Prefix, u32)>),
-    /// More than an entry lists.
+    /// Too many streams to list.
     Many,
 }
 
-/// The consumers of this node, counted, and what its entry says of them.
+/// The actual and the published counts of this node's consumers.
 ///
-/// What is opened is told at once. What is closed is told later, and together, so that a program
-/// that opens and closes consumers all the time does not publish an entry for each.
+/// Increases are published immediately. Decreases are batched, so that consumer churn does not
+/// publish an entry for each change.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     open: BTreeMap<StreamId, u32>,
@@ -49,7 +48,7 @@ impl Default for Consumed {
 }
 
 impl Consumed {
-    /// How many consumers of the stream the peer has; `None` where it does not say.
+    /// Returns the stream's consumer count, or `None` if the peer does not list its streams.
     pub(crate) fn consumers_of(&self, stream: &StreamId) -> Option<u32> {
         let Self::Listed(streams) = self else {
             return None;
@@ -70,7 +69,7 @@ impl Consumed {
 }
 
 impl Consumers {
-    /// Counts a consumer; whether that is more than was told.
+    /// Adds a consumer, and returns whether the count exceeds the published one.
     pub(crate) fn open(&mut self, stream: StreamId) -> bool {
         let open = self.open.entry(stream).or_default();
         *open = open.saturating_add(1);
@@ -80,7 +79,7 @@ impl Consumers {
         is_news
     }
 
-    /// One consumer less; whether something is told that is not so any more.
+    /// Removes a consumer, and returns whether the published count is now stale.
     pub(crate) fn close(&mut self, stream: &StreamId) -> bool {
         let Some(open) = self.open.get_mut(stream) else {
             return false;
@@ -92,19 +91,19 @@ impl Consumers {
         true
     }
 
-    /// Tells what is so now.
+    /// Sets the published counts to the actual ones.
     pub(crate) fn catch_up(&mut self) {
         self.told.clone_from(&self.open);
     }
 
-    /// Counts a caller of a function; whether it is the first.
+    /// Adds a caller of a function, and returns whether it is the first.
     pub(crate) fn seek(&mut self, function: UniqueId) -> bool {
         let callers = self.sought.entry(function).or_default();
         *callers = callers.saturating_add(1);
         *callers == 1
     }
 
-    /// One caller less; whether it was the last.
+    /// Removes a caller, and returns whether it was the last.
     pub(crate) fn seek_no_more(&mut self, function: &UniqueId) -> bool {
         let Some(callers) = self.sought.get_mut(function) else {
             return false;
@@ -113,8 +112,8 @@ impl Consumers {
         *callers == 0 && self.sought.remove(function).is_some()
     }
 
-    /// What the entry says. In a large network it also lists the functions that are called, as streams
-    /// without consumers: there, handlers and callers find each other only if both name them.
+    /// Returns the list to publish. With a partial view, it includes called functions as streams
+    /// with zero consumers, because callers and handlers must both list a function to meet.
     pub(crate) fn told(&self, in_crowd: bool) -> Consumed {
         let streams = self.told.iter().map(|(id, count)| (prefix(id), *count));
         if !in_crowd {

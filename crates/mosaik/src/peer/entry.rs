@@ -47,7 +47,7 @@ pub struct PeerEntry {
         deserialize_with = "tickets_from_list"
     )]
     tickets: BTreeMap<UniqueId, Ticket>,
-    // Text that was written before there were these has none of them.
+    // The defaults keep older serialized entries readable.
     #[serde(default)]
     consumed: Consumed,
     #[serde(default)]
@@ -64,15 +64,15 @@ pub struct PeerEntry {
     times: Option<Times>,
 }
 
-/// When a peer started and when its entry last changed, by its own clock. An entry has these only if
-/// its version, which never goes back, does not tell them: the peer's clock was set since.
+/// A peer's start and update times by its own clock. Present only after a clock jump, when the
+/// monotonic version no longer matches those times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Times {
     started_ms: u64,
     updated_ms: u64,
 }
 
-/// Ticket ids follow from the tickets: they are not written, so they cannot be wrong.
+/// Serializes tickets without their ids, which are recomputed on decoding.
 fn tickets_to_list<S: Serializer>(
     tickets: &BTreeMap<UniqueId, Ticket>,
     serializer: S,
@@ -156,7 +156,7 @@ impl PeerEntry {
         self.consumed.consumers_of(stream)
     }
 
-    /// What the peer offers and seeks, for those who look for others with the same in a large network.
+    /// Returns the topics used to match this peer with others in a large network.
     pub(crate) fn topics(&self) -> Vec<Topic> {
         let ids = self.streams.iter().chain(&self.functions);
         let ids = ids.chain(&self.groups).chain(&self.tags);
@@ -279,7 +279,7 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Says what the peer consumes.
+    /// Sets the streams that the peer consumes.
     #[must_use]
     pub(crate) fn consuming(mut self, consumed: Consumed) -> Self {
         let changed = self.consumed != consumed;
@@ -287,12 +287,12 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// What the peer tells of the groups that it is in.
+    /// Returns the descriptions of the peer's groups.
     pub(crate) fn memberships(&self) -> impl Iterator<Item = &Membership> {
         self.memberships.of(&self.groups)
     }
 
-    /// Tells more of a group that the peer is in.
+    /// Adds the description of a joined group.
     #[must_use]
     pub(crate) fn describing_group(mut self, membership: Membership) -> Self {
         let changed = self.memberships.add(membership, &self.groups);
@@ -304,14 +304,14 @@ impl PeerEntry {
         self.observed.contains(group)
     }
 
-    /// Says whether the peer is only an observer in a group.
+    /// Sets whether the peer is only an observer in a group.
     #[must_use]
     pub(crate) fn observing(mut self, group: &GroupId, observes: bool) -> Self {
         let changed = self.observed.set(group, observes);
         self.changed_if(changed)
     }
 
-    /// Says what a stream is called.
+    /// Adds a stream's name.
     #[must_use]
     pub(crate) fn naming_stream(mut self, name: &str) -> Self {
         let (streams, consumed) = (&self.streams, &self.consumed);
@@ -320,17 +320,17 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// The run of the peer that says this.
+    /// Returns the incarnation that created this entry.
     pub(crate) const fn life(&self) -> Life {
         self.life
     }
 
-    /// Another run with the same key that this one has seen.
+    /// Returns another incarnation with the same key that this one has seen.
     pub(crate) const fn other_life(&self) -> Option<Life> {
         self.other_life
     }
 
-    /// Names another run with the same key.
+    /// Records another incarnation with the same key.
     #[must_use]
     pub(crate) fn naming_life(mut self, other: Life) -> Self {
         let changed = self.other_life != Some(other);
@@ -338,7 +338,7 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// This entry, had another run said it.
+    /// Overrides the entry's incarnation.
     #[cfg(test)]
     pub(crate) const fn living(mut self, life: Life) -> Self {
         self.life = life;
@@ -428,8 +428,7 @@ impl PeerEntry {
         self.renumbered(version, started_ms)
     }
 
-    /// This entry as a new version, of a peer whose clock was set: by the clock as it is now, the
-    /// peer started then.
+    /// Creates a new version after a clock jump. `started_ms` is the start time by the new clock.
     pub(crate) fn redated(self, started_ms: u64) -> Self {
         let version = self.version;
         self.renumbered(version, started_ms)
@@ -552,7 +551,7 @@ mod tests {
             assert!(after.updated_ms().abs_diff(now_ms) < 10_000);
             let minute = after.uptime().as_secs();
             assert!((60..70).contains(&minute), "{minute} s");
-            // And so they stay with the next change.
+            // The corrected times survive the next change.
             let next = after.clone().add_tags("t");
             assert!(next.is_newer_than(&after) && next.updated_ms() >= after.updated_ms());
             assert_eq!(next.started_at(), after.started_at());
@@ -641,7 +640,7 @@ mod tests {
         let mut text = serde_json::to_value(&entry).unwrap();
         assert_eq!(PeerEntry::deserialize(&text).unwrap(), entry);
 
-        // As programs have saved it before entries told of consumers.
+        // Simulate an entry saved before the consumer fields existed.
         let fields = text.as_object_mut().unwrap();
         assert!(fields.remove("consumed").is_some() && fields.remove("stream_names").is_some());
         let before = PeerEntry::deserialize(&text).unwrap();

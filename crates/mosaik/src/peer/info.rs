@@ -44,7 +44,7 @@ impl PeerInfo {
         self.rtt.is_some_and(|rtt| rtt < threshold)
     }
 
-    /// The same peer, had it been measured so.
+    /// Returns a copy with the given round-trip time.
     pub(crate) fn with_rtt(&self, rtt: Duration) -> Self {
         Self {
             entry: self.entry.clone(),
@@ -52,7 +52,7 @@ impl PeerInfo {
         }
     }
 
-    /// The entry, where the peer vouches for it.
+    /// Returns the entry if it is signed.
     pub(crate) fn as_signed(&self) -> Option<&Arc<SignedPeerEntry>> {
         match &self.entry {
             Held::Signed(entry) => Some(entry),

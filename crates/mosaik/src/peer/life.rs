@@ -6,7 +6,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// One run of a node with its key. The earlier is the lesser.
+/// An incarnation: one run of a node. Ordered by start time.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

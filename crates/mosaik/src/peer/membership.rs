@@ -1,8 +1,8 @@
-//! [`Membership`]: what a peer tells of a group that it is in, for those whose group does not form.
+//! [`Membership`]: a published description of a group, for diagnosing why it does not form.
 //!
-//! Members that disagree about anything are in different groups, whose ids have nothing in common. So
-//! a peer also tells parts of what makes up the id, of which others can see where they differ. All are
-//! cut hashes, and none helps more to guess a key than the group's id does, which has to be told.
+//! Members with different configurations derive unrelated group ids. Peers therefore also publish
+//! truncated hashes of the id's inputs, which show the part that differs. These make the key no
+//! easier to guess than the public group id does.
 
 use {
     crate::util::GroupId,
@@ -11,8 +11,8 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Groups of which an entry tells more than the id.
-const TOLD: usize = 32;
+/// Maximum number of group descriptions in an entry.
+const MAX_MEMBERSHIPS: usize = 32;
 
 type Part = [u8; 4];
 
@@ -29,7 +29,7 @@ pub(crate) struct Membership {
 /// How the group of a peer differs from one of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Difference {
-    /// The same key, and other numbers of voters: the peer's least and greatest.
+    /// The same key, but different voter bounds. Contains the peer's minimum and maximum.
     Voters(u32, u32),
     /// The same key, and another state machine or state synchronisation.
     Machine,
@@ -74,39 +74,39 @@ impl Membership {
     }
 }
 
-/// The groups that an entry tells more of.
+/// The group descriptions in an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Memberships(BTreeSet<Membership>);
 
 impl Memberships {
-    /// Adds one, in the place of those of groups that were left; whether that made a difference.
+    /// Adds a description, evicting those of groups that were left. Returns `true` on a change.
     pub(crate) fn add(&mut self, membership: Membership, groups: &BTreeSet<GroupId>) -> bool {
         if self.0.contains(&membership) {
             return false;
         }
-        if self.0.len() >= TOLD {
+        if self.0.len() >= MAX_MEMBERSHIPS {
             let present: BTreeSet<Part> = groups.iter().map(part).collect();
             self.0.retain(|known| present.contains(&known.group));
         }
-        self.0.len() < TOLD && self.0.insert(membership)
+        self.0.len() < MAX_MEMBERSHIPS && self.0.insert(membership)
     }
 
-    /// Those of groups that the peer is still in.
+    /// Returns the descriptions of groups that the peer is still in.
     pub(crate) fn of<'a>(
         &'a self,
         groups: &BTreeSet<GroupId>,
     ) -> impl Iterator<Item = &'a Membership> + use<'a> {
         let present: BTreeSet<Part> = groups.iter().map(part).collect();
-        let told = self.0.iter().take(TOLD);
+        let told = self.0.iter().take(MAX_MEMBERSHIPS);
         told.filter(move |membership| present.contains(&membership.group))
     }
 }
 
 /// The groups in which a peer is only an observer.
 ///
-/// Observers need no bond with each other, of which there would be as many as the square of their
-/// number; so each must be able to tell the others before it has one with them.
+/// Observers do not bond with each other, which would take a quadratic number of bonds. They must
+/// therefore recognize each other before connecting.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Observed(BTreeSet<Part>);
@@ -116,7 +116,7 @@ impl Observed {
         self.0.contains(&part(group))
     }
 
-    /// Whether that made a difference.
+    /// Returns whether the set changed.
     pub(crate) fn set(&mut self, group: &GroupId, observes: bool) -> bool {
         if observes {
             self.0.insert(part(group))
@@ -179,11 +179,11 @@ mod tests {
         assert!(!told.add(one.membership(), &both));
         assert_eq!(told.of(&both).count(), 1);
         assert_eq!(told.of(&BTreeSet::from([*other.group_id()])).count(), 0);
-        for n in 1..TOLD {
+        for n in 1..MAX_MEMBERSHIPS {
             let more = config(&n.to_string(), |_| {});
             assert!(told.add(more.membership(), &both));
         }
-        // There is no room but that of groups which the peer has left.
+        // Only leaving a group frees capacity.
         assert!(told.add(other.membership(), &both));
         assert_eq!(told.of(&both).count(), 2);
     }

@@ -1,8 +1,7 @@
-//! [`Names`]: what streams are called, for people who look at a peer.
+//! [`Names`]: human-readable stream names in a peer's entry.
 //!
-//! A stream's id is a hash, which tells a person nothing. A peer that knows the text it was made
-//! from may say it. Whoever reads a name hashes it again, so a peer can keep a name to itself but
-//! not give a stream another's.
+//! A peer may publish the text that a stream id was hashed from. Readers rehash the name, so a peer
+//! can withhold a name but cannot forge one.
 
 use {
     crate::util::StreamId,
@@ -10,9 +9,9 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Names that an entry carries, and looked at in one that came.
+/// Maximum number of names written to or read from an entry.
 const NAMES: usize = 16;
-/// The longest, bytes. Longer ones are not told.
+/// Longer names are not published.
 const NAME_BYTES: usize = 64;
 
 /// Texts that the ids of streams were made from.
@@ -21,8 +20,7 @@ const NAME_BYTES: usize = 64;
 pub(crate) struct Names(BTreeSet<String>);
 
 impl Names {
-    /// Adds the name of a stream; `is_used` says which of the others are still of use when room is
-    /// short. Whether it was added.
+    /// Adds a name, and returns whether it was added. If full, evicts names that fail `is_used`.
     pub(crate) fn add(&mut self, name: &str, is_used: impl Fn(&StreamId) -> bool) -> bool {
         if !is_printable(name) || self.0.contains(name) {
             return false;
@@ -33,14 +31,14 @@ impl Names {
         self.0.len() < NAMES && self.0.insert(name.to_owned())
     }
 
-    /// What the stream is called, if the peer told.
+    /// Returns the stream's name, if published.
     pub(crate) fn of(&self, stream: &StreamId) -> Option<&str> {
         let mut names = self.0.iter().take(NAMES).map(String::as_str);
         names.find(|name| is_printable(name) && id(name) == *stream)
     }
 }
 
-/// Text is hashed as it is; a type's path is too.
+/// Hashes a name or a type path unchanged.
 fn id(name: &str) -> StreamId {
     StreamId::hash(name.as_bytes())
 }

@@ -11,6 +11,6 @@ show_short! {
     SignedPeerEntry: |entry, f| write!(f, "{}", Short(entry.id()));
     PeerInfo: |peer, f| write!(f, "{}", Short(peer.id()));
     Ticket: |ticket, f| write!(f, "{}", Short(ticket.id()));
-    // A version is two times. What tells those of one peer apart is the later one.
+    // The update time is enough to distinguish one peer's versions.
     PeerEntryVersion: |version, f| write!(f, "{}", version.updated_at().format("%FT%T%.6fZ"));
 }

@@ -1,7 +1,6 @@
-//! What the local key signs besides the catalog's own statements.
+//! Domain-separated signatures, other than those of the catalog protocol.
 //!
-//! Every signature covers a domain string, the network and the peer, so that none can be taken
-//! for another statement, another network's or another program's.
+//! Each covers a domain string, the network and the peer, to prevent replay in another context.
 
 use {
     super::PeerEntryVersion,
@@ -19,7 +18,7 @@ pub(crate) enum Statement {
     Note,
     /// "The content of this digest is my record in the DHT."
     Record,
-    /// "I have this key, and say this of myself, on the connection that the digest names."
+    /// Proof of key possession sent to a duplicate, bound to one connection.
     Twin,
 }
 

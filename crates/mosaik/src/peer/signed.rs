@@ -49,7 +49,7 @@ impl SignedPeerEntry {
         self.0
     }
 
-    /// Entry and signature as they travel.
+    /// Returns the wire encoding of the entry and its signature.
     pub(crate) fn encode(&self) -> bytes::Bytes {
         codec::try_serialize(self).expect("an entry in memory always encodes")
     }

@@ -83,7 +83,7 @@ impl From<Version> for PeerEntryVersion {
     }
 }
 
-/// A time in milliseconds since the Unix epoch, or the last one that there is.
+/// Converts Unix milliseconds to a date, saturating at the maximum.
 pub(crate) fn date(unix_ms: u64) -> DateTime<Utc> {
     DateTime::from_timestamp_millis(i64::try_from(unix_ms).unwrap_or(i64::MAX))
         .unwrap_or(DateTime::<Utc>::MAX_UTC)

@@ -1,4 +1,4 @@
-//! [`Revocable`]: a list of revocations for policies that go by evidence.
+//! [`Revocable`]: adds a revocation list to an attestation policy.
 
 use {
     crate::{
@@ -11,7 +11,7 @@ use {
     mosaik_primitives::UniqueId,
 };
 
-/// What a policy knows of a peer that it admits.
+/// The attested machine of an admitted peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
     /// The processor's own id, in hexadecimal digits.
@@ -22,18 +22,18 @@ pub struct Machine {
     pub until: DateTime<Utc>,
 }
 
-/// A policy that goes by evidence: `Tdx` or [`Snp`](super::snp::Snp).
+/// An attestation policy: `Tdx` or [`Snp`](super::snp::Snp).
 pub trait Attests: TicketValidator {
-    /// Whether a ticket admits a peer, and on which machine it runs.
+    /// Validates a ticket, and returns the machine that the peer runs on.
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial>;
 }
 
-/// Accepts what a policy accepts, except for processors, peers and tickets on a list of revocations.
+/// Wraps an attestation policy to also reject revoked processors, peers and tickets.
 ///
-/// The list can be one that [nodes share](crate::tickets::revocations_from_set). It can change while the
-/// policy is in use; whoever is revoked is dropped within a few seconds. Unlike
-/// [`deny_processor`](super::snp::Snp::deny_processor), it is no part of the policy's identity, so that
-/// nodes can learn of revocations each at its own time.
+/// The list can be [shared between nodes](crate::tickets::revocations_from_set) and can change at
+/// any time. Revoked peers are dropped within a few seconds. Unlike
+/// [`deny_processor`](super::snp::Snp::deny_processor), the list is not part of the policy's
+/// identity, so nodes need not update it simultaneously.
 ///
 /// A revocation of a processor, `processor ID issued before TIME`, spares evidence that was made later.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub struct Revocable<P> {
 }
 
 impl<P: Attests> Revocable<P> {
-    /// Has the list count for this policy.
+    /// Applies `list` to `policy`.
     pub const fn new(policy: P, list: Revocations) -> Self {
         Self { policy, list }
     }
@@ -77,7 +77,7 @@ impl<P: Attests> TicketValidator for Revocable<P> {
     }
 
     fn changes(&self) -> Option<Changes> {
-        // A policy that does not tell of its changes is asked every few seconds, and so is this one.
+        // If the inner policy must be polled, so must this wrapper.
         Some(self.policy.changes()?.and(self.list.changes()))
     }
 }

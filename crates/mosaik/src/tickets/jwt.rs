@@ -37,9 +37,8 @@ impl TicketValidator for Jwt {
 
 /// Makes tickets that [`Jwt`] accepts.
 ///
-/// Everybody in the network can read a ticket, so do not put secrets into it. It is good for one peer
-/// only: that peer's id is its subject (`sub`), or, where it has another subject, it names the peer's key
-/// (`cnf`).
+/// Every peer can read a ticket, so do not put secrets into it. A ticket is valid for one peer,
+/// identified by the subject (`sub`) or, with a custom subject, by its key (`cnf`).
 ///
 /// ```no_run
 /// use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder};
@@ -47,11 +46,11 @@ impl TicketValidator for Jwt {
 /// # fn example(exchange: &mosaik::Network, alice: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let key = EdDsaSigningKey::random();
 ///
-/// // Whoever admits peers has the public key:
+/// // The admitting node has the public key:
 /// let validator = Jwt::with_key(key.verifying_key()).allow_issuer("operations");
 /// let prices = exchange.streams().producer::<f64>().require_ticket(validator).build()?;
 ///
-/// // Whoever issues tickets has the secret one:
+/// // The issuer has the secret key:
 /// let tickets = JwtTicketBuilder::new(key)
 ///     .issuer("operations")
 ///     .expires_in(ChronoDuration::hours(1));
@@ -63,7 +62,7 @@ impl TicketValidator for Jwt {
 /// # }
 /// ```
 ///
-/// To renew a ticket, give the peer another one before the first ends.
+/// To renew a ticket, give the peer a new one before the old one expires.
 #[derive(Clone, Debug)]
 pub struct JwtTicketBuilder {
     key: SigningKey,
@@ -76,13 +75,13 @@ pub struct JwtTicketBuilder {
 #[derive(Clone, Copy, Debug)]
 enum End {
     At(Expiration),
-    /// From when the ticket is made.
+    /// Relative to the time of issue.
     In(Duration),
 }
 
 impl JwtTicketBuilder {
-    /// Signs tickets with this key. They have no end until one is set, and [`Jwt`] then refuses them
-    /// unless it is told to [allow](Jwt::allow_non_expiring) that.
+    /// Creates a builder that signs with `key`. Tickets have no expiry by default, and [`Jwt`]
+    /// rejects such tickets unless they are [allowed](Jwt::allow_non_expiring).
     pub fn new(key: impl Into<SigningKey>) -> Self {
         Self {
             key: key.into(),
@@ -93,66 +92,66 @@ impl JwtTicketBuilder {
         }
     }
 
-    /// Who makes the tickets (`iss`).
+    /// Sets the issuer (`iss`).
     #[must_use]
     pub fn issuer(self, issuer: impl Into<String>) -> Self {
         self.claim("iss", issuer.into())
     }
 
-    /// Whom they are about (`sub`), instead of the peer's id.
+    /// Sets the subject (`sub`). Defaults to the peer's id.
     #[must_use]
     pub fn subject(self, subject: impl Into<String>) -> Self {
         self.claim("sub", subject.into())
     }
 
-    /// Who is to check them (`aud`).
+    /// Sets the audience (`aud`).
     #[must_use]
     pub fn audience(self, audience: impl Into<String>) -> Self {
         self.claim("aud", audience.into())
     }
 
-    /// When they end (`exp`), to the second.
+    /// Sets the expiry time (`exp`), with a precision of one second.
     #[must_use]
     pub const fn expires_at(mut self, expiration: Expiration) -> Self {
         self.expires = Some(End::At(expiration));
         self
     }
 
-    /// How long each ticket is good for, from when it is made.
+    /// Sets each ticket's lifetime, counted from when it is built.
     #[must_use]
     pub fn expires_in(mut self, duration: impl Into<Duration>) -> Self {
         self.expires = Some(End::In(duration.into()));
         self
     }
 
-    /// When they were made (`iat`), instead of the time at which they are.
+    /// Sets the issue time (`iat`). Defaults to the current time.
     #[must_use]
     pub const fn issued_at(mut self, ts: DateTime<Utc>) -> Self {
         self.issued = Some(ts);
         self
     }
 
-    /// When they start (`nbf`).
+    /// Sets the time from which tickets are valid (`nbf`).
     #[must_use]
     pub const fn not_before(mut self, ts: DateTime<Utc>) -> Self {
         self.not_before = Some(ts);
         self
     }
 
-    /// Tells a ticket apart from others (`jti`).
+    /// Sets the token id (`jti`).
     #[must_use]
     pub fn token_id(self, jti: impl Into<String>) -> Self {
         self.claim("jti", jti.into())
     }
 
-    /// Anything else that they say.
+    /// Sets a custom claim.
     #[must_use]
     pub fn claim(mut self, name: impl Into<String>, value: impl Into<Value>) -> Self {
         self.claims.insert(name.into(), value.into());
         self
     }
 
-    /// A ticket for this peer, and no other.
+    /// Builds a ticket that is valid only for `peer_id`.
     pub fn build(&self, peer_id: &PeerId) -> Ticket {
         let mut claims = self.claims.clone();
         if claims.contains_key("sub") {

@@ -6,11 +6,11 @@ use {
     mosaik_primitives::UniqueId,
 };
 
-/// Accepts what a validator accepts, except for what is on a list of revocations.
+/// Wraps any validator to also reject revoked peers and tickets.
 ///
-/// [`Jwt::with_revocations`](super::Jwt::with_revocations) does more, since it can read tickets. This works
-/// with any validator. It heeds revocations of peers and of single tickets, by their [id](Ticket::id) as
-/// text. When a ticket was issued is not known, so `issued before` makes no difference.
+/// Tickets are matched by their [id](Ticket::id) as text. Their issue time is unknown, so `issued
+/// before` is ignored. [`Jwt::with_revocations`](super::Jwt::with_revocations) supports more kinds
+/// of revocation, because it can parse tickets.
 #[derive(Clone, Debug)]
 pub struct NotRevoked<V> {
     validator: V,
@@ -18,7 +18,7 @@ pub struct NotRevoked<V> {
 }
 
 impl<V: TicketValidator> NotRevoked<V> {
-    /// Has the list count for this validator.
+    /// Applies `list` to `validator`.
     pub const fn new(validator: V, list: Revocations) -> Self {
         Self { validator, list }
     }
@@ -29,7 +29,7 @@ impl<V: TicketValidator> TicketValidator for NotRevoked<V> {
         self.validator.class()
     }
 
-    /// That of the validator, so that each node can learn of revocations at its own time.
+    /// Excludes the list, because nodes learn of revocations at different times.
     fn signature(&self) -> UniqueId {
         self.validator.signature()
     }

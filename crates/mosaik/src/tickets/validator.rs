@@ -1,4 +1,4 @@
-//! [`TicketValidator`]: who decides whether a ticket admits a peer.
+//! [`TicketValidator`]: decides whether a ticket admits a peer.
 
 use {
     super::{Changes, Denial, Expiration, ask},
@@ -15,11 +15,10 @@ pub struct InvalidTicket;
 
 /// Decides whether tickets of one class admit a peer.
 ///
-/// A validator is called in threads of mosaik's own, about one peer at a time. If it panics, or takes more
-/// than 2 s, the peer is refused. Others that the same producer, consumer or group wants to admit wait
-/// meanwhile.
+/// Validators run on dedicated threads. Each producer, consumer or group validates one peer at a
+/// time. If a validator panics or takes more than 2 s, the peer is rejected.
 ///
-/// What it says is kept until it expires, the peer's entry changes, or the validator
+/// A result is cached until it expires, the peer's entry changes, or the validator
 /// [changes](TicketValidator::changes).
 pub trait TicketValidator: Send + Sync + 'static {
     /// The class of tickets this validator reads.
@@ -39,11 +38,11 @@ pub trait TicketValidator: Send + Sync + 'static {
         self.validate(ticket, peer).map_err(Denial::from)
     }
 
-    /// Tells when the validator may decide otherwise than before about the same tickets, for example
-    /// because it has other keys. All peers that it has admitted are then judged again at once. Called
-    /// once for each producer, consumer or group that uses the validator.
+    /// Returns a notifier that fires when earlier results may be outdated, such as after a key
+    /// rotation. All admitted peers are then revalidated. Called once for each producer, consumer
+    /// or group that uses the validator.
     ///
-    /// A validator that returns `None` is asked again every few seconds instead. That is the default.
+    /// The default returns `None`, in which case peers are revalidated every few seconds.
     fn changes(&self) -> Option<Changes> {
         None
     }
@@ -98,8 +97,7 @@ pub(super) const TICKETS: usize = 256;
 
 const PANICKED: Denial = Denial::fixed("panicked", "the ticket validator panicked");
 
-/// How long `peer` is admitted by one validator: the longest that any one of its tickets of the
-/// validator's class is good for. An acceptance that has already expired is none.
+/// Returns the latest expiry among the peer's unexpired tickets that the validator accepts.
 pub(crate) fn judge(
     validator: &dyn TicketValidator,
     peer: &PeerEntry,

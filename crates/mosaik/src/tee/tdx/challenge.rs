@@ -1,14 +1,13 @@
-//! [`Challenged`]: has peers prove what they run on every connection anew.
+//! [`Challenged`]: requires a fresh attestation on every connection.
 //!
-//! A ticket is bound to a peer's key. Whoever gets hold of the key can use the ticket from another machine. So
-//! both ends of a connection derive a secret from its encryption, and the peer has its processor sign it. That
-//! proves that the guest itself is at the other end: it does not answer for connections that are not its own.
+//! A ticket is bound only to a peer's key, so a stolen key makes it usable from any machine. To
+//! prevent that, both ends export a secret from the TLS session, and the peer returns a quote over
+//! it. A guest quotes only its own connections, so the quote proves that the guest is the remote
+//! end. The challenge is an empty request on the connection being attested.
 //!
-//! The question goes out on the connection that it is about, and has no content. The answer is the quote.
-//!
-//! Peers are admitted by their key, so a connection without a proof keeps its peer out. Somebody with a copy of the
-//! key could thus keep the guest out. Once a guest has proven one connection, further ones therefore wait until
-//! they are proven, and are cut if they are not.
+//! Admission is per key, so an unattested connection blocks its peer. To stop a key thief from
+//! locking the guest out, once one connection is attested, new ones are held until they are
+//! attested too, and closed if that fails.
 
 use {
     super::{Claims, Tdx},
@@ -37,15 +36,15 @@ use {
 
 /// Label of the secret that both ends of a connection derive (RFC 5705, section 4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik attestation";
-/// After a peer has not answered, or not well, it is asked again.
-const AGAIN: Duration = Duration::from_secs(5);
-/// How often it is looked whether other collateral has come.
-const LOOK: Duration = Duration::from_secs(1);
-/// How often the log tells that somebody else may have a peer's key.
-const TELL_AGAIN: Duration = Duration::from_mins(1);
-/// Answers that are kept, in case that the same connection is asked about again.
-const ANSWERS: usize = 256;
-/// Peers after which those without a connection are forgotten.
+/// Retry delay after a missing or invalid response.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Poll interval for collateral changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval between warnings that a peer's key may be stolen.
+const WARN_INTERVAL: Duration = Duration::from_mins(1);
+/// Number of quotes cached for repeated challenges on the same connection.
+const CACHED_QUOTES: usize = 256;
+/// Table size above which disconnected peers are evicted.
 const PEERS: usize = 1024;
 
 const ASKED: Denial = Denial::fixed(
@@ -72,7 +71,7 @@ fn secret(link: &LinkUse) -> Secret {
     secret
 }
 
-/// Accepts what a policy accepts, as long as every connection with the peer leads to such a guest.
+/// Wraps a policy to also require a valid attestation on every connection with the peer.
 ///
 /// See [`challenge`](super::NetworkTdxOps::challenge).
 #[derive(Clone)]
@@ -84,22 +83,22 @@ struct Inner {
     /// Locked before the links' own table.
     peers: Mutex<Peers>,
     changes: Changes,
-    /// Told of new connections.
+    /// Notified of new connections.
     watcher: Arc<Watcher>,
 }
 
 #[derive(Default)]
 struct Peers {
     known: HashMap<PeerId, Known>,
-    /// Whether one was forgotten that may be admitted.
+    /// Whether a possibly admitted peer has been evicted.
     has_forgotten: bool,
 }
 
 #[derive(Default)]
 struct Known {
-    /// Whether it may have been admitted since its last connection was made.
+    /// Whether the peer may have been admitted since its latest connection opened.
     may_be_admitted: bool,
-    /// When the log last told that somebody else may have its key.
+    /// When the last stolen-key warning was logged.
     told: Option<Instant>,
     connections: HashMap<Secret, Proof>,
 }
@@ -108,14 +107,14 @@ struct Known {
 enum Proof {
     Asked,
     Given(Evidence),
-    /// There was no answer, since then.
+    /// The challenge went unanswered at this time.
     Missing(Instant),
 }
 
 #[derive(Clone)]
 struct Evidence {
     quote: Bytes,
-    /// The processor that has signed it, if the policy accepted it last.
+    /// The processor that signed the quote, if the last validation accepted it.
     signer: Option<String>,
 }
 
@@ -150,7 +149,7 @@ impl Challenged {
     }
 }
 
-/// Has peers judged again when the collateral is another one, as long as somebody uses the policy.
+/// Triggers revalidation whenever the collateral changes, until the policy is dropped.
 async fn follow(inner: Weak<Inner>) {
     let mut judged_by = None;
     while let Some(inner) = inner.upgrade() {
@@ -162,15 +161,15 @@ async fn follow(inner: Weak<Inner>) {
             inner.changes.tell();
         }
         drop(inner);
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 impl Inner {
-    /// A new connection has proven nothing yet. This comes before anything is served on it.
+    /// Handles a new connection before anything is served on it.
     ///
-    /// If the peer has proven another one, the new one waits for its own proof, and nothing else changes.
-    /// Otherwise, what was said of the peer counts no more.
+    /// If the peer has an attested connection, the new one is held until it is attested too.
+    /// Otherwise, the peer's cached verdict is invalidated.
     fn connected(self: &Arc<Self>, peer: &PeerId, hold: Option<&Hold>) {
         let mut peers = self.peers.lock();
         let was_admitted = if let Some(known) = peers.known.get_mut(peer) {
@@ -192,7 +191,7 @@ impl Inner {
         }
     }
 
-    /// Lets a connection go once the processor has signed for it that has signed for others, or cuts it.
+    /// Releases a held connection if the same processor, `signer`, attests it. Closes it otherwise.
     async fn let_go(self: Arc<Self>, hold: Hold, signer: String) {
         let link = hold.link();
         let (peer, secret) = (link.peer(), secret(&link));
@@ -211,20 +210,20 @@ impl Inner {
         let mut peers = self.peers.lock();
         let known = peers.known.entry(peer).or_default();
         known.connections.insert(secret, Proof::Given(evidence));
-        // Whoever looks at the connections from now on finds it with its proof.
+        // The proof is stored before the connection becomes visible.
         drop(hold);
         drop(peers);
         self.changes.tell();
     }
 
-    /// What the policy says of the evidence for a connection.
+    /// Validates a connection's quote against the policy.
     fn check(&self, quote: &[u8], peer: &PeerId, secret: Secret) -> Result<Claims, Refusal> {
         let (network, me) = (*self.links.network_id(), self.links.local_id());
         let channel = channel(network, *peer, me, secret);
         self.policy.check_channel(quote, &channel, Utc::now())
     }
 
-    /// The connections on which something may be served, and what the peer has proven on each.
+    /// Returns the peer's usable connections, each with its proof.
     fn connections(&self, peer: &PeerId) -> Vec<(Secret, LinkUse, Option<Proof>)> {
         let mut peers = self.peers.lock();
         if peers.known.len() >= PEERS {
@@ -239,7 +238,7 @@ impl Inner {
             });
         }
         let known = peers.known.entry(*peer).or_default();
-        // Before looking at the connections: of one that is made after that, `connected` tells.
+        // Set before listing the connections, so that `connected` reports any later one.
         known.may_be_admitted = true;
 
         let links = self.links.each(peer).into_iter();
@@ -252,8 +251,7 @@ impl Inner {
         links
     }
 
-    /// Judges what the peer has proven on each of its connections, and asks on those where it has proven
-    /// nothing.
+    /// Validates the proof of each connection, and challenges connections that have none.
     fn judge(self: &Arc<Self>, peer: &PeerId, mut machine: Machine) -> Result<Machine, Denial> {
         let (mut is_proven, mut refused, mut open) = (false, Vec::new(), Vec::new());
         for (secret, link, proof) in self.connections(peer) {
@@ -279,7 +277,7 @@ impl Inner {
         for (secret, link, proof) in open {
             match proof {
                 Some(Proof::Missing(_)) if is_proven => refused.push((link, UNPROVEN)),
-                Some(Proof::Missing(since)) if since.elapsed() < AGAIN => denial = Some(UNPROVEN),
+                Some(Proof::Missing(since)) if since.elapsed() < RETRY_DELAY => denial = Some(UNPROVEN),
                 Some(Proof::Asked) => denial = Some(ASKED),
                 _ => {
                     self.begin(peer, secret, link);
@@ -289,7 +287,7 @@ impl Inner {
         }
         for (link, why) in refused {
             if is_proven {
-                // The guest is at the other end of another one.
+                // The genuine guest is on another connection.
                 self.cut(&link);
             } else {
                 denial = Some(why);
@@ -298,14 +296,14 @@ impl Inner {
         denial.map_or(Ok(machine), Err)
     }
 
-    /// Ends a connection whose other end has a peer's key, but is not the guest that has proven to be that peer.
+    /// Closes a connection whose remote end has the peer's key but is not the attested guest.
     fn cut(&self, link: &LinkUse) {
         link.cut(NotAllowed);
         let peer = link.peer();
         let mut peers = self.peers.lock();
         let told = &mut peers.known.entry(peer).or_default().told;
-        // Whoever has the key may come again at once.
-        if told.is_some_and(|since| since.elapsed() < TELL_AGAIN) {
+        // Rate-limit the warning, since the key holder can reconnect immediately.
+        if told.is_some_and(|since| since.elapsed() < WARN_INTERVAL) {
             return;
         }
         *told = Some(Instant::now());
@@ -326,7 +324,7 @@ impl Inner {
         }
     }
 
-    /// Asks on a connection, unless somebody has done so meanwhile.
+    /// Starts a challenge on a connection, unless one has already been started.
     fn begin(self: &Arc<Self>, peer: &PeerId, secret: Secret, link: LinkUse) {
         let mut peers = self.peers.lock();
         let known = &mut peers.known.entry(*peer).or_default().connections;
@@ -351,7 +349,7 @@ impl Inner {
         });
     }
 
-    /// What the peer answers on a connection.
+    /// Sends a challenge and returns the peer's quote.
     async fn ask(&self, link: LinkUse) -> Option<Bytes> {
         let peer = link.peer();
         let answer = self
@@ -414,7 +412,7 @@ impl Attests for Challenged {
     }
 }
 
-/// Has this node answer those who ask what it runs.
+/// Starts responding to attestation challenges.
 pub(super) fn answer(links: &Links, source: Arc<dyn Source>) {
     let quotes = Arc::new(Quotes {
         me: links.local_id(),
@@ -438,12 +436,12 @@ struct Quotes {
     me: PeerId,
     network: NetworkId,
     source: Arc<dyn Source>,
-    /// Locked while the processor works, which may take a second: others wait for their turn.
+    /// Cached quotes. The lock serializes quote generation, which can take a second.
     given: tokio::sync::Mutex<VecDeque<(Secret, Bytes)>>,
 }
 
 impl Quotes {
-    /// The quote for the connection that a question came on.
+    /// Returns the quote for the connection on which the challenge arrived.
     async fn of(&self, incoming: &Incoming) -> Option<Bytes> {
         let secret = secret(incoming.link());
         let mut given = self.given.lock().await;
@@ -466,7 +464,7 @@ impl Quotes {
                 return None;
             }
         };
-        given.truncate(ANSWERS - 1);
+        given.truncate(CACHED_QUOTES - 1);
         given.push_front((secret, quote.clone()));
         Some(quote)
     }

@@ -1,4 +1,4 @@
-//! Where collateral comes from besides the program, and where it is kept.
+//! Shares collateral with peers and persists it to disk.
 
 use {
     super::CollateralStore,
@@ -21,10 +21,10 @@ pub(super) const OFFER_CLASS: TicketClass = Digest::from_bytes([
     0x74, 0x9a, 0xc0, 0x9b, 0x1b, 0x7a, 0x13, 0x27, 0x1b, 0x6d, 0x2d, 0xa6, 0x96, 0x07, 0xba, 0xad,
 ]);
 
-/// How often a store is asked whether it has changed. What it has is good for weeks.
-const LOOK: Duration = Duration::from_millis(500);
+/// Poll interval for store changes. Collateral stays valid for weeks.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Publishes what a store has, whenever it changes.
+/// Publishes the store's collateral whenever it changes.
 pub(super) async fn share(store: CollateralStore, discovery: Discovery) {
     let mut published = None;
     loop {
@@ -39,11 +39,11 @@ pub(super) async fn share(store: CollateralStore, discovery: Discovery) {
             });
             published = Some(version);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Takes back what [`keep`] has written, if there is anything.
+/// Loads the file written by [`keep`], if it exists.
 pub(super) fn restore(store: &CollateralStore, file: &Path) -> io::Result<()> {
     let saved = match fs::read_to_string(file) {
         Ok(saved) => saved,
@@ -53,7 +53,7 @@ pub(super) fn restore(store: &CollateralStore, file: &Path) -> io::Result<()> {
     store.restore(&saved, Utc::now()).map_err(io::Error::other)
 }
 
-/// Writes down what a store has, whenever it changes.
+/// Saves the store's collateral whenever it changes.
 pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
     let mut written = None;
     loop {
@@ -65,13 +65,13 @@ pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
                 Ok(Ok(())) => written = Some(version),
                 Ok(Err(why)) => {
                     tracing::warn!(file = %file.display(), %why, "collateral was not saved");
-                    tokio::time::sleep(60 * LOOK).await;
+                    tokio::time::sleep(60 * POLL_INTERVAL).await;
                 }
                 // The runtime is ending.
                 Err(_) => return,
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

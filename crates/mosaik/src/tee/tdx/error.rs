@@ -2,28 +2,27 @@
 
 use super::{QuoteGenerationError, QuoteParseError};
 
-/// Why a ticket cannot be read. Whether it admits a peer is another question, which [`Tdx`](super::Tdx)
-/// answers.
+/// An error parsing a ticket. Admission is decided separately, by [`Tdx`](super::Tdx).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TdxTicketError {
-    /// It is no ticket with evidence, or the quote in it cannot be read.
+    /// The ticket or its quote is malformed.
     #[error("Invalid ticket format")]
     InvalidFormat,
-    /// The quote does not come from a genuine machine that is in order.
+    /// The quote failed verification.
     #[error("TDX Quote verification failed")]
     QuoteVerificationFailed,
-    /// It has ended.
+    /// The ticket has expired.
     #[error("Ticket has expired")]
     TicketExpired,
-    /// The quote was made for another statement than the ticket's.
+    /// The quote's report data does not match the ticket.
     #[error("TDX Quote's report_data does not match expected hash of ExtraData")]
     InvalidReportData,
-    /// It is a ticket for another purpose, or of other hardware.
+    /// The ticket is for another purpose or for other hardware.
     #[error("Ticket is not a mosaik TDX ticket")]
     InvalidTicketType,
 }
 
-/// Why this node has no ticket.
+/// An error creating this node's ticket.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkTdxError {
     /// The program does not run in a TDX guest.
@@ -38,7 +37,7 @@ pub enum NetworkTdxError {
     /// The processor's quote does not fit the ticket.
     #[error("Invalid TDX ticket: {0}")]
     TicketError(#[from] TdxTicketError),
-    /// The ticket would have ended before it was made.
+    /// The requested expiry is in the past.
     #[error("TDX expiration time is in the past")]
     ExpirationInThePast,
 }

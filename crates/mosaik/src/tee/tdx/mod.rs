@@ -7,7 +7,7 @@
 //! use mosaik::{Network, tdx::{NetworkTdxExt, Tdx}};
 //!
 //! # async fn example(vault: &Network, kernel: &str, files: &str) -> Result<(), Box<dyn std::error::Error>> {
-//! // Whoever has something to protect:
+//! // On the admitting node:
 //! let policy = Tdx::new().require_rtmr1(kernel).require_rtmr2(files);
 //! let secrets = vault.streams().producer::<String>().require_ticket(policy).build()?;
 //!

@@ -1,4 +1,4 @@
-//! `network.tdx()`: what this node can say about itself.
+//! `network.tdx()`: attestation of the local node.
 
 use {
     super::{
@@ -20,7 +20,7 @@ use {
     std::{io, path::PathBuf, sync::Arc},
 };
 
-/// How long a ticket is good unless the program says otherwise.
+/// Default ticket lifetime.
 const LIFETIME: TimeDelta = TimeDelta::hours(24);
 
 mod sealed {
@@ -30,7 +30,7 @@ mod sealed {
 
 /// Gives [`Network`] its TDX operations.
 pub trait NetworkTdxExt: sealed::Sealed {
-    /// What this node can say about the TDX guest that it runs in.
+    /// Returns this node's TDX attestation operations.
     fn tdx(&self) -> NetworkTdxOps<'_>;
 }
 
@@ -47,7 +47,7 @@ impl NetworkTdxExt for Network {
     }
 }
 
-/// What a node can say about the TDX guest that it runs in. See [`NetworkTdxExt::tdx`].
+/// A node's TDX attestation operations. See [`NetworkTdxExt::tdx`].
 pub struct NetworkTdxOps<'n> {
     network: &'n Network,
     own: Own,
@@ -70,30 +70,29 @@ impl fmt::Debug for NetworkTdxOps<'_> {
 }
 
 impl NetworkTdxOps<'_> {
-    /// Gets quotes from here instead of this machine's kernel: from another directory
-    /// ([`Reader::at`]), or from a device in software.
+    /// Overrides the quote source, with another directory ([`Reader::at`]) or a software device.
     #[must_use]
     pub fn with_source(mut self, source: impl Source) -> Self {
         self.own.source = Arc::new(source);
         self
     }
 
-    /// Says in tickets that the program has made the node's key itself after it had started, and has
-    /// shown it to nobody. Without this, tickets say that others may have the key.
+    /// Declares in tickets that the node's key was generated after startup and never disclosed. By
+    /// default, tickets state that others may have the key.
     #[must_use]
     pub const fn key_was_generated(mut self) -> Self {
         self.own.key_origin = KeyOrigin::Generated;
         self
     }
 
-    /// How long tickets are good, instead of 24 hours.
+    /// Sets the ticket lifetime. Defaults to 24 hours.
     #[must_use]
     pub const fn with_lifetime(mut self, lifetime: TimeDelta) -> Self {
         self.own.lifetime = lifetime;
         self
     }
 
-    /// Whether this program runs in a TDX guest that can make quotes. Makes none.
+    /// Returns whether this is a TDX guest that can generate quotes, without generating one.
     pub fn available(&self) -> bool {
         self.own
             .source
@@ -101,14 +100,14 @@ impl NetworkTdxOps<'_> {
             .is_ok_and(|platform| platform == Platform::Tdx)
     }
 
-    /// A ticket for this node, good for 24 hours. Blocks until the processor has answered.
+    /// Creates a ticket for this node, valid for 24 hours by default. Blocks to generate the quote.
     pub fn ticket(&self) -> Result<Ticket, NetworkTdxError> {
         let ticket = self.own.ticket(self.network.discovery(), None)?;
         Ok(ticket.0)
     }
 
-    /// A ticket for this node that ends at this time. All tickets end: [`Expiration::Never`] stands for the
-    /// 30 days that validators accept at most.
+    /// Creates a ticket for this node with the given expiry. [`Expiration::Never`] means 30 days,
+    /// the longest lifetime that validators accept.
     pub fn ticket_with_expiration(
         &self,
         expiration: Expiration,
@@ -150,12 +149,12 @@ impl NetworkTdxOps<'_> {
         Ok(())
     }
 
-    /// Has a policy ask peers for evidence on every connection, besides their tickets.
+    /// Extends a policy to require an attestation on every connection, in addition to a ticket.
     ///
-    /// A ticket proves that a guest has made it for a key. Whoever has that key, too, can show the ticket
-    /// from any machine. Evidence for a connection only the guest at its other end can give; one that is
-    /// relayed from another connection is refused. A peer is admitted while all connections with it are proven,
-    /// so a new one interrupts what it does until the peer's processor has answered.
+    /// Anyone who has a guest's key can present its ticket from another machine. Only the guest at
+    /// the remote end can attest a connection, and relayed quotes are rejected. A peer is admitted
+    /// while all its connections are attested, so a new connection can interrupt its traffic until
+    /// the quote arrives.
     ///
     /// Peers must have [installed their ticket](Self::install_own_ticket); tickets that the program has added
     /// itself are not enough.
@@ -185,32 +184,32 @@ impl NetworkTdxOps<'_> {
         Ok(())
     }
 
-    /// What runs in this guest.
+    /// Returns this guest's measurements.
     pub fn measurements(&self) -> Result<Measurements, NetworkTdxError> {
         Ok(self.own.quote(&[0; 64])?.into())
     }
 
-    /// The firmware.
+    /// Returns MRTD, which measures the firmware.
     pub fn mrtd(&self) -> Result<Measurement, NetworkTdxError> {
         Ok(self.measurements()?.mrtd())
     }
 
-    /// The machine.
+    /// Returns RTMR0, which measures the virtual machine's configuration.
     pub fn rtmr0(&self) -> Result<Measurement, NetworkTdxError> {
         Ok(self.measurements()?.rtmr0())
     }
 
-    /// The kernel.
+    /// Returns RTMR1, which measures the kernel.
     pub fn rtmr1(&self) -> Result<Measurement, NetworkTdxError> {
         Ok(self.measurements()?.rtmr1())
     }
 
-    /// The command line and the initial file system.
+    /// Returns RTMR2, which measures the command line and the initial file system.
     pub fn rtmr2(&self) -> Result<Measurement, NetworkTdxError> {
         Ok(self.measurements()?.rtmr2())
     }
 
-    /// What the program has extended it with.
+    /// Returns RTMR3, which the application can extend.
     pub fn rtmr3(&self) -> Result<Measurement, NetworkTdxError> {
         Ok(self.measurements()?.rtmr3())
     }

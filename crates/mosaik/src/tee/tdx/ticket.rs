@@ -1,4 +1,4 @@
-//! [`TdxTicket`]: what a ticket says.
+//! [`TdxTicket`]: a parsed TDX ticket.
 
 use {
     super::{Measurements, Quote, TICKET_CLASS, TdxTicketError},
@@ -13,8 +13,8 @@ use {
     serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _},
 };
 
-/// What a ticket says. It has been read, and its quote covers the statement; nothing else about it is
-/// certain. [`Tdx`](super::Tdx) tells whether it admits a peer.
+/// A parsed but unverified TDX ticket. Parsing checks only that the quote covers the ticket's
+/// claims. Use [`Tdx`](super::Tdx) to decide whether it admits a peer.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TdxTicket {
     quote: Quote,
@@ -42,22 +42,22 @@ impl TdxTicket {
         self.quote.as_bytes()
     }
 
-    /// What the processor has signed.
+    /// Returns the parsed quote.
     pub const fn quote(&self) -> &Quote {
         &self.quote
     }
 
-    /// What runs in the guest.
+    /// Returns the guest's measurements.
     pub const fn measurements(&self) -> Measurements {
         Measurements::from_quote(&self.quote)
     }
 
-    /// Whose ticket it is.
+    /// Returns the peer that the ticket was created for.
     pub const fn peer_id(&self) -> &PeerId {
         &self.peer
     }
 
-    /// For which network it is.
+    /// Returns the network that the ticket was created for.
     pub const fn network_id(&self) -> &NetworkId {
         self.statement.network()
     }
@@ -78,7 +78,7 @@ impl TdxTicket {
         uptime.to_std().unwrap_or_default()
     }
 
-    /// When the ticket ends.
+    /// Returns when the ticket expires.
     pub const fn expiration(&self) -> &Expiration {
         &self.expiration
     }

@@ -9,7 +9,7 @@ use {
 /// Separates these keys from all other uses of the same input.
 const CONTEXT: &str = "mosaik discovery dht v1";
 
-/// A period after which all places change. What a stranger has taken is worth nothing then.
+/// The rotation period of all DHT keys. Rotation makes slots taken by an attacker useless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Epoch(u64);
 
@@ -29,11 +29,11 @@ pub(super) struct Place(pub(super) [u8; 20]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SlotId {
     pub(super) epoch: Epoch,
-    /// Announced as a port. Those below 1,025 would look as if somebody scanned for servers.
+    /// Announced as a port. At least 1,025, since lower ports would look like a port scan.
     pub(super) number: u16,
 }
 
-/// A slot, with all it takes to write to it and to read it.
+/// The keys for reading and writing a slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Slot {
     /// The seed of the ed25519 key that signs the slot's content (BEP 44).

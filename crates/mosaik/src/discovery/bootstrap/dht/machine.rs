@@ -1,8 +1,7 @@
-//! [`Machine`]: when to publish and to look, what to read, and whom to meet.
+//! [`Machine`]: schedules DHT lookups and publications, and chooses the peers to contact.
 //!
-//! A node looks often at first, and then the more seldom the more peers it knows: of a network that has formed,
-//! a few nodes look at a time, so that two parts of it that found themselves separately become one. The same
-//! holds for publishing. A node that has lost everybody starts anew.
+//! A node looks up and publishes less often the more peers it knows. In an established network a
+//! few nodes keep doing so, which merges partitions. A node that loses all peers starts over.
 
 use {
     super::{
@@ -23,39 +22,38 @@ use {
     std::collections::{BTreeMap, HashMap, VecDeque},
 };
 
-/// Between two looks, at first and in the long run.
+/// Bounds of the lookup interval.
 const LOOK_MIN: Duration = Duration::from_secs(1);
 const LOOK_MAX: Duration = Duration::from_mins(5);
-/// Looks that every node takes at first, whomever it knows already: they may be a part of the network only.
+/// Initial lookups that run even if peers are known, since those may be only one partition.
 const FIRST_LOOKS: u32 = 5;
 /// In a network of so many nodes each looks every [`LOOK_MAX`], in a larger one accordingly less often.
 const LOOKERS: usize = 8;
-/// Slots that one look follows, by a node that knows few others or many.
+/// Slots read per lookup when few peers are known, and (below) when many are.
 const READS: usize = 6;
 const READS_LATER: usize = 3;
 /// Between two publications, on average. Nodes of BitTorrent's DHT forget announced addresses after 30 min
 /// and more.
 const PUBLISH: Duration = Duration::from_mins(23);
 const PUBLISH_JITTER: f64 = 0.2;
-/// The longest time that a node lives on what it published.
+/// Maximum interval between publications.
 const PUBLISH_MAX: Duration = Duration::from_mins(30);
 /// The shortest time between two publications, whatever changes meanwhile.
 const PUBLISH_MIN: Duration = Duration::from_secs(30);
-/// After a failure, at first and at most.
+/// Backoff bounds after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_mins(5);
 /// Of a larger network, only about so many nodes publish.
 const PUBLISHERS: usize = 32;
-/// As much as a clock may be ahead of others without being noticed.
+/// Tolerated clock skew between nodes.
 const CLOCKS: Duration = Duration::from_mins(1);
 /// Slots that are remembered.
 const SEEN: usize = 1_024;
-/// A machine whose wall clock gets so far ahead of its other one was asleep.
+/// A wall clock gain of this much over the monotonic clock indicates a suspend.
 const SLEPT: Duration = Duration::from_mins(1);
 /// The lowest number of a slot: see [`SlotId::number`].
 const FIRST_SLOT: u16 = 1_025;
 
-/// What the machine is told.
 #[derive(Debug)]
 pub(super) enum Input {
     /// Time has passed.
@@ -72,16 +70,15 @@ pub(super) enum Input {
     Published(bool),
     /// Of the peers that [`Output::Meet`] named, these are known, or an attempt to meet them has begun.
     Met(Vec<PeerId>),
-    /// No node of the DHT answers. Nothing comes of whatever was asked for.
+    /// The DHT is unreachable, so pending requests will get no response.
     Unreachable,
 }
 
-/// What the machine wants.
 #[derive(Debug)]
 pub(super) enum Output {
-    /// Introduce this node to some of these peers that it does not know, the first ones first.
+    /// Contact some of these peers that are still unknown, in order of preference.
     Meet(Vec<Record>),
-    /// Ask the DHT for something, and say what came of it.
+    /// Send a request to the DHT and report the result as an input.
     Ask(Question),
 }
 
@@ -144,13 +141,13 @@ struct Look {
     has_found: bool,
 }
 
-/// What came of a slot.
+/// The read history of a slot.
 #[derive(Debug, Default)]
 struct Seen {
-    /// How often it was read. What was read least comes first, so that a flood does not hide others for long.
+    /// The least-read slots are read first, so that a flood cannot hide others for long.
     reads: u32,
     record: Option<Record>,
-    /// How often this node turned to the peer of the record.
+    /// Number of attempts to contact the record's peer.
     meetings: u32,
 }
 
@@ -193,7 +190,7 @@ impl Machine {
         self.announced
     }
 
-    /// When it wants to be told the time.
+    /// Returns when the next tick is due.
     pub(super) fn next_deadline(&self) -> Instant {
         let look = if self.look.is_none() {
             self.look_at
@@ -258,7 +255,7 @@ impl Machine {
         }
     }
 
-    /// After sleep, everything may have changed, though none of the timers is due.
+    /// Detects a suspend, after which the state may be stale although no timer has fired.
     fn look_at_clocks(&mut self, now: Instant, wall: UnixMillis) {
         if let Some((then, wall_then)) = self.told.replace((now, wall)) {
             let passed = u128::from(wall.0.saturating_sub(wall_then.0));
@@ -328,10 +325,10 @@ impl Machine {
         self.retry.reset();
         self.published = Some(now);
         let usual = self.prng.jittered(PUBLISH, PUBLISH_JITTER);
-        // Of any two nodes, the one that was published later finds the other now.
+        // Look up after publishing, so that the later of any two publishers finds the other.
         self.look_at = self.look_at.min(now);
         self.owes_look = self.look.is_some();
-        // While nobody comes, the slot may have been taken over, or its holders may be gone.
+        // Republish sooner while alone: the slot may have been hijacked or lost.
         let alone = (self.look_delay.delay() * 8).max(PUBLISH_MIN).min(usual);
         self.publish_at = now + if self.known == 0 { alone } else { usual };
     }
@@ -377,7 +374,7 @@ impl Machine {
         let mut questions = 0;
         for slot in self.choose(announced) {
             if !self.seen.contains_key(&slot) && self.seen.len() >= SEEN {
-                // Of a flood. It is forgotten, and those who are there are found again.
+                // Only a flood fills the table. Live peers are found again after clearing it.
                 self.seen.clear();
             }
             self.seen.entry(slot).or_default().reads += 1;
@@ -391,9 +388,8 @@ impl Machine {
         }
     }
 
-    /// Those to read now: such as were not read before, and of as many machines as possible. Only whoever
-    /// has many addresses can flood a place, because nodes of the DHT take an announcement from the address that it
-    /// names only.
+    /// Chooses slots to read, preferring unread ones and distinct IP addresses. DHT nodes accept
+    /// announcements only for the sender's address, so a flood then needs many addresses.
     fn choose(&mut self, mut announced: Vec<(SlotId, Ipv4Addr)>) -> Vec<SlotId> {
         let is_unread = |(slot, _): &(SlotId, _)| {
             let seen = self.seen.get(slot);
@@ -419,7 +415,7 @@ impl Machine {
         } else {
             READS_LATER
         };
-        // First those come to their turn who were found already: a stranger can make up any number of peers.
+        // Contact peers already found first, since an attacker can invent any number of new ones.
         let is_waiting = |seen: &&Seen| seen.record.is_some() && seen.meetings == 0;
         let waiting = self.seen.values().filter(is_waiting).count();
         let most = most.saturating_sub(waiting);
@@ -458,7 +454,7 @@ impl Machine {
                 Ok(record) if record.address.id == secret.public() => {}
                 Ok(record) => {
                     if !std::mem::replace(&mut look.has_found, true) {
-                        // The others may take a while.
+                        // Do not wait for the remaining reads.
                         out.push_back(Output::Meet(vec![record.clone()]));
                     }
                     if let Some(seen) = self.seen.get_mut(&slot) {
@@ -473,12 +469,12 @@ impl Machine {
         }
     }
 
-    /// Has this node meet others that were found, now or before.
+    /// Finishes a lookup and contacts the peers found so far.
     fn end_look(&mut self, now: Instant, out: &mut VecDeque<Output>) {
         let found = self.seen.values();
         let found = found.filter_map(|seen| Some((seen.meetings, seen.record.as_ref()?)));
         let mut found: Vec<_> = found.collect();
-        // Those who published last are there most likely.
+        // Recent publishers are the most likely to be alive.
         found.sort_by_key(|(meetings, record)| (*meetings, core::cmp::Reverse(record.issued)));
         let records: Vec<Record> = found
             .into_iter()
@@ -499,7 +495,7 @@ impl Machine {
         self.look = None;
         self.looks = self.looks.saturating_add(1);
         let delay = if self.known >= LOOKERS && self.looks >= FIRST_LOOKS {
-            // As far as a node can tell, `known` others look as often.
+            // Assume that the known peers share the lookups equally.
             let share = u32::try_from(self.known / LOOKERS).unwrap_or(u32::MAX);
             LOOK_MAX.saturating_mul(share)
         } else {

@@ -18,22 +18,22 @@ use {
     tracing::subscriber::NoSubscriber,
 };
 
-/// Nodes that are there for others to start with.
+/// Public bootstrap nodes.
 const PUBLIC_NODES: [&str; 4] = [
     "router.bittorrent.com:6881",
     "dht.transmissionbt.com:6881",
     "dht.libtorrent.org:25401",
     "relay.pkarr.org:6881",
 ];
-/// Whatever takes longer is given up.
+/// Timeouts for name resolution and DHT operations.
 const NAMES_WITHIN: Duration = Duration::from_secs(5);
 const START_WITHIN: Duration = Duration::from_secs(15);
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// Different contents of one slot that are looked at.
+/// Maximum number of distinct values read from a slot.
 const VALUES: usize = 16;
-/// Addresses of one place that are looked at.
+/// Maximum number of addresses read per lookup.
 const ADDRESSES: usize = 4_096;
-/// Nobody can fill a slot anew after this: nodes of the DHT keep the value that has the highest number.
+/// The highest sequence number, which prevents anyone from overwriting the slot.
 const LAST: i64 = i64::MAX;
 
 /// A client of the DHT, with a thread of its own.
@@ -121,7 +121,7 @@ impl Table for Mainline {
     }
 }
 
-/// All different items of a stream of answers, up to a number, until its end or for as long as one waits.
+/// Collects up to `most` distinct items, until the stream ends or times out.
 async fn collect<T: Ord>(answers: impl Stream<Item = Vec<T>>, most: usize) -> Vec<T> {
     let mut items = Vec::new();
     let mut answers = core::pin::pin!(answers);
@@ -135,14 +135,14 @@ async fn collect<T: Ord>(answers: impl Stream<Item = Vec<T>>, most: usize) -> Ve
             }
         }
     };
-    // What came until then is as good.
+    // On timeout, use the partial results.
     let _ = timeout(ANSWER_WITHIN, read).await;
     items.sort_unstable();
     items.dedup();
     items
 }
 
-/// The IPv4 addresses behind names; the protocol has no others.
+/// Resolves host names to IPv4 addresses, the only kind that the protocol supports.
 async fn resolve(names: &[&str]) -> Vec<SocketAddrV4> {
     let resolved = names.iter().map(|name| async move {
         let addresses = timeout(NAMES_WITHIN, tokio::net::lookup_host(*name)).await;
@@ -158,8 +158,8 @@ async fn resolve(names: &[&str]) -> Vec<SocketAddrV4> {
 
 /// Starts a client that knows these nodes.
 ///
-/// It has a thread of its own, where nobody listens to its logs: without an internet it would report an error a
-/// second. What comes of it is in [`DhtStatus`](super::DhtStatus).
+/// The client runs on its own thread with logging disabled, because it logs an error every second
+/// while offline. Failures appear in [`DhtStatus`](super::DhtStatus).
 async fn start(
     nodes: Vec<SocketAddrV4>,
 ) -> Result<(n0_mainline::Dht, oneshot::Sender<()>), Unreachable> {
@@ -173,13 +173,13 @@ async fn start(
         let runtime = match runtime {
             Ok(runtime) => runtime,
             Err(error) => {
-                // Whoever asked may have gone; so below.
+                // Here and below, the caller may have stopped waiting.
                 let _ = started.send(Err(error));
                 return;
             }
         };
         runtime.block_on(async {
-            // Any port: the usual one may be wanted by a program for BitTorrent.
+            // Use an ephemeral port, leaving the default one to BitTorrent clients.
             let _ = started.send(
                 n0_mainline::Dht::builder()
                     .bootstrap(&nodes)

@@ -1,5 +1,4 @@
-//! The DHT nodes that this node knows, kept in its data directory: with them, it starts without those that
-//! everybody starts with, which come and go.
+//! Saves known DHT nodes in the data directory, so that restarts need no public bootstrap node.
 
 use std::{
     fs, io,
@@ -10,12 +9,11 @@ use std::{
 
 /// The file's name. Each line is an address.
 const FILE: &str = "dht-nodes";
-/// Nodes that are kept: some of them are there next time.
+/// Number of nodes saved, enough that some are still online at the next start.
 pub(super) const MOST: usize = 32;
-/// As much of the file is read.
 const MAX_BYTES: u64 = 4 << 10;
 
-/// The nodes that were kept. Nothing depends on the file, so lines that are no addresses are left out.
+/// Loads the saved nodes. The file is only a cache, so invalid lines are skipped.
 pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
     let mut text = Vec::new();
     let file = fs::File::open(data_dir.join(FILE));
@@ -30,7 +28,7 @@ pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
     addresses.take(MOST).collect()
 }
 
-/// Keeps nodes for the next time, in place of those that were kept.
+/// Replaces the saved nodes.
 pub(super) fn save(data_dir: &Path, nodes: &[String]) {
     let lines = nodes.iter().take(MOST).map(|node| format!("{node}\n"));
     let new = data_dir.join(format!("{FILE}.new"));
@@ -40,7 +38,7 @@ pub(super) fn save(data_dir: &Path, nodes: &[String]) {
     }
 }
 
-/// Runs what touches the file system where it may block.
+/// Runs `work` on a blocking thread.
 pub(super) async fn blocking<T: Send + Default + 'static>(
     data_dir: Option<PathBuf>,
     work: impl FnOnce(&Path) -> T + Send + 'static,

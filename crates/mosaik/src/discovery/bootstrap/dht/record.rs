@@ -24,7 +24,7 @@ use {
 const ADDRESSES: usize = 8;
 /// The longest URL of a relay, bytes.
 const URL_BYTES: usize = 200;
-/// Makes the key stream of every record another one.
+/// The nonce gives each record a distinct keystream.
 const NONCE_BYTES: usize = 16;
 
 /// Where a node can be reached.
@@ -45,7 +45,7 @@ impl Versioned for Signed {
     const VERSION: u16 = 1;
 }
 
-/// Why what was in a slot is of no use.
+/// Why a slot's content was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RecordError {
     #[error("not a record: {0}")]
@@ -59,13 +59,13 @@ pub(super) enum RecordError {
 }
 
 impl Record {
-    /// What a slot takes (BEP 44), less the length that is stored with it.
+    /// The BEP 44 value limit, minus the length prefix.
     pub(super) const MAX_BYTES: usize = 996;
-    /// Whoever runs publishes again much earlier. As much is allowed for clocks that are ahead: where clocks
-    /// differ, the nodes find that out when they meet, and say so.
+    /// Maximum age of a record, well above the republish interval. Also the tolerance for future
+    /// timestamps, so that nodes with skewed clocks still connect and report the skew.
     const LIFETIME: Duration = Duration::from_hours(2);
 
-    /// The record as it is put into a slot.
+    /// Signs and encrypts the record for a slot.
     pub(super) fn seal(
         &self,
         keys: &Keys,
@@ -85,8 +85,8 @@ impl Record {
         bytes
     }
 
-    /// Reads what was in a slot. Without `private`, addresses that only mean something in somebody's own
-    /// network are left out: a stranger could have this node knock at doors inside of it.
+    /// Decrypts and verifies a slot's content. Unless `private` is set, drops non-public addresses,
+    /// with which an attacker could make this node probe its internal network.
     pub(super) fn open(
         bytes: &[u8],
         keys: &Keys,
@@ -117,7 +117,7 @@ impl Record {
     }
 }
 
-/// Takes any bytes for what is in a slot, and for what its signature covers.
+/// Fuzzes the decoding of a sealed record and of its payload.
 #[cfg(fuzzing)]
 pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     let network = NetworkId::from("fuzz");
@@ -146,13 +146,13 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     true
 }
 
-/// A record is good for its slot only, so that copies of it fill no others.
+/// Binds the signature to the slot, so that a record cannot be replayed in others.
 fn signed_digest(keys: &Keys, slot: SlotId, record: &[u8]) -> Digest {
     keys.slot(slot).signing.hashed().derive(record)
 }
 
-/// Encrypts what follows the nonce, or decrypts it: `XOR` with blake3's output under a key that the network's
-/// nodes know. Whether the record is genuine, its signature says.
+/// Encrypts or decrypts the bytes after the nonce with a keyed BLAKE3 keystream. Authenticity comes
+/// from the record's signature.
 fn crypt(keys: &Keys, slot: SlotId, bytes: &mut [u8]) {
     let (nonce, text) = bytes.split_at_mut(NONCE_BYTES);
     let mut hasher = blake3::Hasher::new_keyed(keys.slot(slot).cipher.as_bytes());
@@ -193,7 +193,7 @@ fn is_public_relay(url: &RelayUrl) -> bool {
     }
 }
 
-/// Whether an address means the same everywhere (IANA's registries of special-purpose addresses).
+/// Returns whether an address is globally routable, per IANA's special-purpose registries.
 pub(super) fn is_public(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(address) => is_public_v4(address),
@@ -207,12 +207,12 @@ fn is_public_v4(address: Ipv4Addr) -> bool {
         || address.is_loopback()
         || address.is_link_local()
         || address.is_documentation()
-        // Of one's own network, of carriers' networks, for protocols and for benchmarks.
+        // "This network", carrier-grade NAT, protocol assignments and benchmarking.
         || a == 0
         || (a == 100 && b & 0xc0 == 64)
         || (a == 192 && b == 0 && c == 0)
         || (a == 198 && b & 0xfe == 18)
-        // For groups, reserved, and for everybody.
+        // Multicast, reserved and broadcast.
         || a >= 224;
     !is_special
 }

@@ -1,4 +1,4 @@
-//! [`Driver`]: carries out what the [`Machine`] wants.
+//! [`Driver`]: performs the I/O that the [`Machine`] requests.
 
 use {
     super::{
@@ -19,13 +19,13 @@ use {
     tokio::{sync::watch, time},
 };
 
-/// A client that has nothing to do for longer than this ends: it would go on answering and asking.
+/// A client is stopped if it would idle longer than this, to avoid its background traffic.
 const IDLE: Duration = Duration::from_secs(40);
-/// Clients that are older may start to serve others.
+/// Maximum client age. An older client may switch to server mode.
 const AGE: Duration = Duration::from_mins(10);
-/// Peers that are met at one time. They know the others.
+/// Peers contacted at once. Catalog sync finds the rest.
 const MEETS: usize = 3;
-/// Between two looks at the clocks, by which sleep is noticed.
+/// Interval for comparing the clocks to detect a suspend.
 const CLOCKS: Duration = Duration::from_secs(20);
 
 /// What connects the machine with this node.
@@ -36,11 +36,11 @@ pub(super) struct Driver<D> {
     pub(super) addresses: BoxStream<'static, EndpointAddr>,
     /// How many others it knows, now and whenever that changes.
     pub(super) known: BoxStream<'static, usize>,
-    /// Introduces it to a peer, in the background. Says whether there was a reason to.
+    /// Contacts a peer in the background. Returns whether an attempt was needed.
     pub(super) meet: Box<dyn Fn(EndpointAddr) -> bool + Send>,
     /// The wall clock.
     pub(super) wall: Box<dyn Fn() -> UnixMillis + Send>,
-    /// The machine's clock began then.
+    /// The zero point of the machine's clock.
     pub(super) origin: time::Instant,
     pub(super) status: Arc<watch::Sender<DhtStatus>>,
 }
@@ -48,11 +48,11 @@ pub(super) struct Driver<D> {
 /// A client and when it started.
 struct Client<T>(Arc<T>, time::Instant);
 
-/// Work that ends with something to tell the machine.
+/// Pending DHT requests.
 type Work = FuturesUnordered<BoxFuture<'static, Input>>;
 
 impl<D: Dht> Driver<D> {
-    /// Runs until the node's addresses or peers are told no more, as when its network closes.
+    /// Runs until the `addresses` or `known` stream ends, as on shutdown.
     pub(super) async fn run(mut self) {
         let mut client: Option<Client<D::Table>> = None;
         let mut work = Work::new();
@@ -97,7 +97,7 @@ impl<D: Dht> Driver<D> {
         }
     }
 
-    /// Introduces this node to the first peers that it does not know. Answers whose turn it was.
+    /// Contacts the first few unknown peers, and returns the ids that were handled.
     fn meet_some(&self, records: Vec<Record>) -> Vec<PeerId> {
         self.status.send_modify(|status| {
             for record in &records {
@@ -138,7 +138,7 @@ impl<D: Dht> Driver<D> {
     }
 }
 
-/// The client that there is, or else a new one.
+/// Returns the current client, starting one if necessary.
 async fn connected<D: Dht>(
     dht: &D,
     status: &watch::Sender<DhtStatus>,
@@ -184,7 +184,7 @@ async fn ask(table: Arc<impl Table>, question: Question) -> Input {
             place,
             number,
         } => {
-            // In this order: whoever learns of the slot finds it taken.
+            // Write before announcing, so that an attacker cannot claim the slot first.
             let published = table.put(&slot, &value).await && table.announce(place, number).await;
             Input::Published(published)
         }

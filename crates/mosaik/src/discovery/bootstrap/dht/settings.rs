@@ -1,4 +1,4 @@
-//! [`Settings`]: what a program says about the DHT.
+//! [`Settings`]: the application's DHT configuration.
 
 use {
     super::keys::Keys,
@@ -8,7 +8,6 @@ use {
     std::path::PathBuf,
 };
 
-/// What a program has set.
 #[derive(Clone, Default)]
 pub(in crate::discovery) struct Settings {
     /// Known to the network's nodes only, if there is one.
@@ -20,7 +19,6 @@ pub(in crate::discovery) struct Settings {
 }
 
 impl Settings {
-    /// Says what cannot work.
     pub(in crate::discovery) fn validate(&self) -> Result<(), String> {
         let is_address = |node: &&String| {
             let parts = node.rsplit_once(':');
@@ -63,7 +61,6 @@ impl Access {
         preset.has_dht() || self.is_private()
     }
 
-    /// Whether the DHT is one's own.
     pub(super) const fn is_private(&self) -> bool {
         !self.settings.private_nodes.is_empty()
     }

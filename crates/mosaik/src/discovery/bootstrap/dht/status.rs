@@ -1,4 +1,4 @@
-//! [`DhtStatus`]: what has come of looking for peers in the DHT.
+//! [`DhtStatus`]: the status of peer discovery through the DHT.
 
 use {
     super::record::Record,
@@ -11,7 +11,7 @@ use {
 /// Peers that are remembered.
 const PEERS: usize = 256;
 
-/// What has come of looking for peers in the DHT. See
+/// The status of peer discovery through the DHT. See
 /// [`Discovery::dht`](crate::discovery::Discovery::dht).
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
@@ -38,9 +38,9 @@ pub struct DhtStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DhtPeer {
-    /// Its id, and where it said it can be reached.
+    /// The peer's id and published addresses.
     pub address: EndpointAddr,
-    /// When it said so, by its own clock.
+    /// When the peer published the record, by its own clock.
     pub published_at: DateTime<Utc>,
 }
 

@@ -1,8 +1,7 @@
-//! [`Directory`]: one network's rendezvous directory, opened so that nothing leads out of it.
+//! [`Directory`]: safe access to one network's rendezvous directory.
 //!
-//! Every step is taken relative to an open directory and follows no link. A directory that is
-//! not the user's own, or that others may enter, is refused: somebody else could put notes into
-//! it, or read who is there.
+//! All operations are relative to an open directory and follow no symlinks. A directory that other
+//! users own or can enter is rejected, since they could plant or read notes.
 
 use {
     super::note::{EXPIRY, Note},
@@ -23,7 +22,7 @@ use {
     },
 };
 
-/// Names looked at in one go; a directory with more is not ours to sort out.
+/// Maximum number of directory entries read per scan.
 const MAX_NAMES: usize = 4_096;
 const OWNER_ONLY: Mode = Mode::RWXU;
 
@@ -57,7 +56,7 @@ impl Location {
             value.map(PathBuf::from)
         };
         let user = rustix::process::geteuid().as_raw();
-        // Root may be told of a user's directory, in which it must leave nothing of its own.
+        // Root may inherit another user's runtime directory, and must not write there.
         let is_own = |path: &Path| {
             let metadata = std::fs::metadata(path);
             metadata.is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)
@@ -95,18 +94,17 @@ impl Location {
     /// Removes the network's directory if nothing is left in it.
     pub(super) fn remove_if_empty(&self) {
         if let Ok(base) = open_own(fs::CWD, &self.base, &self.base) {
-            // Others are still there, or have done the same.
+            // Fails if the directory is not empty or was already removed.
             let _ = fs::unlinkat(base, &*self.network, AtFlags::REMOVEDIR);
         }
     }
 }
 
-/// The user's own directories under which notes are left and looked for.
+/// Returns the user's base directories for notes.
 ///
-/// What a process is told of them differs: a login shell has `XDG_RUNTIME_DIR`, a job of cron has
-/// not, a service may have a directory of its own for temporary files. So each uses all that it can
-/// tell, and any two have one in common. `MOSAIK_RUNTIME_DIR` replaces them all, and separates those
-/// who have it from those who have not.
+/// Environments differ: cron jobs lack `XDG_RUNTIME_DIR`, and services may have their own temporary
+/// directory. Using all candidates gives any two processes one in common. `MOSAIK_RUNTIME_DIR`
+/// overrides them all, which isolates the processes that set it.
 fn bases(
     user: u32,
     from_env: impl Fn(&str) -> Option<PathBuf>,
@@ -117,7 +115,7 @@ fn bases(
         return vec![only.join("mosaik")];
     }
     let session = from_env("XDG_RUNTIME_DIR");
-    // Where login managers put it, for those who were not told.
+    // The usual location, in case the variable is unset.
     let usual = PathBuf::from(format!("/run/user/{user}"));
     let mut bases: Vec<_> = session
         .into_iter()
@@ -233,7 +231,7 @@ impl Directory {
         Ok(names)
     }
 
-    /// What is no note is one that was being written when its process ended, unless it is young.
+    /// Removes an old temporary file left by a process that exited while writing a note.
     fn remove_leftover(&self, name: &str) {
         let Ok(status) = fs::statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW) else {
             return;
@@ -266,7 +264,7 @@ impl Directory {
         Some(bytes)
     }
 
-    /// Puts a note in place of the peer's last one, in one step.
+    /// Atomically replaces the peer's note.
     pub(super) fn write(&self, peer: &PeerId, note: &[u8]) -> std::io::Result<()> {
         let name = peer.to_string();
         let temporary = format!(".{name}");
@@ -324,7 +322,7 @@ pub(in crate::discovery) mod tests {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     }
 
-    /// What a process of user 7 is told, and the directories that it uses.
+    /// Returns the directories that user 7 uses in the given environment.
     fn used(env: &[(&str, &str)], temporary: &str, has_session: bool) -> Vec<PathBuf> {
         let from_env = |name: &str| {
             let value = env.iter().find(|(key, _)| *key == name);
@@ -356,7 +354,7 @@ pub(in crate::discovery) mod tests {
                 "{one:?} {other:?}"
             );
         }
-        // One directory is not used twice, and a private one alone.
+        // Directories are deduplicated, and the override excludes all others.
         assert_eq!(told[2].len(), 2);
         let private = used(
             &[("MOSAIK_RUNTIME_DIR", "/mine"), ("XDG_RUNTIME_DIR", "/x")],

@@ -5,18 +5,14 @@
 //! <runtime directory>/mosaik/<network id>/<peer id>      one note a node, see [`note`]
 //! ```
 //!
-//! There is one in each runtime directory that a process of the user may know: `XDG_RUNTIME_DIR`, the
-//! usual place of that, and a directory of the user's own under those for temporary files. Each node
-//! leaves its note in all of them and looks into all of them, so that a login shell and a job of cron
-//! meet. `MOSAIK_RUNTIME_DIR` replaces them. Everything in it is owner-only; what
-//! belongs to somebody else, or is a link, is refused (see [`directory`]). Notes are refreshed;
-//! those of dead processes and those that were not refreshed are removed.
+//! A note is a signed file with a node's address. Each node writes and reads notes under
+//! `XDG_RUNTIME_DIR`, its usual location, and a per-user temporary directory, so that a login shell
+//! and a cron job find each other. `MOSAIK_RUNTIME_DIR` overrides all three. Everything is
+//! owner-only; symlinks and other users' files are rejected (see [`directory`]). Nodes refresh
+//! their notes and remove stale ones. If two processes share a key, the earlier one keeps its note.
 //!
-//! Two processes with one key find each other's notes in place of their own. The one that was there
-//! first keeps its note there.
-//!
-//! Absent on purpose: file locks and change notifications. The directory is small, and a newcomer
-//! looks often at first and seldom later: whoever was there before is met by the newcomer.
+//! Notes need no locks or change notifications: the directory is small, and a new node polls it
+//! frequently at first and contacts the existing nodes.
 
 #[cfg(unix)]
 mod directory;
@@ -40,7 +36,7 @@ pub(crate) use presence::Presence;
 #[cfg(unix)]
 pub(in crate::discovery) use watch::{Rendezvous, start};
 
-/// Without runtime directories, only a farewell proves that a node has ended.
+/// Without runtime directories, only a leave message proves that a node has stopped.
 #[cfg(not(unix))]
 #[derive(Debug)]
 pub(crate) struct Presence;

@@ -27,7 +27,7 @@ pub(super) const EXPIRY: Duration = Duration::from_mins(1);
 pub(super) struct Note {
     pub(super) address: EndpointAddr,
     pub(super) life: Life,
-    /// The process, and the namespace in which its number means something.
+    /// The process id, meaningful only within its PID namespace.
     pid: i32,
     pid_namespace: u64,
     /// When the note was written, microseconds since the Unix epoch.
@@ -97,14 +97,14 @@ impl Note {
         }
     }
 
-    /// Whether whoever left it is gone: the process has ended, or no longer refreshes it.
+    /// Returns whether the writer has exited or stopped refreshing the note.
     pub(super) fn is_stale(&self) -> bool {
-        // Dated ahead, it was written before the clock was set back. Whoever lives writes it anew.
+        // A future timestamp means that the clock was set back. A live writer refreshes the note.
         let age = unix_micros().abs_diff(self.issued_us);
         u128::from(age) > EXPIRY.as_micros() || self.process_has_ended()
     }
 
-    /// Whether whoever left it is known to be there still, in another process than this.
+    /// Returns whether the writer is another process that is known to be running.
     pub(super) fn is_of_a_living_process(&self) -> bool {
         let mine = rustix::process::getpid().as_raw_nonzero().get();
         self.pid_namespace == pid_namespace() && self.pid != mine && !self.is_stale()
@@ -117,7 +117,7 @@ impl Note {
     }
 }
 
-/// Takes any bytes for a note as it is written, and for what its signature covers.
+/// Fuzzes the decoding of a signed note and of its payload.
 #[cfg(fuzzing)]
 pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     let network = NetworkId::from("fuzz");
@@ -128,7 +128,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     let Ok(note) = codec::decode_bounded::<Note>(bytes, Note::MAX_BYTES) else {
         return signed.is_ok();
     };
-    // Whatever process it names, asking for it does no harm.
+    // Probing an arbitrary PID is harmless.
     note.is_stale();
     let encoded = codec::try_serialize(&note).expect("a note in memory always encodes");
     let again = codec::decode_bounded::<Note>(&encoded, usize::MAX);

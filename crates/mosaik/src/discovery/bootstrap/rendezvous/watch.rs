@@ -1,4 +1,4 @@
-//! The task that keeps this node's note fresh and meets whoever left another.
+//! Refreshes this node's note and contacts the peers that wrote other notes.
 
 use {
     super::{
@@ -28,16 +28,16 @@ use {
     tokio::time::Instant,
 };
 
-/// Time between two looks at the directory, at first and at most.
+/// Bounds of the directory poll interval.
 const LOOK_MIN: Duration = Duration::from_millis(100);
 const LOOK_MAX: Duration = Duration::from_secs(5);
-/// How long a node looks often.
+/// Duration of fast polling after startup.
 const EAGER: Duration = Duration::from_secs(3);
 /// Time between two refreshes of the own note.
 const REFRESH: Duration = Duration::from_secs(15);
-/// Unknown peers met after one look where there are more than a few; they know the others.
+/// Peers contacted per poll if more than [`FEW`] are unknown. Catalog sync finds the rest.
 const MEET: usize = 4;
-/// So few are all met: they may be as new as this node, and not know each other.
+/// Up to this many unknown peers are all contacted, since they may not know each other yet.
 const FEW: usize = 16;
 
 /// This node's part in the rendezvous directory.
@@ -79,7 +79,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) -> Opt
 }
 
 impl Rendezvous {
-    /// Takes this node's note away, for good.
+    /// Permanently removes this node's note.
     pub(in crate::discovery) async fn leave(&self) {
         let desk = Arc::clone(&self.0);
         blocking(move || desk.leave()).await;
@@ -92,7 +92,7 @@ struct Watcher {
     introducer: Introducer,
 }
 
-/// What touches the file system; it runs on threads that may block.
+/// File system operations, run on blocking threads.
 struct Desk {
     locations: Vec<Location>,
     network: NetworkId,
@@ -105,13 +105,13 @@ struct Desk {
 
 /// This node's notes.
 struct Own {
-    /// Set when they were taken away.
+    /// Set once the notes have been removed.
     left: bool,
     /// What was written last, in each location.
     notes: Vec<Option<Bytes>>,
 }
 
-/// A note that was looked at, so that it is not checked again until it changes.
+/// Caches verified notes until their bytes change.
 type Seen = HashMap<PeerId, (Vec<u8>, Option<Note>)>;
 
 impl Watcher {
@@ -169,7 +169,7 @@ impl Watcher {
     }
 }
 
-/// Where processes of this machine reach the endpoint, whatever becomes of its other addresses.
+/// Returns the endpoint's address including loopback, which survives network changes.
 fn with_loopback(endpoint: &Endpoint) -> EndpointAddr {
     let sockets = endpoint.bound_sockets().into_iter();
     let everywhere = sockets.filter(|socket| socket.ip().is_unspecified());
@@ -181,7 +181,7 @@ fn with_loopback(endpoint: &Endpoint) -> EndpointAddr {
 }
 
 impl Desk {
-    /// Leaves `note`, clears stale ones away, and says who is there that is not known yet.
+    /// Writes `note`, removes stale notes, and returns the addresses of unknown peers.
     fn look(&self, note: Option<&Note>, seen: &mut Seen) -> Result<Vec<EndpointAddr>, String> {
         let mut own = self.own.lock();
         if own.left {
@@ -222,8 +222,8 @@ impl Desk {
         Ok(unknown.into_values().collect())
     }
 
-    /// Sees to it that this node's note is in the directory: `new`, or the last one. Another process
-    /// with this node's key keeps its own there if it was there first.
+    /// Ensures that this node's note (`new`, or the last one) is in the directory, unless an
+    /// earlier process with the same key has its note there.
     fn keep_note(
         &self,
         directory: &Directory,
@@ -239,13 +239,13 @@ impl Desk {
         let note = found.filter(|_| !is_ours);
         let note = note.and_then(|bytes| Note::decode(&bytes, &self.network, &me).ok());
         if let Some(other) = note.filter(|note| note.life != self.life && !note.is_stale())
-            // Of an earlier life of this node that cannot have written it since.
+            // Ignore a note left over from a previous incarnation.
             && (ours.is_some() || other.is_of_a_living_process())
         {
             let was_first = other.life < self.life;
             let address = other.address;
             self.state.key_is_shared(SharedKey { address, was_first });
-            // Written once, so that the other learns it too.
+            // Overwrite the note only once, so that the duplicate detects this node too.
             if was_first && ours.is_some() {
                 return Ok(());
             }
@@ -271,7 +271,7 @@ impl Desk {
         }
     }
 
-    /// Where a peer is, if its note is good.
+    /// Returns a peer's address if its note is valid.
     fn examine(
         &self,
         directory: &Directory,
@@ -297,7 +297,7 @@ impl Desk {
     }
 }
 
-/// Runs what touches the file system; `None` when the runtime ends.
+/// Runs `work` on a blocking thread. Returns `None` if the runtime shuts down.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     tokio::task::spawn_blocking(work).await.ok()
 }
