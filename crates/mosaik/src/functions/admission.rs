@@ -1,5 +1,4 @@
-//! Who may call, and who may be called. A [`Policy`] decides; this is what goes into it, and what a
-//! function's id says of it.
+//! Builds the admission [`Policy`] and the ticket-dependent id of a function.
 
 use {
     super::Functions,
@@ -16,8 +15,7 @@ pub(super) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 /// Each must accept at least one ticket of a peer.
 pub(super) type Validators = Vec<Arc<dyn TicketValidator>>;
 
-/// The policy that admits those who meet all requirements and satisfy all validators, and the
-/// requirements as one, for programs that ask for the settings.
+/// Returns the admission policy, and the combined predicate for the public configuration.
 pub(super) fn policy(
     functions: &Functions,
     whose: &'static str,
@@ -32,8 +30,7 @@ pub(super) fn policy(
     (policy, Box::new(shown))
 }
 
-/// The id under which a function is served and called that asks for tickets. Callers and handlers
-/// that do not ask for the same never meet.
+/// Mixes ticket requirements into the id, so only peers with equal requirements find each other.
 pub(super) fn effective_id(
     base: FunctionId,
     caller_auth: &Validators,

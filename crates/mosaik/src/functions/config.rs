@@ -2,13 +2,12 @@
 
 use core::time::Duration;
 
-/// How long a call may take if nothing else is said.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The functions' configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// How long a call may take, finding a handler included.
+    /// The call timeout, including the time to find a handler.
     pub call_timeout: Duration,
 }
 
@@ -45,7 +44,7 @@ impl From<String> for ConfigBuilderError {
 }
 
 impl ConfigBuilder {
-    /// How long a call may take, finding a handler included. Default: 30 s.
+    /// The call timeout, including the time to find a handler. Default: 30 s.
     pub const fn with_call_timeout(mut self, value: Duration) -> Self {
         self.call_timeout = Some(value);
         self

@@ -18,11 +18,11 @@ use {
 };
 
 tokio::task_local! {
-    /// The call that the running code answers.
+    /// The call that the current task is handling.
     static CURRENT: Inherited;
 }
 
-/// What calls inherit that are made to answer another one.
+/// Context inherited by nested calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Inherited {
     pub(super) deadline: Option<Instant>,
@@ -30,13 +30,13 @@ pub(super) struct Inherited {
 }
 
 impl Inherited {
-    /// That of the call that is being answered here, if one is.
+    /// Returns the context of the call being handled, if any.
     pub(super) fn here() -> Self {
         CURRENT.try_with(|call| *call).unwrap_or_default()
     }
 }
 
-/// Who calls, and how long the answer is wanted. Cheap to clone.
+/// The caller and deadline of a call. Cheap to clone.
 #[derive(Clone)]
 pub struct CallContext(Arc<Inner>);
 
@@ -76,7 +76,7 @@ impl CallContext {
         self.0.caller.clone().into_entry()
     }
 
-    /// How long the caller still waits. `None` if it sets no limit, zero if it waits no more.
+    /// Returns the time until the deadline: zero once it has passed, or `None` if there is none.
     ///
     /// Calls that are made while this one is answered, in the same task, inherit the time that is
     /// left, see [`Call::independent`](super::caller::Call::independent).
@@ -85,8 +85,7 @@ impl CallContext {
         Some(deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Resolves when nobody waits for the answer any more: the caller has dropped the call or is
-    /// gone, its time is over, or the handler ends.
+    /// Resolves when the caller cancels or disconnects, the deadline passes, or the handler stops.
     ///
     /// The handler's future is usually dropped at that moment. It goes on if the handler
     /// [runs to completion](super::handler::Builder::run_to_completion), or if the call has an
@@ -94,7 +93,7 @@ impl CallContext {
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let call = self.clone();
         async move {
-            // Looked out for before it is looked at.
+            // Register before checking the flag, to avoid a missed wakeup.
             let cancelled = call.0.cancelled.notified();
             if !call.is_cancelled() {
                 cancelled.await;
@@ -102,7 +101,7 @@ impl CallContext {
         }
     }
 
-    /// Whether nobody waits for the answer any more.
+    /// Returns `true` if the call was cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.0.is_cancelled.load(Ordering::Acquire)
     }
@@ -112,7 +111,7 @@ impl CallContext {
         self.0.key.as_ref()
     }
 
-    /// Where the call stands in a trace, if the caller said so.
+    /// Returns the trace context, if the caller sent one.
     pub fn trace(&self) -> Option<&TraceContext> {
         self.0.trace.as_ref()
     }
@@ -126,8 +125,7 @@ impl CallContext {
         self.0.cancelled.notify_waiters();
     }
 
-    /// Has the calls that `future` makes inherit from this one, and its spans say to which trace they
-    /// belong.
+    /// Runs `future` so that its nested calls and spans inherit this context.
     pub(super) async fn scope<F: Future>(&self, future: F) -> F::Output {
         let inherited = Inherited {
             deadline: self.0.deadline,

@@ -12,7 +12,7 @@ use {
     },
 };
 
-/// A function as a type, which can hold what it needs to answer.
+/// A remote function implemented by a type, which can hold state.
 ///
 /// ```no_run
 /// # use mosaik::{CallContext, Function};
@@ -35,14 +35,13 @@ pub trait Function: Send + Sync + 'static {
     type Req: Datum;
     /// The answer.
     type Res: Datum;
-    /// What the function returns instead of an answer if it cannot give one.
+    /// The application error.
     type Err: Datum;
 
-    /// Whether a request may be carried out more than once. If it may, callers bring it to another
-    /// handler when the one that has it is lost.
+    /// Whether a request may run more than once. If so, callers fail over when a handler is lost.
     const IDEMPOTENT: bool = false;
 
-    /// Carries out a request.
+    /// Executes a request.
     fn call(
         &self,
         req: Self::Req,
@@ -122,13 +121,13 @@ impl<Req: Datum, Res: Datum, E: Datum> Hash for FunctionDef<Req, Res, E> {
 }
 
 impl Functions {
-    /// A builder of a handler, for the function whose id is derived from the types of request and
+    /// Builds a handler, for the function whose id is derived from the types of request and
     /// answer.
     pub fn handler<Req: Datum, Res: Datum, E: Datum>(&self) -> handler::Builder<'_, Req, Res, E> {
         self.handler_of(FunctionDef::new())
     }
 
-    /// A builder of a handler of the defined function.
+    /// Builds a handler of the defined function.
     pub fn handler_of<Req: Datum, Res: Datum, E: Datum>(
         &self,
         def: FunctionDef<Req, Res, E>,
@@ -136,13 +135,13 @@ impl Functions {
         handler::Builder::new(self, def.function_id)
     }
 
-    /// A builder of a caller, for the function whose id is derived from the types of request and
+    /// Builds a caller, for the function whose id is derived from the types of request and
     /// answer.
     pub fn caller<Req: Datum, Res: Datum, E: Datum>(&self) -> caller::Builder<'_, Req, Res, E> {
         self.caller_of(FunctionDef::new())
     }
 
-    /// A builder of a caller of the defined function.
+    /// Builds a caller of the defined function.
     pub fn caller_of<Req: Datum, Res: Datum, E: Datum>(
         &self,
         def: FunctionDef<Req, Res, E>,
@@ -150,7 +149,7 @@ impl Functions {
         caller::Builder::new(self, def.function_id)
     }
 
-    /// A builder of a caller of a [`Function`].
+    /// Builds a caller of a [`Function`].
     pub fn caller_for<F: Function>(&self) -> caller::Builder<'_, F::Req, F::Res, F::Err> {
         caller::Builder::new(self, Some(F::signature())).idempotent(F::IDEMPOTENT)
     }

@@ -32,7 +32,7 @@ pub(super) struct Inner {
 #[derive(Default)]
 struct Handlers {
     serving: HashMap<FunctionId, Arc<Serving>>,
-    /// The network closes: nothing is served any more.
+    /// Set when the network shuts down.
     closed: bool,
 }
 
@@ -52,7 +52,7 @@ impl Functions {
             meter: Meter::new(links.network_id()),
             handlers: RwLock::default(),
         }));
-        // The links must not keep the functions, which keep the links.
+        // Avoid a reference cycle with the links.
         let weak = Arc::downgrade(&functions.0);
         links.serve(Protocol::Function, move |incoming| {
             let functions = weak.upgrade().map(Self);
@@ -65,17 +65,16 @@ impl Functions {
         functions
     }
 
-    /// Whoever answers calls of a function here.
+    /// Returns the local handler of a function.
     pub(super) fn serving(&self, id: &FunctionId) -> Option<Arc<Serving>> {
         self.0.handlers.read().serving.get(id).cloned()
     }
 
-    /// Serves a function from now on, and tells others.
+    /// Registers and advertises a handler.
     pub(super) fn offer(&self, serving: &Arc<Serving>) -> Result<(), BuilderError> {
         let mut handlers = self.0.handlers.write();
         self.0.meter.handlers.increment(1.0);
         if handlers.closed {
-            // Nobody can come.
             serving.end();
             return Ok(());
         }
@@ -84,7 +83,7 @@ impl Functions {
             return Err(BuilderError::AlreadyExists);
         }
         handlers.serving.insert(*serving.id(), Arc::clone(serving));
-        // With the lock held: of two changes the later one is told last.
+        // Advertise under the lock, to keep concurrent changes in order.
         let id = *serving.id();
         self.0
             .discovery

@@ -1,8 +1,7 @@
-//! Typed calls to whoever serves them best.
+//! Typed remote calls with discovery, load balancing and failover.
 //!
-//! A node answers calls of a function with a [`Handler`]. Others call it through a [`Caller`], which
-//! finds the handlers, chooses one for each call, and goes on to the next if one does not take it. A
-//! call is one sub-stream on the link that two nodes have anyway.
+//! A node serves a function with a [`Handler`]. A [`Caller`] discovers handlers, picks one per
+//! call, and tries the next if refused. Each call uses a sub-stream of the two nodes' shared link.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -23,23 +22,21 @@
 //!
 //! # What a call promises
 //!
-//! An answer belongs to its request. A request is carried out at most once, unless the function is
+//! An answer belongs to its request. A request is executed at most once, unless the function is
 //! declared [idempotent](Function::IDEMPOTENT): only then is it sent again if a handler may have
 //! begun with it. Otherwise the call ends as [`CallError::Unknown`] or [`CallError::Timeout`].
 //! [`CallError::has_run`] tells what is known.
 //!
-//! With an [idempotency key](caller::Call::key), a handler carries a request out once, and repeats
-//! its answer. This is the promise of one handler, as long as it remembers the key: another handler
-//! knows nothing of it.
+//! With an [idempotency key](caller::Call::key), a handler executes a request once and replays its
+//! response for as long as it remembers the key. Other handlers do not know the key.
 //!
 //! A caller does not call handlers on its own node.
 //!
 //! # How it is built
 //!
-//! `wire` is what two nodes say to each other, and `types` how they find out whether they mean the
-//! same. In `handler`, `server` admits a call and `run` carries it out. In `caller`, `coordinator`
-//! knows the handlers there are, `pool` chooses one, and `engine` makes attempts until one is
-//! answered.
+//! `wire` defines the protocol and `types` checks compatibility. In `handler`, `server` admits
+//! calls and `run` executes them. In `caller`, `coordinator` tracks handlers, `pool` picks one, and
+//! `engine` retries.
 
 mod admission;
 pub mod caller;

@@ -1,4 +1,4 @@
-//! [`TraceContext`]: where a call stands in a trace that spans processes.
+//! Trace context propagation.
 
 use {
     core::{fmt, str::FromStr},
@@ -6,8 +6,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Where a call stands in a distributed trace, as the `traceparent` header of W3C's [Trace Context]
-/// says it.
+/// A call's position in a distributed trace: the W3C [Trace Context] `traceparent` header.
 ///
 /// Mosaik carries it from the caller to the handler, and on to calls that the handler makes. It does
 /// not collect traces.
@@ -20,7 +19,7 @@ pub struct TraceContext {
     flags: u8,
 }
 
-/// The text is no `traceparent` of version 00.
+/// The text is not a valid version 00 `traceparent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "not a traceparent: expected 00-<32 hex digits>-<16 hex digits>-<2 hex digits>, not all zero"
@@ -63,7 +62,7 @@ impl TraceContext {
     }
 }
 
-/// As the value of a `traceparent` header.
+/// Formats a `traceparent` header value.
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hex = |f: &mut fmt::Formatter<'_>, bytes: &[u8]| {
@@ -97,7 +96,7 @@ impl FromStr for TraceContext {
     }
 }
 
-/// Exactly as many bytes, in lower case.
+/// Parses exactly `LEN` bytes of lowercase hex.
 fn from_hex<const LEN: usize>(text: &str) -> Result<[u8; LEN], InvalidTrace> {
     let digits = text.as_bytes();
     if digits.len() != 2 * LEN {

@@ -1,8 +1,7 @@
-//! Whether a caller and a handler mean the same: both know what their types are made of.
+//! Type compatibility checks between callers and handlers.
 //!
-//! With each call goes a fingerprint of the caller's types. If the handler's differs, it asks for the
-//! types themselves, and refuses the call before anything runs if one of the two could not read what
-//! the other writes. Where a type cannot be told, the two are taken to be the same.
+//! Each call carries a fingerprint of the caller's types. If it differs, the handler requests the
+//! shapes and refuses incompatible calls before running them. Types without a shape always match.
 
 use {
     crate::primitives::Datum,
@@ -16,10 +15,10 @@ use {
     std::sync::Arc,
 };
 
-/// Types of which more is to be told cannot be told. All of a greeting must have room.
+/// Larger type descriptions are omitted, so that the handshake fits its size limit.
 const MAX_BYTES: usize = 40 << 10;
 
-/// What the types of a function are made of, as one side has them.
+/// The shapes of a function's types on this node.
 #[derive(Debug)]
 pub(super) struct Types {
     request: Option<Arc<Shape>>,
@@ -82,12 +81,11 @@ impl Types {
         self.fingerprint
     }
 
-    /// The types as the other side gets them.
     pub(super) fn to_wire(&self) -> Bytes {
         self.wire.clone()
     }
 
-    /// How a handler with these types reads the requests of a caller, if both can read the other.
+    /// Checks compatibility in both directions, and returns how to decode the caller's requests.
     pub(super) fn admit(&self, caller: &[u8]) -> Result<Reading, Mismatch> {
         let Ok(caller) = Described::from_versioned(caller, usize::MAX) else {
             return Ok(Reading::default());
@@ -98,8 +96,7 @@ impl Types {
         reading(self.request.as_ref(), &caller.request)
     }
 
-    /// How a caller with these types reads what a handler writes. Errors that it cannot read are
-    /// found when there is one.
+    /// Returns how to decode the handler's responses. A mismatched error type fails only when used.
     pub(super) fn readings(&self, handler: &[u8]) -> Result<Readings, Mismatch> {
         let Ok(handler) = Described::from_versioned(handler, usize::MAX) else {
             return Ok(Readings::default());
@@ -150,7 +147,7 @@ mod tests {
         assert!(old.admit(&other_answer.to_wire()).is_err());
         let other_request = Types::of::<u64, u32, ()>();
         assert!(old.admit(&other_request.to_wire()).is_err());
-        // Bytes that say nothing.
+        // A malformed description.
         assert!(old.admit(b"?").is_ok());
     }
 }

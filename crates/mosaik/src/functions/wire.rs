@@ -1,8 +1,8 @@
-//! What is said on the sub-stream of a call.
+//! The wire format of a call.
 //!
 //! ```text
 //! caller     greeting: length u16 LE │ Ask │ the front of the request     then the rest of it
-//! handler    reply:    load u32 LE │ Types, if the caller's are others    see `network::links`
+//! handler    reply:    load u32 LE │ Types, if the caller's differ        see `network::links`
 //!            frames:   kind u8 │ length u32 LE │ length bytes
 //!                      0 answer     the value; of a function that streams, one of its values
 //!                      1 error      the value that the function returned instead of an answer
@@ -24,24 +24,24 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Requests up to this length travel within the greeting, which a handler reads before it decides.
+/// Requests up to this size are inlined in the handshake, which is read before admission.
 const IN_GREETING_BYTES: usize = 8 << 10;
-/// Room for all that is usually said of a request.
+/// Buffer capacity for a typical request header.
 const ASK_BYTES: usize = 128;
 /// Length of a frame's head.
 const HEAD_BYTES: usize = 5;
 
-/// What a caller says of its request.
+/// The request header.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ask {
-    /// How much longer the caller waits, if it does not wait for ever. Clocks are not compared.
+    /// The remaining timeout, if any. It is relative, so clocks need not agree.
     pub(super) remaining_us: Option<u64>,
     pub(super) request_bytes: u32,
     /// `Types::fingerprint` of the caller.
     pub(super) types: u64,
     /// `Types::to_wire` of the caller, if the handler has asked for it.
     pub(super) described: Option<Bytes>,
-    /// Names the request, so that it is carried out once however often it arrives.
+    /// The idempotency key.
     pub(super) key: Option<Digest>,
     pub(super) trace: Option<TraceContext>,
     /// Whether the caller takes more than one answer.
@@ -52,7 +52,7 @@ impl Versioned for Ask {
     const VERSION: u16 = 1;
 }
 
-/// Why bytes open no call.
+/// A malformed request header.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AskError {
     #[error("shorter than it says")]
@@ -64,7 +64,7 @@ pub(super) enum AskError {
 }
 
 impl Ask {
-    /// The greeting, and what follows it.
+    /// Returns the handshake and the rest of the request.
     pub(super) fn encode(&self, request: &Bytes) -> Result<(Bytes, Bytes), EncodeError> {
         let front = if request.len() <= IN_GREETING_BYTES {
             request.len()
@@ -82,7 +82,7 @@ impl Ask {
         Ok((greeting.freeze(), request.slice(front..)))
     }
 
-    /// Decodes a greeting: what is said of the request, and its front.
+    /// Decodes a handshake into the header and the first bytes of the request.
     pub(super) fn decode(greeting: &Bytes) -> Result<(Self, Bytes), AskError> {
         let mut rest = greeting.clone();
         if rest.len() < 2 {
@@ -100,10 +100,10 @@ impl Ask {
     }
 }
 
-/// What a handler says before it answers.
+/// The response header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
-    /// Calls that it works on.
+    /// Number of calls in flight at the handler.
     pub(super) load: u32,
     /// `Types::to_wire` of the handler; empty where the caller's are the same.
     pub(super) described: Bytes,
@@ -117,7 +117,7 @@ impl Reply {
         bytes.freeze()
     }
 
-    /// `None` for bytes that are none.
+    /// Returns `None` for malformed input.
     pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
         let load = bytes.try_get_u32_le().ok()?;
         Some(Self {
@@ -136,7 +136,6 @@ pub(super) enum Frame {
     End,
 }
 
-/// Why there is no frame.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FrameError {
     #[error("an answer of {len} bytes exceeds the limit of {max}")]
@@ -202,7 +201,7 @@ impl Frame {
 #[derive(Debug)]
 pub(super) struct Frames {
     reader: Reader,
-    /// Of the frame whose value is being read.
+    /// The header of a partially read frame.
     head: Option<Head>,
     max_bytes: usize,
 }
@@ -216,14 +215,13 @@ impl Frames {
         }
     }
 
-    /// The next frame. Dropping the future loses nothing.
+    /// Reads the next frame. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Frame, FrameError> {
         next(&mut self.reader, &mut self.head, self.max_bytes).await
     }
 }
 
-/// Reads a frame, whose value may have at most `max` bytes. `begun` is the head of one whose value is
-/// being read: dropping the future loses nothing if it is kept.
+/// Reads a frame with at most `max` value bytes. Cancel safe if `begun` is kept between calls.
 pub(super) async fn next(
     reader: &mut Reader,
     begun: &mut Option<Head>,

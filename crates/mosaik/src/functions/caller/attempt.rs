@@ -1,4 +1,4 @@
-//! One attempt: a request goes to one handler, and this side knows what became of it.
+//! Sends a request to one handler and classifies the outcome.
 
 use {
     super::{
@@ -25,12 +25,12 @@ use {
     tokio::time::Instant,
 };
 
-/// How long a handler may take to be connected while there may be others.
+/// Connection timeout while other handlers may be available.
 const CONNECT: Duration = Duration::from_secs(2);
 
-/// What became of a request.
+/// The outcome of an attempt.
 pub(super) enum Ended {
-    /// It was answered, or it is known that it never will be.
+    /// A response or a final failure.
     Settled(Result<Answered, Failure>),
     /// The handler has not begun.
     NotRun(Refusal),
@@ -56,7 +56,7 @@ impl Pool {
         let begun = Instant::now();
         let ended = loop {
             match self.ask(to, slot, wanted, is_sent).await {
-                // It is told at once, and from now on.
+                // Retry with the type descriptions, and include them in later calls.
                 Ended::NotRun(Refusal::Said(reason))
                     if reason == UnknownType::REASON && !slot.record.is_told_types() =>
                 {
@@ -119,7 +119,7 @@ impl Pool {
         settings.functions.0.meter.attempts.increment(1);
         let answering = match slot.record.line() {
             Some(line) => match links.ask_again(line, &request).await {
-                // The handler has let go of the sub-stream.
+                // The handler closed the sub-stream.
                 Err(Unanswered::NotSent(_)) => None,
                 other => Some(other),
             },
@@ -182,7 +182,7 @@ impl Pool {
     }
 }
 
-/// What a function's only answer says.
+/// Converts a unary response into an outcome.
 fn settle(frame: Frame, readings: Readings) -> Ended {
     let code = match frame {
         Frame::Answer(answer) => return Ended::Settled(Ok(Answered::One(Ok(answer), readings))),

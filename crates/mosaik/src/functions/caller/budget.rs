@@ -1,13 +1,13 @@
-//! [`Budget`]: how often requests may be sent again, so that callers do not multiply an outage.
+//! [`Budget`]: limits retries so that callers do not amplify an outage.
 
 use parking_lot::Mutex;
 
-/// What each call adds.
+/// Tokens earned per call.
 const SHARE: f64 = 0.2;
-/// What there is at most, and from the start.
+/// Initial and maximum number of tokens.
 const MAX: f64 = 100.0;
 
-/// Every fifth call may be sent once more than its first failover, and 100 at once.
+/// A token bucket for retries beyond a call's first failover.
 pub(super) struct Budget(Mutex<f64>);
 
 impl Budget {
@@ -15,13 +15,13 @@ impl Budget {
         Self(Mutex::new(MAX))
     }
 
-    /// A call was made.
+    /// Credits one call.
     pub(super) fn deposit(&self) {
         let mut left = self.0.lock();
         *left = (*left + SHARE).min(MAX);
     }
 
-    /// Whether a request may be sent again.
+    /// Takes a token for a retry, if one is available.
     pub(super) fn withdraw(&self) -> bool {
         let mut left = self.0.lock();
         let enough = *left >= 1.0;

@@ -36,15 +36,15 @@ pub struct Config {
     pub handler_auth: Validators,
     /// Validators with which handlers check the caller's tickets.
     pub caller_auth: Validators,
-    /// How long a call may take, finding a handler included.
+    /// The call timeout, including the time to find a handler.
     pub call_timeout: Duration,
     /// The condition under which the caller is online.
     pub online_when: OnlineWhen,
     /// Which handler gets a call.
     pub preference: Preference,
-    /// Whether a request may be carried out more than once.
+    /// Whether a request may be executed more than once.
     pub idempotent: bool,
-    /// The share of calls after whose usual time a request is sent to a second handler as well.
+    /// The latency quantile after which a request is also sent to a second handler.
     pub hedge_at: Option<f64>,
 }
 
@@ -131,19 +131,19 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// As [`Builder::require_ticket`], of handlers only.
+    /// Like [`Builder::require_ticket`], for handlers only.
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.handler_auth.push(Arc::new(validator));
         self
     }
 
-    /// As [`Builder::require_ticket`], of callers only: handlers will check this node's tickets.
+    /// Like [`Builder::require_ticket`], for callers only: handlers will check this node's tickets.
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.caller_auth.push(Arc::new(validator));
         self
     }
 
-    /// How long a call may take, finding a handler included. Default: as set in the functions'
+    /// The call timeout, including the time to find a handler. Default: as set in the functions'
     /// configuration, 30 s.
     pub const fn with_call_timeout(mut self, timeout: Duration) -> Self {
         self.config.call_timeout = timeout;
@@ -166,7 +166,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Says whether a request may be carried out more than once. Default: `false`, or what the
+    /// Says whether a request may be executed more than once. Default: `false`, or what the
     /// [`Function`](crate::functions::Function::IDEMPOTENT) says.
     ///
     /// If it may, a call goes on to the next handler when the one that has the request is lost, or is
@@ -176,8 +176,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Sends a request to a second handler as well if the first takes longer than this share of the
-    /// latest calls took, such as 0.95. The first answer counts. Default: never.
+    /// Also sends a request to a second handler if the first exceeds this quantile of recent
+    /// latencies, such as 0.95. The first response wins. Default: never.
     ///
     /// Only idempotent functions are called twice, and at most every fifth call.
     pub const fn hedge_at(mut self, share: f64) -> Self {

@@ -1,4 +1,4 @@
-//! A caller's coordinator: which handlers there are, as entries change.
+//! Tracks a caller's candidate handlers as discovery entries change.
 
 use {
     super::{
@@ -15,10 +15,10 @@ use {
     tokio::{sync::watch, time::Instant},
 };
 
-/// Round trips that change all the time are looked at this often.
-const RTTS_CALM: Duration = Duration::from_millis(250);
+/// Minimum interval between refreshes caused by RTT changes.
+const RTT_DEBOUNCE: Duration = Duration::from_millis(250);
 
-/// Keeps the candidates until the caller or its network ends, and lets go of what it has used.
+/// Maintains the candidates and idle sub-streams until the caller or network stops.
 pub(super) async fn run(pool: Arc<Pool>) {
     tokio::select! {
         () = watch(&pool) => {}
@@ -26,7 +26,7 @@ pub(super) async fn run(pool: Arc<Pool>) {
     }
 }
 
-/// Lets go of sub-streams that nobody uses, so that links can be closed.
+/// Drops idle sub-streams so that links can close.
 async fn let_go(pool: &Pool) -> Infallible {
     loop {
         pool.kept.notified().await;
@@ -68,14 +68,14 @@ async fn watch(pool: &Pool) {
 }
 
 async fn calm_change(rtts: &mut watch::Receiver<()>) {
-    tokio::time::sleep_until(Instant::now() + RTTS_CALM).await;
+    tokio::time::sleep_until(Instant::now() + RTT_DEBOUNCE).await;
     if rtts.changed().await.is_err() {
-        // The catalog has ended as well, which is noticed there.
+        // The catalog has closed too, and its watcher handles shutdown.
         pending::<()>().await;
     }
 }
 
-/// Looks at all entries.
+/// Refreshes the candidates from the catalog.
 fn look(pool: &Pool, measuring: &mut Measuring) {
     let settings = &pool.settings;
     let discovery = &settings.functions.0.discovery;
@@ -97,7 +97,7 @@ fn look(pool: &Pool, measuring: &mut Measuring) {
         let known = before.get(&id);
         match settings.policy.known(&peer) {
             Some(Ok(_)) => {}
-            // It is being judged, and stays what it was.
+            // Validation is pending, so keep the existing candidate.
             None if known.is_some() => {}
             _ => continue,
         }

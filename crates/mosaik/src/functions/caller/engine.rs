@@ -1,8 +1,7 @@
-//! Makes attempts until a call is settled.
+//! Retries, failover and hedging.
 //!
-//! A request that surely was not carried out goes to the next handler at once. One that may have been
-//! is sent again only if the function is idempotent. Then there may be two attempts at a time: if the
-//! first handler falls silent, it is not waited for.
+//! A request known not to have run goes to the next handler immediately. Otherwise it is resent
+//! only if the function is idempotent, in which case attempts may overlap.
 
 use {
     super::{
@@ -37,27 +36,27 @@ use {
     tokio::time::Instant,
 };
 
-/// How long a handler that could not be reached, or did not know the function, is left alone.
+/// Retry delay for a handler that was unreachable or did not know the function.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a handler may not know yet that this node has a ticket.
-const NEWS: Duration = Duration::from_secs(2);
-/// Attempts of one call that are under way at the same time.
-const AT_ONCE: usize = 3;
-/// A handler that has refused a call is asked again only while there is time for this many such answers. If
-/// time ran out in the middle, nobody could say whether the request was carried out.
+/// Time allowed for this node's new ticket to reach a handler.
+const TICKET_PROPAGATION: Duration = Duration::from_secs(2);
+/// Maximum concurrent attempts per call.
+const MAX_ATTEMPTS: usize = 3;
+/// After a refusal, retry a handler only if there is time for this many more refusals. Timing out
+/// mid-attempt would turn a definite refusal into an unknown outcome.
 const MARGIN: u32 = 4;
-/// The parts of a call's time that this takes at least and at most.
+/// Bounds on that margin, as divisors of the call's timeout.
 const LAST_PART_MIN: u32 = 16;
 const LAST_PART_MAX: u32 = 4;
 
-/// What is wanted of a handler.
+/// An encoded request and its call options.
 pub(super) struct Wanted {
     pub(super) request: Bytes,
     pub(super) deadline: Instant,
     pub(super) key: Option<Digest>,
     pub(super) trace: Option<TraceContext>,
     pub(super) preference: Preference,
-    /// More than one answer.
+    /// Whether the call is streaming.
     pub(super) many: bool,
 }
 
@@ -92,11 +91,11 @@ struct Progress {
     tried: Tried,
     /// Attempts under way.
     running: usize,
-    /// What the last handler said that has not begun.
+    /// The most recent refusal.
     refusal: Option<Refusal>,
-    /// How long that took.
+    /// The latency of that refusal.
     refused_in: Duration,
-    /// Why it is not known whether the request was carried out.
+    /// Why it is not known whether the request was executed.
     unknown: Option<LinkError>,
 }
 
@@ -112,7 +111,7 @@ impl Progress {
         }
     }
 
-    /// What is left to say when no more is done for a call.
+    /// Returns the failure to report when giving up.
     fn failure(&mut self) -> Failure {
         if let Some(error) = self.unknown.take() {
             return Failure::Unknown(error);
@@ -128,16 +127,16 @@ impl Progress {
         }
     }
 
-    /// A handler has not begun, which was asked at this moment.
+    /// Records the refusal of an attempt started at `asked`.
     fn refused(&mut self, peer: PeerId, again: Option<Instant>, refusal: Refusal, asked: Instant) {
         self.tried.insert(peer, again);
         self.refusal = Some(refusal);
         self.refused_in = asked.elapsed();
     }
 
-    /// Whether a call would end with a refusal, and another answer of this handler may come too late.
+    /// Returns `true` if `peer` refused and too little time remains to retry it.
     fn is_late(&self, peer: &PeerId, deadline: Instant) -> bool {
-        // One that cannot be reached gets nothing, and is tried to the end.
+        // An unreachable handler never received the request, so retry until the deadline.
         if !matches!(self.refusal, Some(Refusal::Said(_))) || !self.tried.has(peer) {
             return false;
         }
@@ -148,7 +147,7 @@ impl Progress {
 }
 
 impl Pool {
-    /// Has a request carried out by a handler that takes it.
+    /// Executes a request on a handler that accepts it.
     pub(super) async fn call(&self, wanted: &Wanted) -> Result<Answered, Failure> {
         let mut progress = Progress::new();
         // Whether a handler may have a request that it has not answered yet.
@@ -188,7 +187,7 @@ impl Pool {
         }
     }
 
-    /// As [`Pool::settle`], for a request that may be carried out twice.
+    /// Like [`Pool::settle`], for a request that may be executed twice.
     async fn settle_soon(
         &self,
         wanted: &Wanted,
@@ -197,7 +196,7 @@ impl Pool {
     ) -> Result<Answered, Failure> {
         self.budget.deposit();
         let mut attempts = FuturesUnordered::new();
-        // The first time that a call goes on from a handler that was lost costs nothing.
+        // The first failover is not charged to the retry budget.
         let mut is_free = true;
         let mut may_go_on = || std::mem::take(&mut is_free) || self.budget.withdraw();
         let mut begins = true;
@@ -251,7 +250,7 @@ impl Pool {
         }
     }
 
-    /// Has a request carried out by every handler, each of which is asked once.
+    /// Sends a request once to every handler.
     pub(super) async fn call_all(
         &self,
         wanted: &Wanted,
@@ -299,7 +298,7 @@ impl Pool {
             if tasks.is_cancelled() {
                 return Err(Failure::Transport(LinkError::Shutdown));
             }
-            // Looked out for before it is looked at, so that no change is missed.
+            // Register before checking, to avoid a missed wakeup.
             let room = self.room.notified();
             tokio::pin!(room);
             room.as_mut().enable();
@@ -324,14 +323,14 @@ impl Pool {
                 () = later => {}
                 () = tasks.cancelled() => {}
                 Ok(()) = candidates.changed() => {
-                    // Who refused may think otherwise with a new entry.
+                    // A changed discovery entry may reverse an earlier refusal.
                     progress.tried.forgive();
                 }
             }
         }
     }
 
-    /// From when on a handler is asked again that has not begun. `None` if it would say the same.
+    /// Returns when to retry after `refusal`, or `None` if retrying is pointless.
     fn again(&self, refusal: &Refusal) -> Option<Instant> {
         let now = Instant::now();
         let Refusal::Said(reason) = refusal else {
@@ -344,22 +343,21 @@ impl Pool {
             RequestTooLarge::REASON,
         ];
         if *reason == NoCapacity::REASON {
-            // Its record says when.
+            // The handler's `Record` applies the backoff.
             return Some(now);
         }
         if *reason == NotAllowed::REASON {
             let me = self.settings.functions.0.discovery.me();
             let age = (chrono::Utc::now() - me.updated_at()).to_std();
-            let is_news = age.is_ok_and(|age| age < NEWS);
+            let is_news = age.is_ok_and(|age| age < TICKET_PROPAGATION);
             return is_news.then_some(now + PAUSE);
         }
         (!lasting.contains(reason)).then_some(now + PAUSE)
     }
 
-    /// Resolves when a request that may be carried out twice should go to another handler as well: the
-    /// last one is silent, or takes too long.
+    /// Resolves when an idempotent request should be hedged because its handler is silent or slow.
     async fn stalls(&self, wanted: &Wanted, progress: &Progress, latest: Option<PeerId>) {
-        let Some(latest) = latest.filter(|_| progress.running < AT_ONCE) else {
+        let Some(latest) = latest.filter(|_| progress.running < MAX_ATTEMPTS) else {
             return pending().await;
         };
         let mut candidates = self.candidates.subscribe();
@@ -371,10 +369,10 @@ impl Pool {
         let usual = self.settings.config.hedge_at;
         let usual = usual.and_then(|share| self.latencies.percentile(share));
         let left = wanted.deadline.saturating_duration_since(Instant::now());
-        let patience = usual.unwrap_or(left / 3).max(Duration::from_millis(1));
+        let hedge_delay = usual.unwrap_or(left / 3).max(Duration::from_millis(1));
         tokio::select! {
             () = self.settings.functions.0.links.silence(&latest) => {}
-            () = tokio::time::sleep(patience) => {}
+            () = tokio::time::sleep(hedge_delay) => {}
         }
     }
 }

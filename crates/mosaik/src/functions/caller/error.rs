@@ -7,33 +7,33 @@ use {
     iroh::endpoint::ApplicationClose,
 };
 
-/// Why a call has no answer. [`CallError::has_run`] tells whether the request was carried out.
+/// Why a call has no answer. [`CallError::has_run`] tells whether the request was executed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError<E> {
     /// The function returned this error. It is never sent to another handler.
     #[error("function returned an application error")]
     Application(E),
-    /// The time was over while a handler had the request. Whether it was carried out is not known.
+    /// The call timed out while a handler had the request, which may have been executed.
     #[error("call timed out")]
     Timeout,
-    /// There was no handler in time that could be called. The request was not carried out.
+    /// No eligible handler was found in time. The request was not executed.
     #[error("no eligible handler available")]
     Unavailable,
-    /// The handlers refused, for this reason, and the request was not carried out. With
+    /// The handlers refused, for this reason, and the request was not executed. With
     /// `HandlerFailure`, the function panicked.
     #[error("call rejected by handler: {0}")]
     Rejected(ApplicationClose),
-    /// No handler could be reached. The request was not carried out.
+    /// No handler could be reached. The request was not executed.
     #[error("transport failure: {0}")]
     Transport(#[source] Box<dyn Error + Send + Sync + 'static>),
     /// The request could not be encoded, and was not sent.
     #[error("request encoding failed: {0}")]
     Encode(#[source] Box<dyn Error + Send + Sync + 'static>),
-    /// The request was carried out, and its answer cannot be read. If it is too large, the source is
+    /// The request was executed, and its answer cannot be read. If it is too large, the source is
     /// [`AnswerTooLarge`].
     #[error("response decoding failed: {0}")]
     Decode(#[source] Box<dyn Error + Send + Sync + 'static>),
-    /// The handler was lost after it had the request. Whether it was carried out is not known.
+    /// The handler was lost after it had the request. Whether it was executed is not known.
     ///
     /// Calls of functions that are declared [idempotent](crate::functions::Function::IDEMPOTENT) are
     /// brought to another handler instead.
@@ -47,7 +47,7 @@ pub enum CallError<E> {
 pub struct AnswerTooLarge;
 
 impl<E> CallError<E> {
-    /// Whether the request was carried out. `None` if that is not known: it was carried out once, in
+    /// Whether the request was executed. `None` if that is not known: it was executed once, in
     /// part, or not at all.
     ///
     /// If it is `Some(false)`, the call can be made again.

@@ -20,7 +20,7 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// What has no end ends by then.
+/// Caps timeouts so that deadlines cannot overflow.
 const NEVER: Duration = Duration::from_hours(24 * 365);
 
 /// Calls one function. Cheap to clone.
@@ -57,15 +57,15 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self.pool.settings.config
     }
 
-    /// Has a request carried out, and returns the answer.
+    /// Calls the function and returns its response.
     ///
-    /// Waits for a handler if there is none, and for room if all of them have none. If a handler does
-    /// not take the request, the next one gets it. Dropping the future cancels the call.
+    /// Waits for a handler with spare capacity, and tries the next if one refuses. Dropping the
+    /// future cancels the call.
     pub async fn call(&self, req: Req) -> Result<Res, CallError<E>> {
         self.request(req).send().await
     }
 
-    /// As [`Caller::call`], within another time than the caller's.
+    /// Like [`Caller::call`], with a custom timeout.
     pub async fn call_with_timeout(
         &self,
         req: Req,
@@ -74,7 +74,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self.request(req).timeout(timeout).send().await
     }
 
-    /// As [`Caller::call`], for functions that answer with a
+    /// Like [`Caller::call`], for functions that answer with a
     /// [stream](crate::functions::handler::Builder::serve_stream). One that answers once gives a
     /// stream of one value.
     ///
@@ -83,8 +83,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self.request(req).stream().await
     }
 
-    /// Has a request carried out by every handler that there is now, and returns what each of them
-    /// answers. A handler that refuses is not asked again.
+    /// Calls every currently known handler and returns their results. Refusals are not retried.
     pub async fn call_all(
         &self,
         req: Req,
@@ -148,11 +147,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         self
     }
 
-    /// Names the request, such that a handler carries it out only once, however often it gets it from
-    /// this node, and repeats its answer.
+    /// Sets an idempotency key: a handler executes this node's request once and replays the
+    /// response.
     ///
-    /// It is one handler's promise: it remembers the latest 4,096 requests, and answers of 8 MiB. Make
-    /// sure that a repeated request reaches the same handler ([`Preference::Sticky`]).
+    /// Each handler remembers its own latest 4,096 requests and 8 MiB of responses. Use
+    /// [`Preference::Sticky`] so that retries reach the same handler.
     pub fn key(mut self, key: impl Into<UniqueId>) -> Self {
         self.key = Some(key.into());
         self
@@ -164,14 +163,13 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         self
     }
 
-    /// Where the call stands in a trace. Default: that of the call that is being answered, if one is.
+    /// Sets the trace context. Default: inherited from the call being handled, if any.
     pub const fn trace(mut self, trace: TraceContext) -> Self {
         self.inherited.trace = Some(trace);
         self
     }
 
-    /// Has the call take its time even if it is made to answer another one. By default, it ends with
-    /// that one.
+    /// Stops this call from inheriting the deadline of the call being handled.
     pub const fn independent(mut self) -> Self {
         self.inherited.deadline = None;
         self
@@ -186,10 +184,9 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
 
     /// Makes the call, and returns the answers as they come. See [`Caller::call_stream`].
     ///
-    /// The time that the call may take is that until a handler begins, and then the time that each
-    /// answer may take.
+    /// The timeout applies separately to starting the call and to each item.
     pub async fn stream(self) -> Result<Answers<Res, E>, CallError<E>> {
-        let (caller, patience) = (self.caller, self.timeout);
+        let (caller, timeout) = (self.caller, self.timeout);
         let wanted = self.wanted(true)?;
         match caller.pool.call(&wanted).await? {
             Answered::Many {
@@ -197,7 +194,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
                 frames,
                 link,
                 slot,
-            } => Ok(Answers::new(frames, readings, (link, slot), patience)),
+            } => Ok(Answers::new(frames, readings, (link, slot), timeout)),
             Answered::One(..) => unreachable!("a stream was asked for"),
         }
     }
@@ -220,7 +217,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     }
 }
 
-/// The only answer to a call.
+/// Decodes a unary response.
 fn one<Res: Datum, E: Datum>(answered: Answered) -> Result<Res, CallError<E>> {
     match answered {
         Answered::One(Ok(answer), readings) => {

@@ -2,9 +2,9 @@
 
 use {core::time::Duration, parking_lot::Mutex};
 
-/// Calls that are remembered.
+/// Number of samples kept.
 const CALLS: usize = 256;
-/// Calls after which the answer is worked out anew, and before which there is none.
+/// Samples between recomputations of the percentile, and before the first.
 const EVERY: usize = 32;
 
 /// The latest calls of one caller.
@@ -46,7 +46,7 @@ impl Latencies {
         }
     }
 
-    /// The time within which this share of the calls was answered, once there were enough.
+    /// Returns the latency at quantile `share`, once there are enough samples.
     pub(super) fn percentile(&self, share: f64) -> Option<Duration> {
         let latest = self.0.lock();
         let last = latest.sorted.len().checked_sub(1)?;

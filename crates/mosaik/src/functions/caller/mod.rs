@@ -1,4 +1,4 @@
-//! Callers: they bring each request to a handler that takes it.
+//! Callers, which route requests to handlers.
 
 mod attempt;
 mod budget;

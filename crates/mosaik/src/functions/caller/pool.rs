@@ -25,9 +25,8 @@ use {
     },
 };
 
-/// What a caller was built with.
 pub(super) struct Settings {
-    /// Under which handlers are found.
+    /// The id used to discover handlers.
     pub(super) id: FunctionId,
     pub(super) functions: Functions,
     /// Who may be called.
@@ -44,15 +43,14 @@ pub(super) struct Pool {
     conditions: HandlerConditions,
     pub(super) budget: Budget,
     pub(super) latencies: Latencies,
-    /// A call has ended: there may be room for one that waits.
+    /// Notified when a call ends and frees capacity.
     pub(super) room: Arc<Notify>,
-    /// A sub-stream is kept that was the handler's only one.
+    /// Notified when a handler's first idle sub-stream is pooled.
     pub(super) kept: Notify,
     turns: AtomicU64,
 }
 
-/// Handlers that a call has asked in vain, and from when on it asks them again; never while their
-/// entry is the same, if there is no such time.
+/// Handlers already tried, with their retry times. `None` means not until the entry changes.
 #[derive(Default)]
 pub(super) struct Tried(Vec<(PeerId, Option<Instant>)>);
 
@@ -70,21 +68,21 @@ impl Tried {
         self.0.push((peer, again));
     }
 
-    /// All of them may be asked again at once.
+    /// Allows all handlers to be retried immediately.
     pub(super) fn forgive(&mut self) {
         let now = Instant::now();
         self.0.iter_mut().for_each(|(_, again)| *again = Some(now));
     }
 }
 
-/// Who gets a call.
+/// The result of handler selection.
 pub(super) enum Choice {
     This(CandidateInfo, Slot),
-    /// Nobody before then, unless something changes.
+    /// No handler is expected to be available before this time.
     Later(Instant),
-    /// Nobody: all that there are were asked.
+    /// All handlers were tried.
     Exhausted,
-    /// There is nobody.
+    /// There are no handlers.
     Nobody,
 }
 
@@ -106,14 +104,14 @@ impl Pool {
         }
     }
 
-    /// Looks again whether the caller is online; to be called when the candidates changed.
+    /// Recomputes the online status after the candidates change.
     pub(super) fn update_online(&self) {
         let met = self.conditions.is_condition_met();
         self.online
             .send_if_modified(|online| std::mem::replace(online, met) != met);
     }
 
-    /// Chooses a handler, and takes a place there.
+    /// Chooses a handler and reserves a slot.
     pub(super) fn choose(&self, preference: &Preference, tried: &Tried) -> Choice {
         let candidates = Arc::clone(&self.candidates.borrow());
         let now = Instant::now();
@@ -136,7 +134,7 @@ impl Pool {
                     continue;
                 }
             };
-            // The only one is the best.
+            // A single candidate needs no ranking.
             let rank = if candidates.len() == 1 {
                 Default::default()
             } else {

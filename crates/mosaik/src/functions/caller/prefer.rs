@@ -7,20 +7,18 @@ use {
     std::sync::Arc,
 };
 
-/// Calls that the nearest handler has open before the next nearest is as good.
+/// Open calls at which load spills over to the next nearest handler.
 const SPILL: usize = 64;
 
 type Ranking = Arc<dyn Fn(&CandidateInfo) -> u64 + Send + Sync>;
 
-/// Which of the handlers that can be called gets a call.
+/// The strategy for choosing among eligible handlers.
 ///
-/// Whatever is preferred, a handler that failed several times in a row comes after all others for a
-/// while, and one that has no room is passed over.
+/// Every strategy skips full handlers, and temporarily ranks repeatedly failing ones last.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub enum Preference {
-    /// The nearest one. With many calls open there, the next nearest: the calls are spread in steps of
-    /// 64.
+    /// The nearest handler, spilling over to the next nearest in steps of 64 open calls.
     #[default]
     LowestRtt,
     /// The one that works on the fewest calls, as far as the caller knows. See
@@ -28,8 +26,7 @@ pub enum Preference {
     LeastLoaded,
     /// All of them in turn.
     RoundRobin,
-    /// Always the same one for the same key, as long as it is there. If handlers come or go, only the
-    /// keys that they get or had move.
+    /// The same handler for the same key. When a handler joins or leaves, only its keys move.
     Sticky(UniqueId),
     /// The one with the lowest rank. See [`Preference::ranked_by`].
     #[doc(hidden)]

@@ -9,46 +9,45 @@ use {
     tokio::{sync::Notify, time::Instant},
 };
 
-/// How long what a handler said of its load is believed.
+/// How long a load report stays valid.
 const LOAD_LASTS: Duration = Duration::from_secs(2);
-/// Failures in a row after which a handler comes last.
+/// Consecutive failures after which a handler ranks last.
 const FAILURES: u32 = 5;
-/// How long it does, at first and at most.
+/// Initial and maximum time that a failing handler ranks last.
 const BROKEN_MIN: Duration = Duration::from_secs(1);
 const BROKEN_MAX: Duration = Duration::from_secs(30);
-/// How long a handler without room is left alone, at first and at most.
+/// Initial and maximum backoff for a full handler.
 const FULL_MIN: Duration = Duration::from_millis(10);
 const FULL_MAX: Duration = Duration::from_millis(500);
 
 /// Sub-streams to a handler that are kept for further calls.
 const LINES: usize = 128;
-/// How long they are.
+/// How long idle sub-streams are kept.
 pub(super) const LINES_LAST: Duration = Duration::from_secs(1);
 
-/// A handler's record.
 pub(in crate::functions) struct Record(Mutex<State>);
 
 struct State {
-    /// Calls that it has not answered yet.
+    /// Calls in flight.
     open: usize,
-    /// How many it takes at a time, once it has refused one.
+    /// The estimated concurrency limit, set after a refusal.
     window: Option<usize>,
     /// Answers with a full window since it grew.
     answered: usize,
-    /// When it may be asked although its window is full, and how long it was not since the last time.
+    /// When to next probe a handler whose window is full.
     ask_again: Instant,
     pause: Backoff,
-    /// What others had there, and when it said so.
+    /// The last reported load from other callers, with its timestamp.
     others: Option<(Instant, usize)>,
     failures: u32,
-    /// When the last one was noticed: all calls that were open then failed with it.
+    /// Time of the last failure. Calls open at that time count as the same failure.
     failed_at: Instant,
     broken_until: Instant,
     /// The turn at which it was chosen last.
     turn: u64,
-    /// Whether it has to be told what the caller's types are made of.
+    /// Whether requests must include the caller's type descriptions.
     is_told_types: bool,
-    /// Sub-streams that have answered, and since when they have nothing to do, the latest last.
+    /// Idle sub-streams and when they became idle, oldest first.
     lines: Vec<(Instant, Line)>,
 }
 
@@ -56,10 +55,10 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FullUntil(pub(super) Instant);
 
-/// A call's place at a handler.
+/// A call's reservation at a handler.
 pub(super) struct Slot {
     pub(super) record: Arc<Record>,
-    /// Told of whenever a place is free.
+    /// Notified when a slot is freed.
     room: Arc<Notify>,
 }
 
@@ -92,8 +91,7 @@ impl Record {
         state.open + others.map_or(0, |(_, others)| others)
     }
 
-    /// Whether it comes after all that are well, and when it was chosen last; or when it can take a call,
-    /// if not now.
+    /// Returns whether the handler is demoted and its last turn, or when to retry if it is full.
     pub(super) fn standing(&self, now: Instant) -> Result<(bool, u64), FullUntil> {
         let state = self.0.lock();
         let is_full = state.window.is_some_and(|window| state.open >= window);
@@ -103,11 +101,10 @@ impl Record {
         Ok((now < state.broken_until, state.turn))
     }
 
-    /// Takes a place for a call.
     pub(super) fn take(self: &Arc<Self>, now: Instant, turn: u64, room: &Arc<Notify>) -> Slot {
         let mut state = self.0.lock();
         if state.window.is_some_and(|window| state.open >= window) {
-            // One call finds out whether there is more room than there was.
+            // Let one call probe for more capacity.
             state.ask_again = now + state.pause.delay();
         }
         state.open += 1;
@@ -119,24 +116,24 @@ impl Record {
         }
     }
 
-    /// It has refused a call for want of room.
+    /// Records a refusal for lack of capacity.
     pub(super) fn full(&self) {
         let mut state = self.0.lock();
         state.window = Some(state.open.saturating_sub(1));
         state.answered = 0;
-        // Callers that were refused together do not come back together.
+        // Jitter keeps refused callers from retrying together.
         let random = f64::from(Digest::random().as_bytes()[0]) / 255.0;
         state.ask_again = Instant::now() + state.pause.delay().mul_f64(0.5 + random);
         state.pause.double();
     }
 
-    /// It has answered, and said how many calls it works on.
+    /// Records a response and the load it reported.
     pub(super) fn answered(&self, load: usize) {
         let mut state = self.0.lock();
         state.failures = 0;
         state.broken_until = Instant::now();
         state.pause.reset();
-        // The call that was answered is not among those that it works on.
+        // The reported load excludes the call just answered.
         let others = load.saturating_sub(state.open - 1);
         state.others = Some((Instant::now(), others));
         let Some(window) = state.window else {
@@ -151,7 +148,7 @@ impl Record {
         }
     }
 
-    /// It could not be reached, was lost, or failed, with a call that was begun at this moment.
+    /// Records the failure of a call started at `begun`.
     pub(super) fn failed(&self, begun: Instant) {
         let mut state = self.0.lock();
         if begun < state.failed_at {
@@ -171,7 +168,7 @@ impl Record {
         state.lines.pop().map(|(_, line)| line)
     }
 
-    /// Keeps a sub-stream for the next request; answers whether it is the only one.
+    /// Pools a sub-stream. Returns `true` if the pool was empty.
     pub(super) fn keep(&self, line: Line) -> bool {
         let mut state = self.0.lock();
         let count = state.lines.len();
@@ -181,7 +178,7 @@ impl Record {
         count == 0
     }
 
-    /// Lets go of sub-streams that have had nothing to do for a while; answers whether there are more.
+    /// Drops expired idle sub-streams. Returns `true` if any remain.
     pub(super) fn let_go(&self) -> bool {
         let mut state = self.0.lock();
         let old = |(since, _): &(Instant, Line)| since.elapsed() >= LINES_LAST;
@@ -203,7 +200,7 @@ impl Record {
     }
 }
 
-/// For what goes on after a call was answered.
+/// A clone keeps the call counted after its attempt ends.
 impl Clone for Slot {
     fn clone(&self) -> Self {
         self.record.0.lock().open += 1;

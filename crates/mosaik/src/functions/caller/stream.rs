@@ -1,4 +1,4 @@
-//! [`Answers`]: what a function that streams answers.
+//! [`Answers`]: the responses of a streaming call.
 
 use {
     super::{
@@ -29,8 +29,8 @@ use {
 
 /// The answers to one call, as a [`Stream`]. Dropping it cancels the handler.
 ///
-/// The handler waits while the program takes none. After an error nothing follows. Only `None` says
-/// that the function has come to its end.
+/// A slow reader applies backpressure to the handler. An error ends the stream; only `None` without
+/// an earlier error means that the function completed.
 pub struct Answers<Res: Datum, E: Datum = ()> {
     answers: SyncWrapper<BoxStream<'static, Result<Res, CallError<E>>>>,
     types: PhantomData<fn() -> Result<Res, E>>,
@@ -39,19 +39,19 @@ pub struct Answers<Res: Datum, E: Datum = ()> {
 struct Reading {
     frames: Frames,
     readings: Readings,
-    patience: Duration,
+    timeout: Duration,
     _held: Held,
 }
 
-/// The link, and the handler's place, as long as there are answers.
+/// The link and handler slot, held until the stream ends.
 type Held = (LinkUse, Slot);
 
 impl<Res: Datum, E: Datum> Answers<Res, E> {
-    pub(super) fn new(frames: Frames, readings: Readings, held: Held, patience: Duration) -> Self {
+    pub(super) fn new(frames: Frames, readings: Readings, held: Held, timeout: Duration) -> Self {
         let reading = Reading {
             frames,
             readings,
-            patience,
+            timeout,
             _held: held,
         };
         let answers = futures::stream::unfold(Some(reading), |reading| async {
@@ -70,7 +70,7 @@ impl<Res: Datum, E: Datum> Answers<Res, E> {
 
 impl Reading {
     async fn next<Res: Datum, E: Datum>(&mut self) -> Option<Result<Res, CallError<E>>> {
-        let frame = tokio::time::timeout(self.patience, self.frames.next()).await;
+        let frame = tokio::time::timeout(self.timeout, self.frames.next()).await;
         Some(match frame {
             Err(_) => Err(CallError::Timeout),
             Ok(Ok(Frame::End)) => return None,

@@ -1,4 +1,4 @@
-//! [`Answers`]: what requests with an idempotency key came to, so that none is carried out twice.
+//! [`Answers`]: caches outcomes by idempotency key.
 
 use {
     super::run::Outcome,
@@ -17,7 +17,7 @@ const REQUESTS: usize = 4_096;
 /// Bytes of the answers that a handler remembers, unless one alone is longer.
 const BYTES: usize = 8 << 20;
 
-/// Keys of one caller are nothing to another.
+/// Keys are scoped to their caller.
 type Key = (PeerId, Digest);
 
 /// The answers that one handler remembers. The oldest are forgotten first.
@@ -27,30 +27,30 @@ pub(super) struct Answers(Mutex<Kept>);
 #[derive(Default)]
 struct Kept {
     requests: HashMap<Key, Request>,
-    /// Those that were answered, the oldest first.
+    /// Completed requests, oldest first.
     answered: VecDeque<Key>,
     bytes: usize,
 }
 
 struct Request {
-    /// Of the request's bytes.
+    /// Hash of the request.
     digest: Digest,
     outcome: watch::Receiver<Option<Outcome>>,
 }
 
 /// What to do with a request that has a key.
 pub(super) enum Known {
-    /// It is to be carried out.
+    /// The request is new and should be executed.
     New(Claim),
-    /// It is, or was; this is what it comes to. `None` if that is never known.
+    /// A duplicate. Receives the original's outcome, or stays `None` if that is never known.
     Repeated(watch::Receiver<Option<Outcome>>),
     /// The key was used for another request.
     Reused,
-    /// So many requests with keys are being carried out that there is no room for this one.
+    /// Too many keyed requests are in flight.
     Full,
 }
 
-/// The right to carry a request out. Dropped without an outcome, it forgets the request.
+/// The right to execute a request. Dropped without an outcome, it forgets the request.
 pub(super) struct Claim {
     answers: Arc<Answers>,
     key: Key,
@@ -99,7 +99,7 @@ impl Kept {
 }
 
 impl Claim {
-    /// Says what the request came to.
+    /// Records the outcome.
     pub(super) fn settle(self, outcome: Outcome) {
         let mut kept = self.answers.0.lock();
         kept.answered.push_back(self.key);

@@ -38,7 +38,7 @@ pub struct HandlerConfig {
     pub handler_auth: Validators,
     /// How many calls are answered at the same time.
     pub max_concurrent: usize,
-    /// Whether calls that nobody waits for any more are carried out to their end.
+    /// Whether cancelled calls keep running.
     pub run_to_completion: bool,
 }
 
@@ -127,27 +127,26 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// As [`Builder::require_ticket`], of callers only.
+    /// Like [`Builder::require_ticket`], for callers only.
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.caller_auth.push(Arc::new(validator));
         self
     }
 
-    /// As [`Builder::require_ticket`], of handlers only: callers will check this node's tickets.
+    /// Like [`Builder::require_ticket`], for handlers only: callers will check this node's tickets.
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.handler_auth.push(Arc::new(validator));
         self
     }
 
-    /// How many calls are answered at the same time. Further ones are refused with `NoCapacity`, and
-    /// callers bring them to another handler, or come back when there is room. Default: no limit.
+    /// Limits concurrent calls. Excess calls are refused with `NoCapacity`, and their callers fail
+    /// over or retry later. Default: no limit.
     pub const fn with_max_concurrent(mut self, max: usize) -> Self {
         self.config.max_concurrent = max;
         self
     }
 
-    /// Whether calls are carried out to their end although nobody waits for the answer any more.
-    /// Default: `false`, the function's future is dropped.
+    /// Sets whether cancelled calls keep running. Default: `false`, which drops their futures.
     ///
     /// With `true`, [`CallContext::cancelled`] tells the function. Dropping the handler or closing the
     /// network ends all calls in any case.
@@ -156,7 +155,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Answers calls with a function, from now on, and tells the network.
+    /// Starts serving calls with `f`, and advertises the handler.
     ///
     /// If the function panics, its caller gets [`CallError::Rejected`] with `HandlerFailure`, and other
     /// calls are not affected.
@@ -174,7 +173,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self.open(Box::new(serve), false)
     }
 
-    /// As [`Builder::serve`], with a [`Function`].
+    /// Like [`Builder::serve`], with a [`Function`].
     pub fn serve_fn<F>(mut self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Function<Req = Req, Res = Res, Err = E>,
@@ -191,8 +190,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// Answers each call with a stream of values, which callers get with
     /// [`Caller::call_stream`](crate::functions::Caller::call_stream).
     ///
-    /// The stream is polled as fast as the caller takes the values. An error is the last that the
-    /// caller gets.
+    /// The stream is polled as fast as the caller reads it. An error ends it.
     pub fn serve_stream<F, S>(self, f: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Fn(Req, CallContext) -> S + Send + Sync + 'static,
@@ -240,7 +238,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     }
 }
 
-/// The id of a function that has none, and is no [`Function`].
+/// Derives the default id from the request and response types.
 pub(in crate::functions) fn by_types<Req, Res>() -> FunctionId {
     FunctionId::from_parts(&[type_name::<Req>(), type_name::<Res>()])
 }

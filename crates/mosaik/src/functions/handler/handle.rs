@@ -1,4 +1,4 @@
-//! [`Handler`]: what keeps a function answered.
+//! [`Handler`]: serves a function until dropped.
 
 use {
     super::{
@@ -12,8 +12,8 @@ use {
 
 /// Answers the calls of one function that other nodes make.
 ///
-/// Dropping the handler ends the calls that it works on, and others are told that this node no longer
-/// answers the function. [`Handler::drain`] lets the calls end first.
+/// Dropping the handler cancels its calls and stops advertising the function. Use
+/// [`Handler::drain`] to let calls finish first.
 #[must_use = "dropping the handler ends it"]
 pub struct Handler<Req: Datum, Res: Datum, E: Datum = ()> {
     functions: Functions,
@@ -60,7 +60,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
                 idle.await;
             }
         };
-        // What has not ended is counted.
+        // Calls still running after the timeout are counted below.
         drop(tokio::time::timeout(timeout, ended).await);
         stats.inflight()
     }

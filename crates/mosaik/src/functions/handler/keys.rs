@@ -1,4 +1,4 @@
-//! [`SharedKeys`]: requests that all handlers of a function have carried out once.
+//! [`SharedKeys`]: idempotency keys shared by all handlers of a function.
 
 use {
     super::run::Outcome,
@@ -9,13 +9,13 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// A request that a handler has begun, and what it came to.
+/// A claimed request and its outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClaimedCall {
     /// Names the claim.
     pub(crate) id: Digest,
     pub(crate) handler: PeerId,
-    /// Of the request's bytes.
+    /// Hash of the request.
     pub(crate) request: Digest,
     pub(crate) outcome: Option<Kept>,
 }
@@ -51,9 +51,9 @@ impl From<Kept> for Outcome {
 
 /// What to do with a request.
 pub(crate) enum Claiming<'k> {
-    /// It is this handler's.
+    /// This handler claimed the request.
     Mine(Box<dyn SharedClaim + 'k>),
-    /// This is what it came to, as far as anybody knows.
+    /// The outcome of an earlier execution.
     Known(Outcome),
     /// The key was used for another request.
     Reused,
@@ -73,9 +73,9 @@ pub(crate) trait SharedKeys: Send + Sync {
     ) -> BoxFuture<'a, Claiming<'k>>;
 }
 
-/// A request that no other handler begins with.
+/// The exclusive right to execute a request.
 pub(crate) trait SharedClaim: Send + Sync {
-    /// Says what the request came to. Resolves when every other handler will know.
+    /// Records the outcome, and resolves once other handlers can see it.
     fn settle<'a>(self: Box<Self>, outcome: &'a Outcome) -> BoxFuture<'a, ()>
     where
         Self: 'a;

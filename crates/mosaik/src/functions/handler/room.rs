@@ -1,4 +1,4 @@
-//! [`Room`]: how much of other nodes' calls a node holds at a time.
+//! [`Room`]: quotas for incoming calls.
 
 use {
     crate::util::{PeerId, Permit, Quota},
@@ -6,19 +6,19 @@ use {
     std::sync::Arc,
 };
 
-/// Calls of all peers together, as many times what one peer may have.
+/// The total call limit, as a multiple of the per-peer limit.
 const PEERS: usize = 16;
-/// Bytes of all peers together, as many times what one peer may have.
+/// The total byte limit, as a multiple of the per-peer limit.
 const PEERS_BYTES: usize = 4;
 
-/// What is not worth counting anew. As many calls as a peer may have do not make much of it.
+/// Sizes this small are not worth recounting; the call limit bounds the error.
 const SMALL_BYTES: usize = 4 << 10;
 
 /// The calls that are held. A peer may use half of its sub-streams for calls, and twice
 /// `Limits::frame_bytes` for what they carry. It gets no more calls while it does not take its answers.
 pub(in crate::functions) struct Room(Arc<Quota<2>>);
 
-/// One call's share of the room, from when its request is read until its answer has arrived.
+/// A call's permit, held from reading the request until the response is delivered.
 pub(super) struct Share(Permit<2>);
 
 impl Room {
@@ -32,14 +32,14 @@ impl Room {
         Self(Quota::new([calls, bytes], total))
     }
 
-    /// A share for one more call with a request of `bytes`, if there is one.
+    /// Acquires a permit for a request of `bytes`, if the quota allows.
     pub(super) fn share(&self, peer: PeerId, bytes: usize) -> Option<Share> {
         self.0.try_acquire(peer, [1, bytes]).map(Share)
     }
 }
 
 impl Share {
-    /// Another length takes the place of the one before. What is there already has room.
+    /// Updates the charged size. Never fails, because the data is already in memory.
     pub(super) fn resize(&mut self, bytes: usize) {
         let [calls, held] = self.0.amount();
         if bytes.abs_diff(held) >= SMALL_BYTES {

@@ -1,4 +1,4 @@
-//! Carries a request out, whatever the program's code does.
+//! Executes requests, catching panics in user code.
 
 use {
     super::serving::Serve,
@@ -14,13 +14,13 @@ use {
     std::sync::Arc,
 };
 
-/// What a request came to.
+/// The result of executing a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     Answer(Bytes),
     /// The function's own error.
     Error(Bytes),
-    /// There is neither.
+    /// The function produced neither a response nor an error.
     Failure(Reason),
 }
 
@@ -85,7 +85,7 @@ where
     ) -> Result<Work, Unreadable> {
         let request: Req = reading.decode(request)?;
         let function = Arc::clone(&self.function);
-        // What a panic leaves half done is the program's, as with any that it catches.
+        // The application is responsible for any state that its panic leaves inconsistent.
         let work = AssertUnwindSafe(async move {
             let scope = context.clone();
             let work = async move { function(request, context).await };
@@ -122,7 +122,7 @@ where
         let function = Arc::clone(&self.function);
         let answers =
             async move { function(request, context).map(|one| Outcome::of(&one)) }.flatten_stream();
-        // A panic is the last thing that the stream does.
+        // The stream is not polled again after a panic.
         let answers = AssertUnwindSafe(answers).catch_unwind();
         let answers = answers.map(|done| done.unwrap_or_else(|panic| Outcome::of_panic(&*panic)));
         Ok(Work::Many(answers.boxed()))

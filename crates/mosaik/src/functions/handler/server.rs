@@ -1,8 +1,7 @@
-//! Answers calls: admits the caller, reads the request, has it carried out, and brings back what it
-//! came to.
+//! Serves calls: admits the caller, reads and executes the request, and sends the outcome.
 //!
-//! Whatever is refused has not begun; the caller relies on it. A request begins only when all of it is
-//! here, and holds no place among the handshakes meanwhile.
+//! A refused request never started, so the caller can retry safely. A request starts only once it
+//! has fully arrived, and holds no handshake permit while arriving.
 
 use {
     super::{
@@ -46,16 +45,16 @@ use {
     tokio::{sync::watch, time::Instant},
 };
 
-/// How long the rest of a request may take to arrive, however patient its caller is.
-const ARRIVAL: Duration = Duration::from_mins(1);
-/// How old what is known of a caller may be.
-const KNOWN: Duration = Duration::from_millis(250);
-/// How much later than a handler a caller may find that its time is over.
-const A_MOMENT: Duration = Duration::from_secs(1);
+/// Time limit for receiving a request, regardless of the caller's deadline.
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a caller's discovery entry is cached.
+const PEER_CACHE_TTL: Duration = Duration::from_millis(250);
+/// How much later than the handler a caller may notice its deadline.
+const DEADLINE_GRACE: Duration = Duration::from_secs(1);
 /// How long a peer may take to confirm the end of an answer.
 const CONFIRMATION: Duration = Duration::from_secs(10);
 
-/// A call that its caller may make.
+/// An admitted call.
 struct Call {
     serving: Arc<Serving>,
     caller: PeerInfo,
@@ -106,19 +105,19 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
     }
 }
 
-/// Whoever calls on a sub-stream.
+/// The remote peer of a sub-stream.
 struct Caller {
     peer: PeerId,
     function: FunctionId,
-    /// Who it is, and when it was looked up.
+    /// The cached peer info and its lookup time.
     known: Option<(Instant, PeerInfo)>,
 }
 
 impl Caller {
-    /// Who it is, as of a moment ago.
+    /// Returns the peer info, from the cache if fresh.
     async fn resolve(&mut self, discovery: &Discovery) -> Result<PeerInfo, Reason> {
         if let Some((at, known)) = &self.known
-            && at.elapsed() < KNOWN
+            && at.elapsed() < PEER_CACHE_TTL
         {
             return Ok(known.clone());
         }
@@ -174,7 +173,7 @@ async fn admit(
     })
 }
 
-/// How the requests of a caller are read, whose types may be others.
+/// Checks the caller's types and returns how to decode its requests.
 fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason> {
     if ask.types == serving.types.fingerprint() {
         return Ok(Reading::default());
@@ -189,8 +188,8 @@ fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason
     })
 }
 
-/// Reads the request and has it carried out; gives the sub-stream back if it can take another call, or if
-/// this one has not begun.
+/// Reads and executes the request. Returns the sub-stream if it is reusable or the call was
+/// refused.
 async fn carry_out(
     functions: &Functions,
     mut begun: Begun,
@@ -211,7 +210,7 @@ async fn carry_out(
             return Err((begun, ProtocolViolation::REASON));
         }
     };
-    // Who has let a peer in may have looked at the connections that there are now.
+    // Admission may have relied on current connections, so this one must still be open.
     if !begun.is_connected() {
         return Err((begun, NotAllowed::REASON));
     }
@@ -238,23 +237,23 @@ async fn carry_out(
     })
 }
 
-/// What is done with a request that is not carried out.
+/// What is done with a request that is not executed.
 enum Instead {
     Refuse(Reason),
-    /// This is what it came to before.
+    /// Replay the cached outcome.
     Answer(Outcome),
-    /// It is being carried out for another call.
+    /// It is being executed for another call.
     Repeat(watch::Receiver<Option<Outcome>>),
 }
 
-/// The right to carry out a request that has a key: this handler's, and that of all.
+/// The local and shared claims on an idempotency key.
 #[derive(Default)]
 struct Claims<'s> {
     own: Option<Claim>,
     shared: Option<Box<dyn SharedClaim + 's>>,
 }
 
-/// Takes a place for a request, unless it was carried out before.
+/// Acquires a concurrency permit, unless the request is a duplicate.
 async fn begin<'s>(
     functions: &Functions,
     serving: &'s Arc<Serving>,
@@ -274,7 +273,7 @@ async fn begin<'s>(
             Known::Full => return refuse(NoCapacity::REASON),
         }
     }
-    // The last look: what nobody waits for any more does not begin.
+    // Do not start a call that the caller no longer waits for.
     let left = context.remaining();
     if left.is_some_and(|left| left.is_zero()) {
         return refuse(HandshakeTimeout::REASON);
@@ -308,20 +307,20 @@ async fn arrive(begun: &mut Begun, call: &mut Call) -> Result<Bytes, Reason> {
     if missing == 0 {
         return Ok(front);
     }
-    let latest = Instant::now() + ARRIVAL;
+    let latest = Instant::now() + REQUEST_TIMEOUT;
     let latest = call
         .deadline
         .map_or(latest, |deadline| deadline.min(latest));
     match tokio::time::timeout_at(latest, begun.recv.take(missing)).await {
         Ok(Ok(rest)) if front.is_empty() => Ok(rest),
         Ok(Ok(rest)) => Ok([front, rest].concat().into()),
-        // Whoever has sent only a part of it is gone, or has given up.
+        // A truncated request means that the caller disconnected or cancelled.
         Ok(Err(_)) => Err(Cancelled::REASON),
         Err(_) => Err(HandshakeTimeout::REASON),
     }
 }
 
-/// A call that is being carried out.
+/// A call that is being executed.
 struct Working<'f> {
     functions: &'f Functions,
     place: Place,
@@ -341,7 +340,7 @@ impl<'f> Working<'f> {
         }
     }
 
-    /// Resolves when the caller may not call any more.
+    /// Resolves when the caller loses authorization.
     async fn expelled(&self) {
         let policy = &self.place.0.policy;
         let caller = self.context.caller().id();
@@ -351,7 +350,7 @@ impl<'f> Working<'f> {
                 () = tokio::time::sleep(LOOK_AGAIN) => {}
                 Ok(()) = news.changed() => {}
             }
-            // One that has left the catalog is judged by what was known of it.
+            // If the caller left the catalog, validate its last known entry.
             let entry = self.functions.0.discovery.entry(caller);
             if entry.is_some_and(|entry| matches!(policy.known(&entry), Some(Err(_)))) {
                 return;
@@ -366,7 +365,7 @@ impl<'f> Working<'f> {
         answering: Answering<'_>,
     ) -> Option<Begun> {
         let mut is_wanted = true;
-        // Most functions answer at once, and nothing else is looked at then.
+        // Fast path: most functions complete on the first poll.
         let outcome = match futures::poll!(&mut work) {
             Poll::Ready(outcome) => outcome,
             Poll::Pending => {
@@ -401,7 +400,7 @@ impl<'f> Working<'f> {
         if let Some(claim) = claims.own.filter(|_| !was_cancelled) {
             claim.settle(outcome.clone());
         }
-        // Its place is free before the caller knows, who may come back with the next call at once.
+        // Release the permit before responding, since the next call may follow immediately.
         drop(self);
         if is_wanted {
             return answering.end(outcome).await;
@@ -459,17 +458,17 @@ impl Drop for Working<'_> {
     }
 }
 
-/// The way back to a caller.
+/// Writes the response to a call.
 struct Answering<'f> {
     functions: &'f Functions,
     serving: Arc<Serving>,
-    /// The handler's types, if the caller's are others.
+    /// The handler's types, if the caller's differ.
     described: Bytes,
     /// Whether the caller waits for the end after the last answer.
     many: bool,
     begun: Begun,
     has_begun: bool,
-    /// Of the answer, since the request is gone.
+    /// The quota permit, now charged for the response.
     share: Share,
 }
 
@@ -511,14 +510,14 @@ impl<'f> Answering<'f> {
                 }
             };
             tokio::select! {
-                // However it ends, nothing will arrive.
+                // Any result means that the caller stopped reading.
                 _ = stopped => {}
                 () = late => {}
             }
         }
     }
 
-    /// What has to be said before the next frame.
+    /// Returns the bytes that must precede the next frame.
     fn front(&mut self) -> BytesMut {
         if std::mem::replace(&mut self.has_begun, true) {
             return BytesMut::new();
@@ -540,7 +539,7 @@ impl<'f> Answering<'f> {
         self.begun.send.write_all_chunks(&mut chunks).await
     }
 
-    /// Says one thing; answers whether more may follow.
+    /// Sends one outcome. Returns `true` if more may follow.
     async fn say(&mut self, outcome: Outcome) -> Result<bool, WriteError> {
         let max = self.functions.0.links.limits().frame_bytes;
         self.share.resize(outcome.len().min(max));
@@ -559,8 +558,7 @@ impl<'f> Answering<'f> {
         Ok(is_answer)
     }
 
-    /// Says what a request came to. A caller that takes nothing of it has its time.
-    /// Gives the sub-stream back if it can take another call.
+    /// Sends the final outcome, with a time limit. Returns the sub-stream if it is reusable.
     async fn end(mut self, outcome: Outcome) -> Option<Begun> {
         let said = async {
             if self.say(outcome).await? && self.many {
@@ -576,7 +574,7 @@ impl<'f> Answering<'f> {
         Some(self.begun)
     }
 
-    /// Says what the same request came to, which another call has begun.
+    /// Waits for the original of a duplicate request, and replays its outcome.
     async fn repeat(
         self,
         mut outcome: watch::Receiver<Option<Outcome>>,
@@ -585,7 +583,7 @@ impl<'f> Answering<'f> {
         let unwanted = self.unwanted(deadline);
         let known = async {
             let known = outcome.wait_for(Option::is_some).await;
-            // Where it is not known what became of it, it is not repeated.
+            // Never re-execute a request whose outcome is unknown.
             known.map_or(None, |known| known.clone())
         };
         tokio::select! {
@@ -599,7 +597,7 @@ impl<'f> Answering<'f> {
         }
     }
 
-    /// Waits until the caller has everything, is gone, or has had its time.
+    /// Waits until the caller acknowledges the response, disconnects or times out.
     async fn confirmed(mut self) {
         if self.begun.send.finish().is_ok()
             && tokio::time::timeout(CONFIRMATION, self.begun.send.stopped())
@@ -610,15 +608,14 @@ impl<'f> Answering<'f> {
         }
     }
 
-    /// Says nothing to a caller whose time is over. It knows that by its own clock, which may be a moment
-    /// late.
+    /// Sends nothing, and lets the caller time out by its own clock, which may lag slightly.
     async fn give_up(self) {
-        // However it ends, there is nothing more to say.
-        drop(tokio::time::timeout(A_MOMENT, self.begun.send.stopped()).await);
+        // The call is over regardless of the result.
+        drop(tokio::time::timeout(DEADLINE_GRACE, self.begun.send.stopped()).await);
         self.reset();
     }
 
-    /// Ends an answer in the middle: what there is of it must not look whole.
+    /// Resets the stream so that a partial response cannot look complete.
     fn reset(mut self) {
         // Fails only where the stream has ended already.
         let _ = self

@@ -1,4 +1,4 @@
-//! [`Serving`]: a function that this node answers, whatever its types.
+//! [`Serving`]: a type-erased local handler.
 
 use {
     super::{answers::Answers, builder::HandlerConfig, keys::SharedKeys, run::Work},
@@ -44,9 +44,9 @@ impl Stats {
     }
 }
 
-/// Decodes requests and carries them out.
+/// Decodes requests and executes them.
 pub(super) trait Serve: Send + Sync {
-    /// The work on a request, which has not begun.
+    /// Prepares a request for execution without starting it.
     fn work(
         &self,
         request: &[u8],
@@ -55,29 +55,29 @@ pub(super) trait Serve: Send + Sync {
     ) -> Result<Work, Unreadable>;
 }
 
-/// One handler, as the calls see it that it answers.
+/// The handler state shared by its calls.
 pub(in crate::functions) struct Serving {
     pub(super) id: FunctionId,
     pub(super) config: HandlerConfig,
     /// Who may call.
     pub(super) policy: Policy,
     pub(super) types: Types,
-    /// Callers whose types are others.
+    /// Callers with mismatched types.
     pub(super) told: Told,
     pub(super) serve: Box<dyn Serve>,
     /// Whether it answers with more than one value.
     pub(super) many: bool,
     pub(super) stats: Stats,
     pub(super) answers: Arc<Answers>,
-    /// Those that all handlers know.
+    /// Idempotency keys shared with other handlers.
     pub(super) keys: Option<Box<dyn SharedKeys>>,
-    /// Says that the handler is gone.
+    /// Cancelled when the handler stops.
     pub(super) ended: CancellationToken,
-    /// Told of whenever no call is under way any more.
+    /// Notified when the last call in flight ends.
     pub(super) idle: Notify,
 }
 
-/// A call's place among those that a handler works on at a time.
+/// A concurrency permit for one call.
 pub(super) struct Place(pub(super) Arc<Serving>);
 
 impl Serving {
@@ -94,7 +94,7 @@ impl Serving {
         !self.ended.is_cancelled() && self.stats.inflight() < self.config.max_concurrent
     }
 
-    /// A place for one more call, if there is one.
+    /// Acquires a permit, if one is available.
     pub(super) fn place(self: &Arc<Self>) -> Option<Place> {
         if self.ended.is_cancelled() {
             return None;

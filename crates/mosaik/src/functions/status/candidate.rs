@@ -36,8 +36,8 @@ impl CandidateInfo {
         self.record.open()
     }
 
-    /// Calls that the handler works on, as far as this caller knows: its own, and those of others that
-    /// the handler told of with an answer of the last seconds.
+    /// Estimates the handler's calls in flight: this caller's, plus recently reported ones of
+    /// others.
     pub fn load(&self) -> usize {
         self.record.load()
     }
