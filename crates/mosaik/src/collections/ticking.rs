@@ -136,7 +136,7 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
                 Ok(_) => {}
                 Err(CommandError::GroupTerminated | CommandError::Halted(..)) => return,
                 Err(error) => {
-                    tracing::debug!(collection = %group, %error, "time does not go on");
+                    tracing::debug!(collection = %group, %error, "failed to commit clock tick");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
             },

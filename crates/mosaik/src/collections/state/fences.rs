@@ -1,7 +1,7 @@
 //! [`Fences`]: the latest tokens that writes have carried.
 //!
-//! Whoever has lost a lock may not know it yet, because its process stood still. What it writes then
-//! carries an older token than what the next holder has written, and is refused.
+//! A paused process may lose its lock without noticing. Its writes are rejected once the next
+//! holder has written with a newer token.
 
 use {
     crate::collections::Token,
@@ -17,7 +17,7 @@ const KEPT: usize = 16_384;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fences {
     latest: OrdMap<Digest, Latest>,
-    /// The same, by when they were used last.
+    /// Lock ids ordered by last use.
     used: OrdMap<u64, Digest>,
 }
 
@@ -33,8 +33,8 @@ struct Latest {
 pub(crate) struct Fence(Digest, Latest);
 
 impl Fences {
-    /// Whether no later token of the same lock has been seen. A command, which is later than all
-    /// before, carries this one.
+    /// Admits `token` unless a later one of its lock was seen. `command` must increase with each
+    /// call.
     pub(crate) fn admit(&mut self, token: Token, command: u64) -> bool {
         let known = self.latest.get(&token.lock);
         if known.is_some_and(|latest| latest.token > token.number) {

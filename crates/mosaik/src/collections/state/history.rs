@@ -1,16 +1,15 @@
-//! [`History`]: the latest changes of a collection, for whoever watches it.
+//! [`History`]: recent changes, shared by all watchers of a collection.
 //!
-//! It is kept once for all watchers, and only where there has been one. Who falls behind by more than
-//! what is kept starts again from the whole content.
+//! Recording starts with the first watcher. A watcher that lags too far restarts from a snapshot.
 
 use {
     super::{Item, State, merge::Findings},
     std::{collections::VecDeque, sync::Arc},
 };
 
-/// Commands whose changes are kept.
+/// Maximum number of commands retained.
 const COMMANDS: usize = 65_536;
-/// Bytes of the items in them; the latest command's are kept however many they are.
+/// Maximum item bytes retained. The latest command is always kept.
 const BYTES: usize = 32 << 20;
 
 /// What a command did to one item. Indices are zero where items have no order.
@@ -40,7 +39,7 @@ impl Noted {
 /// The changes of one command, and its version.
 pub(crate) type Step = (u64, Arc<[Noted]>);
 
-/// Takes down what a command does.
+/// Records the effects of a command.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     /// For watchers, if there are any.
@@ -68,7 +67,7 @@ impl Notes {
         }
     }
 
-    /// An item took the place of another one, or a new one; `after` is what was kept of it.
+    /// Records an insertion or replacement. `after` comes from `keep`.
     pub(crate) fn put(&mut self, index: u64, before: Option<Item>, after: Option<Item>) {
         if let Some(after) = after {
             self.add(|| match before.clone() {
@@ -101,7 +100,7 @@ impl Notes {
 /// Steps that a watcher takes at one time.
 const TAKEN: usize = 64;
 
-/// Not all changes since then are known any more.
+/// Some of the requested changes are no longer retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap;
 
@@ -117,7 +116,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Begins anew after this command; what was told before does not lead to what is there now.
+    /// Discards the history and starts a new epoch at `version`.
     pub(crate) fn restart(&mut self, version: u64) {
         let epoch = self.epoch + 1;
         *self = Self {

@@ -5,7 +5,7 @@ use {
     std::{cell::RefCell, sync::Arc},
 };
 
-/// Bytes that are serialised in one piece, and borrowed from what they are read from.
+/// A byte slice with zero-copy deserialization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Raw<'a>(pub(crate) &'a [u8]);
 
@@ -28,7 +28,7 @@ pub(crate) type Fingerprint = u32;
 /// Bytes before the key: its length, and the fingerprint of the value's type.
 const HEAD: usize = 8;
 
-/// Bytes that a thread keeps to put items together in.
+/// Maximum retained size of the thread-local scratch buffer.
 const SCRATCH_BYTES: usize = 4 << 10;
 
 thread_local! {
@@ -75,19 +75,19 @@ impl Item {
         })
     }
 
-    /// An item from [`Item::bytes`]; `None` if they are none.
+    /// Parses the output of [`Item::bytes`], or returns `None` if it is malformed.
     pub(crate) fn from_bytes(data: &[u8]) -> Option<Self> {
         let head = data.first_chunk::<4>()?;
         let key = u32::from_le_bytes(*head) as usize;
         (data.len().checked_sub(HEAD)? >= key).then(|| Self(data.into()))
     }
 
-    /// Whether they are one and the same, not only alike.
+    /// Compares by pointer identity.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// All of it.
+    /// Returns the whole encoding, including the header.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.0
     }

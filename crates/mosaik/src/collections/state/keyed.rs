@@ -11,18 +11,18 @@ use {
     serde::{Deserialize, Serialize, de::DeserializeOwned},
 };
 
-/// An entry on its way into a collection.
+/// An entry to insert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry<'a> {
     #[serde(borrow)]
     pub(crate) key: Raw<'a>,
     #[serde(borrow)]
     pub(crate) value: Raw<'a>,
-    /// Milliseconds that it stays. `None`: until it is removed.
+    /// Time to live in milliseconds, if any.
     pub(crate) ttl: Option<u64>,
 }
 
-/// What can be done to a map or a set. New operations are added at the end.
+/// An operation on a map or a set. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum KeyedOperation<'a> {
     Clear,
@@ -47,11 +47,9 @@ pub(crate) enum KeyedOperation<'a> {
         #[serde(borrow)]
         changes: Vec<Edit<'a>>,
     },
-    /// Has an entry that is there stay for so many milliseconds from now on. `None`: until it is
-    /// removed.
+    /// Resets an existing entry's TTL, in milliseconds. `None` clears it.
     SetTtl(#[serde(borrow)] Raw<'a>, Option<u64>),
-    /// Adds to a number, where the sum is one of its type, and leaves its time to live as it is.
-    /// Where there is none, it is 0.
+    /// Adds to a number unless it would overflow, keeping its TTL. An absent value counts as 0.
     Add {
         #[serde(borrow)]
         key: Raw<'a>,
@@ -78,7 +76,7 @@ pub(crate) struct Integer {
 }
 
 impl Integer {
-    /// The bytes of the sum; `None` where it is none of this type.
+    /// Returns the encoded sum, or `None` if it is not valid for this type.
     pub(super) fn add(self, to: Option<&[u8]>, delta: i64) -> Option<Vec<u8>> {
         fn add<T>(to: Option<&[u8]>, delta: i64) -> Option<Vec<u8>>
         where
@@ -102,7 +100,7 @@ impl Integer {
     }
 }
 
-/// What tells a map from a set.
+/// Distinguishes maps from sets.
 pub(crate) trait Kind: Send + Sync + 'static {
     const KIND: &'static str;
     const SIZE: &'static str;

@@ -9,12 +9,12 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Bytes that tell one attempt to get the lock from others.
+/// Length of an attempt id.
 pub(super) const ATTEMPT: usize = 16;
 /// Bytes of a node's id.
 pub(super) const HOLDER: usize = 32;
 
-/// What can be done to a lock. New operations are added at the end.
+/// An operation on a lock. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LeaseOperation<'a> {
     /// Takes the lock if it is free, or if this attempt has it already.
@@ -27,13 +27,13 @@ pub(crate) enum LeaseOperation<'a> {
         /// Milliseconds.
         lease: u64,
     },
-    /// Keeps it for so many milliseconds from now on, if this attempt has it.
+    /// Renews the lease for the given milliseconds, if this attempt holds the lock.
     Renew(#[serde(borrow)] Raw<'a>, u64),
-    /// Gives it back, if this attempt has it.
+    /// Releases the lock, if this attempt holds it.
     Release(#[serde(borrow)] Raw<'a>),
 }
 
-/// Who has the lock, if anybody has: an item whose key is the attempt and whose value is the node.
+/// The lock's holder, if any, stored as an item mapping the attempt id to the node id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lease {
     pub(crate) held: Option<Item>,

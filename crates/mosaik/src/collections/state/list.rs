@@ -9,7 +9,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// What can be done to a vector. New operations are added at the end.
+/// An operation on a vector. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ListOperation<'a> {
     Clear,
@@ -24,18 +24,16 @@ pub(crate) enum ListOperation<'a> {
     Truncate(u64),
 }
 
-/// Items in an order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct List(pub(crate) Vector<Item>);
 
 impl List {
-    /// Puts an item in; `index` is at most the length.
+    /// `index` must not exceed the length.
     fn insert(&mut self, index: usize, item: Item, notes: &mut Notes) {
         notes.put(index as u64, None, notes.keep(&item));
         self.0.insert(index, item);
     }
 
-    /// Takes out an item that is there.
     fn remove(&mut self, index: usize, notes: &mut Notes) -> bool {
         let removed = self.0.remove(index);
         notes.remove(index as u64, removed);
@@ -57,7 +55,7 @@ impl List {
         }
     }
 
-    /// An index, if it is one of a list of this length.
+    /// Returns `index` if it is in bounds.
     fn within(index: u64, len: usize) -> Option<usize> {
         usize::try_from(index).ok().filter(|index| *index < len)
     }

@@ -1,10 +1,8 @@
 //! The replicated states of the collections: what commands do to them, and how they are saved.
 //!
-//! A [`State`] is one kind of collection. It holds [`Item`]s, the bytes that were committed, and what
-//! it holds never depends on code of the program: members that apply the same commands therefore hold
-//! the same bytes, whatever their programs make of them, and no command can make one of them fail.
-//! (The exception is the order of a queue's priorities, which only the program knows.) Saving,
-//! restoring and the digest follow from the items alone, see [`snapshot`].
+//! A [`State`] is one kind of collection. It stores [`Item`]s as committed bytes, independently of
+//! user code, so replicas stay identical and no command can make one fail. The exception is a
+//! queue's priority order. Snapshots and digests derive from the items, see [`snapshot`].
 //!
 //! Nothing here does I/O or knows of groups.
 
@@ -51,7 +49,7 @@ pub(crate) use {
 pub(crate) struct Cx {
     /// The type that the command's values were written as.
     pub(crate) schema: Fingerprint,
-    /// The command's place in the group's order.
+    /// The command's log index.
     pub(crate) index: u64,
     /// Grows when another leader takes over.
     pub(crate) term: u64,
@@ -61,7 +59,7 @@ pub(crate) struct Cx {
 
 /// The state of one kind of collection. Cheap to clone: a clone shares what is the same.
 pub(crate) trait State: Clone + Send + Sync + 'static {
-    /// What the kind is called.
+    /// The name of this collection kind.
     const KIND: &'static str;
     /// The metric of its size.
     const SIZE: &'static str;
@@ -69,31 +67,29 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
     const IS_ORDERED: bool;
     /// Whether it grants leases with fencing tokens.
     const HAS_LEASES: bool = false;
-    /// What can be done to it.
     type Operation<'a>: Serialize + Deserialize<'a>;
     /// How its operations are carried over in a merge.
     type Merge: merge::Rules<Self>;
 
-    /// Does it, all or nothing, and takes down what changes; says whether anything came of it.
+    /// Applies an operation atomically and records its changes. Returns `true` if it had an effect.
     fn apply(&mut self, operation: Self::Operation<'_>, cx: Cx, notes: &mut Notes) -> bool;
 
-    /// These operations come next: what they change is best got from memory all at once.
+    /// Prefetches the memory that the upcoming operations will modify.
     fn touch(&self, _operations: &[Self::Operation<'_>]) {}
 
     fn len(&self) -> usize;
 
     fn clear(&mut self);
 
-    /// All items. What is made of them with [`State::add`], in their order, is the same state.
+    /// Returns all items. Passing them to [`State::add`] in order rebuilds the state.
     fn items(&self) -> impl Iterator<Item = &Item>;
 
-    /// So many items will be added.
     fn reserve(&mut self, _items: usize) {}
 
-    /// Puts the next item of another state in; says whether it can be one.
+    /// Restores the next item of a snapshot. Returns `false` if it is invalid.
     fn add(&mut self, item: Item) -> bool;
 
-    /// What ends by itself in it, if anything ever does.
+    /// Returns the timers, if this kind supports expiry.
     fn timers(&self) -> Option<&Timers> {
         None
     }
@@ -102,10 +98,10 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
         None
     }
 
-    /// The time of a timer, which has been taken out, is over.
+    /// Handles an expired timer, which has already been removed.
     fn end(&mut self, _key: &[u8], _timer: Timer, _notes: &mut Notes) {}
 
-    /// A timer was put in again, after all items; says whether there can be such a one.
+    /// Restores a timer after all items. Returns `false` if it is invalid.
     fn resume(&mut self, _key: &[u8], _timer: Timer) -> bool {
         true
     }

@@ -1,15 +1,15 @@
-//! [`Pages`]: a vector whose clones share what is the same.
+//! [`Pages`]: a copy-on-write vector.
 
 use std::sync::Arc;
 
-/// Elements of a page. Whoever changes one that a clone has too copies all of them.
+/// Elements per page. Modifying a shared page copies it.
 const PAGE: usize = 16;
-/// Pages of a group, which is copied in the same way. A clone takes time for each group.
+/// Pages per copy-on-write group. Cloning is linear in the number of groups.
 const GROUP: usize = 64;
 
 type Page<T> = Arc<[T; PAGE]>;
 
-/// A vector whose clones share what is the same, and which only grows and shrinks at its end.
+/// A copy-on-write vector that grows and shrinks only at its end.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pages<T> {
     groups: Vec<Arc<Vec<Page<T>>>>,
@@ -56,7 +56,7 @@ impl<T: Clone + Default> Pages<T> {
         Some(element)
     }
 
-    /// All elements but those of pages that another vector has in the same place.
+    /// Iterates over the elements of pages not shared with `other`.
     pub(super) fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a T> {
         let groups = self.groups.iter().enumerate();
         let pages = groups.flat_map(|(nth, group)| {

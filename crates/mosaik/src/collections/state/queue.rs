@@ -1,6 +1,6 @@
 //! [`Queue`]: the state of priority queues.
 //!
-//! The order of priorities is the program's: only this state runs code of it.
+//! This is the only state that depends on user code, which orders the priorities.
 
 use {
     super::{
@@ -20,7 +20,7 @@ use {
     },
 };
 
-/// An entry on its way into a queue.
+/// An entry to insert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pushed<'a> {
     #[serde(borrow)]
@@ -31,7 +31,7 @@ pub(crate) struct Pushed<'a> {
     pub(crate) value: Raw<'a>,
 }
 
-/// What can be done to a queue. New operations are added at the end.
+/// An operation on a queue. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum QueueOperation<'a> {
     Clear,
@@ -67,7 +67,7 @@ pub(crate) enum QueueOperation<'a> {
         #[serde(borrow)] Bound<Raw<'a>>,
         #[serde(borrow)] Bound<Raw<'a>>,
     ),
-    /// Gives the first entry that nobody has to whoever asks, for so many milliseconds.
+    /// Claims the first unclaimed entry for the given milliseconds.
     Claim(u64),
     /// Extends a claim to so many milliseconds from now on.
     Renew {
@@ -129,9 +129,9 @@ impl<'a> Queued<'a> {
 pub(crate) struct Queue<P> {
     pub(crate) table: Table,
     pub(crate) order: OrdMap<Rank<P>, Item>,
-    /// Those in `order` that nobody has claimed. `None` while there is no claim: they are the same.
+    /// The unclaimed subset of `order`, or `None` if nothing is claimed.
     free: Option<OrdMap<Rank<P>, Item>>,
-    /// The keys of those that somebody has claimed, by the command that did.
+    /// Claimed keys, by the index of the claiming command.
     claims: OrdMap<u64, Arc<[u8]>>,
     /// When claims end.
     timers: Timers,
@@ -141,7 +141,7 @@ pub(crate) struct Queue<P> {
 /// Entries that a claim looks at while it waits out the leases of an earlier epoch.
 const SEARCHED: usize = 1_024;
 
-/// Reads a priority. One that the program does not read is no priority on any member.
+/// Decodes a priority. Every member rejects an undecodable one.
 fn read<P: OrderedKey>(bytes: &[u8]) -> Option<P> {
     let read = catch_unwind(AssertUnwindSafe(|| P::decode(bytes).ok()));
     read.ok().flatten()
@@ -164,8 +164,7 @@ impl<P: OrderedKey> Queue<P> {
         Some((read(queued.priority)?, queued.since))
     }
 
-    /// Puts an entry in, in the place of the one with the same key. Whoever has claimed that one has
-    /// this one.
+    /// Inserts or replaces an entry, keeping any claim on its key.
     fn put(&mut self, rank: Rank<P>, item: Item, notes: &mut Notes) {
         let is_claimed = self.timers.get(item.key()).is_some();
         let before = self.table.insert(item.clone());
@@ -195,7 +194,7 @@ impl<P: OrderedKey> Queue<P> {
         }
     }
 
-    /// The same, for a claim whose timer was taken out.
+    /// Ends a claim whose timer was already removed.
     fn put_back(&mut self, key: &[u8], timer: Timer) {
         self.claims.remove(&timer.given);
         if self.claims.is_empty() {
@@ -209,14 +208,14 @@ impl<P: OrderedKey> Queue<P> {
         }
     }
 
-    /// Makes a claim of what is there.
+    /// Marks an existing entry as claimed.
     fn take(&mut self, rank: &Rank<P>, key: Arc<[u8]>, claim: u64) {
         let free = self.free.get_or_insert_with(|| self.order.clone());
         free.remove(rank);
         self.claims.insert(claim, key);
     }
 
-    /// Gives the first entry that is free away until its lease ends.
+    /// Claims the first free entry.
     fn claim(&mut self, lease: u64, cx: Cx) -> bool {
         let free = self.free.as_ref().unwrap_or(&self.order);
         let first = match self.timers.waiting_since(lease) {
@@ -251,7 +250,6 @@ impl<P: OrderedKey> Queue<P> {
         !self.free.as_ref().unwrap_or(&self.order).is_empty()
     }
 
-    /// The first of all.
     pub(crate) fn first(&self) -> Option<&Item> {
         self.order.get_min().map(|(_, item)| item)
     }
@@ -273,7 +271,7 @@ impl<P: OrderedKey> Queue<P> {
         true
     }
 
-    /// Puts all of them in, or none if there is no room for all.
+    /// Inserts all entries, or none if they exceed the capacity.
     fn extend(&mut self, entries: &[Pushed<'_>], cx: Cx, notes: &mut Notes) -> bool {
         let is_new = |entry: &&Pushed<'_>| self.table.get(entry.key.0).is_none();
         let new: HashSet<&[u8]> = entries
@@ -297,15 +295,14 @@ impl<P: OrderedKey> Queue<P> {
                 priority: entry.priority.0,
                 value: entry.value.0,
             };
-            // It is another one than what somebody has claimed.
+            // The replacement is a new job, so the old claim ends.
             self.unclaim(entry.key.0);
             self.put(rank, queued.item(cx.schema, entry.key.0), notes);
         }
         !entries.is_empty()
     }
 
-    /// Changes an entry that is there: its priority, since when it has it, its value, and what that
-    /// was written as.
+    /// Updates an existing entry's priority, tie-breaker, value and schema.
     fn change(
         &mut self,
         key: &[u8],

@@ -8,18 +8,17 @@ use {
 /// Commands without effect that are remembered.
 const KEPT: usize = 65_536;
 
-/// The latest commands that had no effect, by index. Part of the replicated state: a writer learns
-/// what became of its command from any state that includes it, also from one that it got from
-/// another member.
+/// Indices of recent commands that had no effect. Replicated, so that a writer learns its outcome
+/// even after installing a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Refused {
     indices: VecDeque<u64>,
-    /// Of commands up to here nothing is known any more.
+    /// Outcomes up to this index have been evicted.
     forgotten: u64,
 }
 
 impl Refused {
-    /// The command had no effect; it is later than all before.
+    /// Records a command without effect. Indices must increase.
     pub(crate) fn add(&mut self, index: u64) {
         if self.indices.len() == KEPT {
             self.forgotten = self.indices.pop_front().unwrap_or_default();

@@ -16,9 +16,9 @@ use {
     std::sync::Arc,
 };
 
-/// Of items that have no values.
+/// The fingerprint of items without values.
 pub(crate) const NO_VALUES: Fingerprint = 0;
-/// Types that one collection's values can have been written as.
+/// Maximum number of value types per collection.
 const DECLARED: usize = 256;
 /// Bytes of a type's name.
 const NAME_BYTES: usize = 256;
@@ -105,7 +105,7 @@ impl Schemas {
         schema.fingerprint == NO_VALUES || self.get(schema.fingerprint).is_some()
     }
 
-    /// Takes a type in; says whether it was not there. One that cannot be read has no shape.
+    /// Registers a type and returns `true` if it was added. An undecodable shape is omitted.
     pub(crate) fn declare(&mut self, declared: &Declared<'_>) -> bool {
         let is_known = self.get(declared.fingerprint).is_some();
         if is_known || self.0.len() == DECLARED || declared.name.len() > NAME_BYTES {
@@ -124,8 +124,7 @@ impl Schemas {
         self.0.iter()
     }
 
-    /// The first type that was declared before `ours` and that `ours` does not read, and why.
-    /// Whoever declares a type first is in the right.
+    /// Returns the first incompatible type declared before `ours`, and why. Earlier types win.
     pub(crate) fn mismatch(&self, ours: &Schema) -> Option<(&Schema, String)> {
         let before = |one: &&Arc<Schema>| one.fingerprint != ours.fingerprint;
         let mut earlier = self.0.iter().take_while(before);

@@ -1,4 +1,4 @@
-//! [`Single`]: the states of cells, and of those that are written once.
+//! [`Single`]: the state of `Cell` and `Once`.
 
 use {
     super::{
@@ -9,7 +9,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// What can be done to a cell. New operations are added at the end.
+/// An operation on a cell. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SingleOperation<'a> {
     Clear,
@@ -23,7 +23,7 @@ pub(crate) enum SingleOperation<'a> {
     },
 }
 
-/// What tells the two apart.
+/// Distinguishes `Cell` from `Once`.
 pub(crate) trait Kind: Send + Sync + 'static {
     const KIND: &'static str;
     const SIZE: &'static str;

@@ -1,8 +1,4 @@
-//! A collection's whole content, and what follows from its items alone: how it is saved and restored,
-//! and its digest.
-//!
-//! Whoever lacks the commands that led to a state gets it in this form, from another member or from
-//! its own disk.
+//! A collection's full content, its snapshot format and its digest.
 
 use {
     super::{
@@ -20,14 +16,14 @@ use {
     std::io::{self, Read, Write},
 };
 
-/// What saved states begin with: their format.
+/// The format version that starts each snapshot.
 const FORMAT: u8 = 1;
 /// Bytes of one item, or of everything before the items. A command is smaller.
 const MAX_PART: u32 = 32 << 20;
-/// Items of which the processor's caches hold enough.
+/// Collections below this many items fit the CPU caches and need no prefetching.
 const IN_CACHES: usize = 4 << 10;
 
-/// All that a collection's commands have led to.
+/// The complete replicated state of a collection.
 #[derive(Clone, Debug)]
 pub(crate) struct Content<S> {
     pub(crate) state: S,
@@ -49,7 +45,7 @@ pub(crate) enum Command<'a, O> {
     Operate(Fingerprint, O),
     /// The same, unless a later token of the same lock has been seen.
     Fenced(Token, Fingerprint, O),
-    /// Lets the time go on.
+    /// Advances the clock.
     Tick,
     /// An operation from the losing side of a merge, whose condition follows the command.
     Guarded(Fingerprint, O),
@@ -64,7 +60,7 @@ pub(crate) enum Command<'a, O> {
 struct Appendix {
     epoch: Option<Epoch>,
     displaced: u64,
-    /// They follow the timers.
+    /// Number of reports, which follow the timers.
     reports: u64,
 }
 
@@ -78,7 +74,7 @@ struct Head<'a> {
     fences: Vec<Fence>,
     items: u64,
     clock: Clock,
-    /// They follow the items.
+    /// Number of timers, which follow the items.
     timers: u64,
 }
 
@@ -112,7 +108,7 @@ impl<S: State> Content<S> {
         }
     }
 
-    /// What there was before the first command.
+    /// Resets to the initial state.
     pub(crate) fn clear(&mut self) {
         self.state.clear();
         self.reports = Reports::default();
@@ -120,8 +116,7 @@ impl<S: State> Content<S> {
         (self.schemas, self.fences) = (Schemas::default(), Fences::default());
     }
 
-    /// Gets from memory what these commands will change, for all of them at once: in a large
-    /// collection, each would wait for it alone.
+    /// Prefetches the entries that `commands` modify, so that their cache misses overlap.
     pub(crate) fn touch<'a>(&self, commands: impl ExactSizeIterator<Item = &'a [u8]>) {
         if commands.len() < 2 || self.state.len() < IN_CACHES {
             return;
@@ -137,7 +132,7 @@ impl<S: State> Content<S> {
         self.state.touch(&operations);
     }
 
-    /// Applies the command that `cx` is about. What is no command of this collection has no effect.
+    /// Applies a command. A malformed command has no effect.
     pub(crate) fn apply(&mut self, bytes: &[u8], cx: Cx, notes: &mut Notes) {
         let (command, trailer) = match postcard::take_from_bytes(bytes) {
             Ok((command, trailer)) => (Ok(command), trailer),
@@ -177,7 +172,7 @@ impl<S: State> Content<S> {
 
     /// Whether the command with this index had an effect; `None` if that is not known.
     pub(crate) fn had_effect(&self, index: u64) -> Option<bool> {
-        // Of another history, where it is later than anything in this one.
+        // An index beyond this version belongs to another history.
         let is_past = index <= self.version;
         is_past.then(|| self.refused.had_effect(index)).flatten()
     }
@@ -196,7 +191,7 @@ impl<S: State> Content<S> {
         try_serialize(&head).map(Into::into).map_err(damaged)
     }
 
-    /// Writes all of it.
+    /// Writes a snapshot.
     pub(crate) fn save(&self, out: &mut dyn Write) -> io::Result<()> {
         fn part(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
             out.write_all(&(bytes.len() as u32).to_le_bytes())?;
@@ -280,7 +275,7 @@ impl<S: State> Content<S> {
 
     /// The same for all members that have applied the same commands.
     pub(crate) fn digest(&self) -> io::Result<Digest> {
-        // A sum does not depend on the order, which is each member's own where it means nothing.
+        // Summing ignores item order, which varies between members of unordered collections.
         let mut sum = [0u64; 4];
         for (nth, item) in (0u64..).zip(self.state.items()) {
             let mut digest = Digest::hash(item.bytes());
@@ -300,7 +295,6 @@ impl<S: State> Content<S> {
     }
 }
 
-/// A command in bytes.
 pub(crate) fn encode<O: Serialize>(command: &Command<'_, O>) -> Result<Vec<u8>, EncodeError> {
     // A buffer that grows with each part would be copied several times.
     let len = postcard::experimental::serialized_size(command)?;

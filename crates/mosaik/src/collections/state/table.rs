@@ -18,23 +18,22 @@ use {
     },
 };
 
-/// Where keys are put in a table of this process.
+/// Hashes keys to their places in a table.
 ///
-/// Programs look a key up by its `Hash`, which nothing promises to be the same in another build or on
-/// another machine. A place is therefore never sent nor stored, and nothing that members must agree
-/// on depends on it.
+/// `Hash` may differ between builds and machines, so places are never sent or stored, and
+/// replicated state never depends on them.
 #[derive(Clone, Copy)]
 pub(crate) struct Places {
-    /// Keeps those who choose keys from choosing places.
+    /// Guards against hash flooding.
     seed: u64,
     of: fn(u64, &[u8]) -> u64,
 }
 
 impl Places {
-    /// For keys of type `K`, by a secret.
+    /// Creates a hasher for `K`, seeded from `secret`.
     pub(crate) fn of<K: Datum + Hash>(secret: &Digest) -> Self {
         fn place<K: Datum + Hash>(seed: u64, key: &[u8]) -> u64 {
-            // The program's code. A key that it does not read only has to be somewhere.
+            // User code may panic. Any place will do for an undecodable key.
             let read = catch_unwind(AssertUnwindSafe(|| {
                 K::decode(key).ok().map(|key| hash(seed, &key))
             }));
@@ -64,9 +63,9 @@ fn hash<Q: Hash + ?Sized>(seed: u64, key: &Q) -> u64 {
 
 /// Items of a bucket at most, on average over all buckets. Few enough to be compared all at once.
 const LOAD: usize = 8;
-/// Larger buckets, of keys whose hashes are the same, are searched by halves.
+/// Larger buckets, caused by hash collisions, use binary search.
 const LARGE: usize = 64;
-/// Items that room is made for at most, before any of them is seen.
+/// Maximum number of items to preallocate for.
 const RESERVED: usize = 4 << 20;
 /// Keys whose buckets are fetched from memory at the same time.
 pub(crate) const TOGETHER: usize = 32;
@@ -77,14 +76,13 @@ struct Slot {
     item: Item,
 }
 
-/// Those of some places next to each other, in the order of their places, and of their keys where
-/// these are the same.
+/// The slots of a contiguous hash range, sorted by hash and then key.
 type Bucket = Vec<Slot>;
 
 /// Items by their keys. Two keys are the same if their bytes are.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
-    /// At least one.
+    /// Never empty.
     buckets: Pages<Bucket>,
     len: usize,
     places: Places,
@@ -114,13 +112,13 @@ impl Table {
         *self = self.emptied();
     }
 
-    /// One without items, for the same keys.
+    /// Returns an empty table with the same hasher.
     pub(crate) fn emptied(&self) -> Self {
         Self::new(self.places)
     }
 
-    /// The bucket of a place: the place's first bits, the first of them lowest. So many of them count
-    /// that there are enough buckets, and one less where the last of these is not there yet.
+    /// Maps a hash to a bucket by its reversed leading bits, using one bit fewer if that bucket
+    /// does not exist yet.
     const fn bucket_of(&self, place: u64) -> usize {
         let all = self.buckets.len().next_power_of_two();
         let bucket = place.reverse_bits() as usize & (all - 1);
@@ -147,8 +145,7 @@ impl Table {
         self.buckets.push(moved);
     }
 
-    /// Makes room for so many items at once. They are best put in as [`Table::iter`] gives them: those
-    /// that follow each other are then next to each other in memory.
+    /// Reserves capacity. Inserting in [`Table::iter`] order gives the best memory locality.
     pub(crate) fn reserve(&mut self, items: usize) {
         while self.buckets.len() * LOAD < items.min(RESERVED) {
             self.grow();
@@ -234,8 +231,7 @@ impl Table {
         search(bucket, place, key).ok().map(|at| &bucket[at].item)
     }
 
-    /// Looks at where these keys are. The processor waits for memory once for all of them, and not for
-    /// each when it is changed: that is what takes the time in a large table.
+    /// Prefetches the keys' buckets, overlapping the cache misses that dominate in large tables.
     pub(crate) fn touch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
         let buckets: Vec<&Bucket> = keys.map(|key| self.bucket(self.place(key))).collect();
         let slots = buckets.iter().flat_map(|bucket| bucket.iter().step_by(2));
@@ -250,7 +246,7 @@ impl Table {
             Ok(at) => return Some(core::mem::replace(&mut bucket[at].item, item)),
             Err(at) => {
                 if bucket.len() == bucket.capacity() {
-                    // Room for many would cost more memory than it saves time.
+                    // Grow in small steps to save memory.
                     bucket.reserve_exact(4.max(bucket.len() / 8));
                 }
                 bucket.insert(at, Slot { place, item });
@@ -281,7 +277,7 @@ fn first(bucket: &[Slot], place: u64) -> usize {
     if bucket.len() > LARGE {
         return bucket.partition_point(|slot| slot.place < place);
     }
-    // Without branches nothing is waited for in between.
+    // A branchless scan avoids pipeline stalls.
     let before = bucket.iter().map(|slot| usize::from(slot.place < place));
     before.sum()
 }
@@ -295,7 +291,7 @@ fn search(bucket: &[Slot], place: u64, key: &[u8]) -> Result<usize, usize> {
     found.map(|at| first + at).map_err(|at| first + at)
 }
 
-/// All items of a table, which nobody changes meanwhile.
+/// An iterator over a snapshot of a table.
 pub(crate) struct Items {
     table: Table,
     bucket: usize,
@@ -320,7 +316,7 @@ impl Iterator for Items {
 mod tests {
     use {super::*, proptest::prelude::*, std::collections::BTreeMap};
 
-    /// Few places for many keys.
+    /// A key with many hash collisions.
     #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
     struct Crowded(u16);
 

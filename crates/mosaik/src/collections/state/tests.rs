@@ -1,4 +1,4 @@
-//! The states against the collections of the standard library, and against what is saved of them.
+//! Model tests against standard collections, and snapshot round trips.
 
 use {
     super::{
@@ -17,7 +17,7 @@ pub(super) fn bytes<D: Datum>(datum: D) -> Vec<u8> {
     datum.encode().expect("it encodes").to_vec()
 }
 
-/// All values have one place: whatever depends on it shows.
+/// All values hash alike, to expose any dependence on hashes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct Crowded(pub(super) u8);
 
@@ -31,7 +31,7 @@ pub(super) fn places() -> Places {
     Places::of::<Crowded>(&Digest::from("secret"))
 }
 
-/// What is saved of a state is the same state, and goes on as that one does.
+/// Checks that a snapshot round trip preserves the state.
 pub(super) fn saved_and_restored<S: State>(content: &Content<S>, empty: &S) -> Content<S> {
     let mut saved = Vec::new();
     content.save(&mut saved).expect("it is saved");
@@ -41,7 +41,7 @@ pub(super) fn saved_and_restored<S: State>(content: &Content<S>, empty: &S) -> C
         restored.digest().expect("a digest"),
         content.digest().expect("a digest")
     );
-    // Whoever gets the state learns what has become of its commands.
+    // Command outcomes survive the snapshot.
     for index in 0..=content.version + 1 {
         assert_eq!(restored.had_effect(index), content.had_effect(index));
     }

@@ -1,4 +1,4 @@
-//! What ends by itself, against plain models that keep the time.
+//! Model tests of TTL and lease expiry.
 
 use {
     super::{
@@ -182,7 +182,7 @@ proptest! {
             }
             let (key, priority) = (bytes(Crowded(one)), bytes(Crowded(other)));
             let lease = u64::from(one) * 200 + 1;
-            // Any claim there ever was, by whoever thinks that it is still theirs.
+            // Pick any past claim, including stale ones.
             let token = tokens.get(usize::from(one)).copied().unwrap_or(0);
             let holds = |model: &Jobs| {
                 let mut claims = model.iter();
