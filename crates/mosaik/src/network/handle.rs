@@ -334,12 +334,12 @@ impl Running {
 /// iroh closes them in a task that cannot be awaited, so this polls by binding the addresses. Gives
 /// up after half a second, because another process may have taken them.
 async fn released(sockets: &[SocketAddr]) {
-    const LOOK: Duration = Duration::from_millis(1);
+    const POLL_INTERVAL: Duration = Duration::from_millis(1);
     const GIVE_UP: Duration = Duration::from_millis(500);
     let free = |socket: &SocketAddr| std::net::UdpSocket::bind(socket).is_ok();
     let all_free = async {
         while !sockets.iter().all(free) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     if tokio::time::timeout(GIVE_UP, all_free).await.is_err() {

@@ -30,7 +30,7 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
             if directory.join(STORED).try_exists()? {
                 return Err(unusable(
                     &path,
-                    &"missing, yet something is stored beside it",
+                    &"missing, but the directory contains a store",
                 ));
             }
         }

@@ -19,7 +19,7 @@ pub enum RelayTokenError {
     #[error("{0}")]
     Invalid(Error),
     /// No custom relays are configured. Public relays never receive a token.
-    #[error("this network has no relays that are shown a token")]
+    #[error("this network has no relays that use a token")]
     NoRelays,
     /// A relay rejected the token and keeps using the previous one.
     #[error("the relay {relay} refuses the token: {why}")]
@@ -30,7 +30,7 @@ pub enum RelayTokenError {
         why: String,
     },
     /// The relay is not a mosaik relay and accepts a token only when a node first connects.
-    #[error("the relay {relay} goes by the token that this node has started with")]
+    #[error("the relay {relay} does not support replacing the token at run time")]
     Unsupported {
         /// The relay.
         relay: RelayUrl,
@@ -73,7 +73,7 @@ pub(super) fn mode(config: &NetworkConfig) -> RelayMode {
 pub(super) fn token(text: &str) -> Result<String, Error> {
     let token = text.trim_start_matches('\u{feff}').trim();
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        let why = "a relay's token is one word of letters, digits and signs".to_owned();
+        let why = "a relay token must be one word of printable ASCII".to_owned();
         return Err(Error::RelayConfig(why));
     }
     Ok(token.to_owned())
@@ -87,7 +87,7 @@ pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, E
     let read = read.map_err(|error| wrong(error.to_string()))?;
     if read.is_empty() {
         return Err(wrong(
-            "there is none in PEM (-----BEGIN CERTIFICATE-----)".into(),
+            "no PEM certificate found (-----BEGIN CERTIFICATE-----)".into(),
         ));
     }
     Ok(read)

@@ -120,7 +120,7 @@ impl NetworkStatus {
 impl fmt::Display for NotDirect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoAddress => f.write_str("it has told no address of its own"),
+            Self::NoAddress => f.write_str("it advertises no direct address"),
             Self::Unanswered(addresses) => {
                 f.write_str("nothing came back from")?;
                 addresses

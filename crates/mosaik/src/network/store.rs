@@ -92,7 +92,7 @@ fn open_now(
     tracing::error!(
         %damage,
         kept = %set_aside.display(),
-        "the store is damaged and was set aside: this node's groups begin a new life on it"
+        "the store is damaged and was set aside: this node rejoins its groups as a new member"
     );
     let store = DiskStore::open_observed(&place, observer).map_err(failed)?;
     Ok(Opened {

@@ -40,7 +40,7 @@ const REPORT_ITEMS: u64 = 128;
 const REPORT_BYTES: usize = 256 << 10;
 const _: () = assert!(
     REPORT_ITEMS < SMALL_WRITES as u64,
-    "who waits would wait for ever"
+    "a blocked producer would never get a report"
 );
 /// When no items have come for this long, a consumer reports those it has.
 pub(super) const CALM: Duration = Duration::from_millis(20);

@@ -77,7 +77,7 @@ pub(crate) async fn watch(links: Links) {
                 if is_new {
                     // iroh rechecks its relays when interfaces change. Forcing a check here could
                     // loop, because some routers report a new address on every check.
-                    tracing::debug!(?known, "has a new address");
+                    tracing::debug!(?known, "local address changed");
                     links.try_again();
                 }
             }

@@ -82,6 +82,6 @@ async fn blocking<T: Send + 'static>(
     match result.await {
         Ok(Ok(result)) => result,
         Ok(Err(error)) => Err(Refused::new(error)),
-        Err(_) => Err(Refused::new("the program is ending")),
+        Err(_) => Err(Refused::new("the node is shutting down")),
     }
 }

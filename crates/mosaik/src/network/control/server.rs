@@ -104,13 +104,13 @@ async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, t
                 let tracked = tasks.clone();
                 tasks.spawn(async move {
                     if let Err(error) = control.serve(stream, &tracked).await {
-                        tracing::debug!(%error, "a request at the control socket came to nothing");
+                        tracing::debug!(%error, "control request failed");
                     }
                     drop(place);
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "the control socket accepts no connection");
+                tracing::warn!(%error, "cannot accept a control connection");
                 sleep(HEARTBEAT_INTERVAL).await;
             }
         }

@@ -240,7 +240,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 subscribed.start = 0;
             }
             if opened.send.write_all(&[since.to_byte()]).await.is_err() {
-                return self.refused(&LinkError::Lost("no answer was taken".into()));
+                return self.refused(&LinkError::Lost("the handshake was interrupted".into()));
             }
         }
         self.accepted(resume, &subscribed);
@@ -267,7 +267,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             // Send the final report now: the producer awaits it, and this process may exit.
             let last = reporter.end(place.received.delivered);
             if tokio::time::timeout(LAST_REPORT, last).await.is_err() {
-                tracing::debug!("the producer did not take the last report");
+                tracing::debug!("the final report timed out");
             }
         } else {
             reader.stop(VarInt::from_u32(reason.code));
@@ -538,7 +538,7 @@ pub(super) fn not_allowed(why: &Denial) -> ApplicationClose {
 /// Tolerates a failed report: the producer has stopped, and the read side gets the reason.
 fn told(reported: &Result<(), WriteError>) {
     if reported.is_err() {
-        tracing::trace!("the producer listens no more");
+        tracing::trace!("the producer stopped reading reports");
     }
 }
 

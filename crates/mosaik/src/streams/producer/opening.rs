@@ -58,7 +58,7 @@ pub(super) async fn run(streams: &Streams, shared: &Shared) {
             tokio::time::sleep(SUBSCRIBE_TIMEOUT).await;
         } => {
             let stream = shared.config.stream_id;
-            tracing::debug!(%stream, "a consumer that was expected has not come");
+            tracing::debug!(%stream, "an expected consumer did not subscribe");
         }
     }
     shared.let_first_give_way();

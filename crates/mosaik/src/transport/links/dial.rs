@@ -144,5 +144,5 @@ async fn connect(
             () = dials.stagger() => attempts.push(begin()),
         }
     }
-    attempts.next().await.expect("there are some")
+    attempts.next().await.expect("a handshake is pending")
 }

@@ -74,9 +74,9 @@ pub(crate) enum HeaderError {
     Short,
     #[error("not a mosaik header")]
     Magic,
-    #[error("header version {0} is not spoken here")]
+    #[error("header version {0} is not supported")]
     Version(u8),
-    #[error("protocol {0} is not spoken here")]
+    #[error("protocol {0} is not supported")]
     Protocol(u8),
 }
 

@@ -62,7 +62,7 @@ impl Relays {
         let bound = Gate::bind().await;
         bound
             .inspect_err(
-                |error| tracing::warn!(%error, "relays are used without a port on loopback"),
+                |error| tracing::warn!(%error, "cannot start the loopback relay proxy"),
             )
             .ok()
     }
@@ -85,7 +85,7 @@ impl Relays {
             let is_known = match answer {
                 Ok(()) => true,
                 Err(NotTaken::Silent(error)) => {
-                    tracing::debug!(relay = %url, %error, "it is shown the token later");
+                    tracing::debug!(relay = %url, %error, "will resend the token later");
                     false
                 }
                 Err(NotTaken::Unsupported) => {

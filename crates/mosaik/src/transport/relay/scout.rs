@@ -74,7 +74,7 @@ impl Scout {
                 match ticket::show(self, &relay.url, &text).await {
                     Ok(()) | Err(ticket::NotTaken::Unsupported) => relay.knows_ticket(&text),
                     // iroh gets the error itself when it connects.
-                    Err(why) => tracing::debug!(relay = %relay.url, %why, "no ticket was taken"),
+                    Err(why) => tracing::debug!(relay = %relay.url, %why, "ticket renewal failed"),
                 }
             }
             match self.reach(to).await {

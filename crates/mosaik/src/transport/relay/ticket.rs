@@ -23,9 +23,9 @@ const ANSWER_BYTES: u64 = 8 << 10;
 /// Why a relay has not taken a ticket.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotTaken {
-    #[error("it refuses it: {0}")]
+    #[error("the relay refuses the ticket: {0}")]
     Refused(String),
-    #[error("it takes none from nodes that run")]
+    #[error("the relay does not support ticket renewal")]
     Unsupported,
     #[error("it does not answer: {0}")]
     Silent(#[from] io::Error),
