@@ -44,7 +44,7 @@ where
     let given_back = give_back(submit);
     tasks.spawn(async move {
         if let Err(error) = given_back.await {
-            tracing::debug!(%error, "not given back: others wait until the lease is over");
+            tracing::debug!(%error, "release failed; leaving the lease to expire");
         }
     });
 }

@@ -55,7 +55,7 @@ impl Versioned for Ask {
 /// A malformed request header.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AskError {
-    #[error("shorter than it says")]
+    #[error("truncated request header")]
     Short,
     #[error("more bytes than the request has")]
     Long,

@@ -1,12 +1,9 @@
-//! [`Timers`]: what ends by itself in a collection, and the time that decides when.
+//! [`Timers`]: expiry deadlines and the replicated clock that drives them.
 //!
-//! Every member has to see the same things end at the same command, so time is part of the replicated
-//! state. It goes on with each command, by what the committed time has gone on since the command before
-//! it if the same leader has taken both. What passes between two leaders does not count: while there is
-//! none, nobody can renew anything. Nor does one command count for more than a share of what is left of
-//! whatever ends next, so that a clock that is set forward takes a bounded part of anybody's time.
-//!
-//! Where nobody writes, the leader's node commits ticks.
+//! The clock is replicated so that all members expire entries at the same command. It advances by
+//! the committed time between consecutive commands of one leader. Time between leaders does not
+//! count, because leases cannot be renewed then. Each step is capped at a fraction of the time to
+//! the next deadline, which bounds the effect of clock jumps. An idle leader commits ticks.
 //!
 //! A group that continues from a copy which may lack commands begins a new [`Epoch`].
 
@@ -19,11 +16,11 @@ use {
     std::sync::Arc,
 };
 
-/// One command takes at most this part of the time that is left of what ends next.
+/// One command advances the clock by at most `1 / SHARE` of the time to the next deadline.
 const SHARE: u64 = 4;
-/// Milliseconds that a command may always take.
+/// A clock step of this many milliseconds is always allowed.
 const LEAP: u64 = 250;
-/// What one command ends, at most; the rest ends with the commands that follow.
+/// Maximum number of timers that expire per command.
 const BATCH: usize = 1_000;
 /// Milliseconds between two ticks, unless there is more to end already.
 const PAUSE: u64 = 50;
@@ -32,7 +29,7 @@ pub(crate) const TOKENS: u64 = 1 << 10;
 /// A new epoch skips the tokens of at least this many milliseconds, whatever the leader's clock shows.
 const EPOCH_SKIP: u64 = 1 << 10;
 
-/// How long something stays at least that is to stay for so long: one command may take the rest.
+/// Returns the part of `time` that is guaranteed despite one clock jump.
 pub(crate) fn surely(time: Duration) -> Duration {
     let leap = (time / SHARE as u32).max(Duration::from_millis(LEAP));
     time.saturating_sub(leap)
@@ -49,7 +46,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timer {
     pub(crate) due: u64,
-    /// The command that has given it to whoever holds it; 0 where nobody does.
+    /// The command that granted the lease, or 0 if there is no holder.
     pub(crate) given: u64,
 }
 
@@ -60,14 +57,14 @@ struct Saved<'a> {
     key: &'a [u8],
 }
 
-/// What is saved of all of them, before each.
+/// The replicated clock, saved before the timers.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Clock {
     /// Milliseconds that have passed, as far as they count.
     now: u64,
     /// The committed time of the latest command.
     seen: u64,
-    /// Tells the leader that has taken it from others.
+    /// The term of the latest command.
     term: u64,
     /// The committed time of the first command.
     begun: u64,
@@ -83,14 +80,14 @@ pub(crate) struct Epoch {
     age: u64,
 }
 
-/// What ends by itself, by its key.
+/// Expiry timers by key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timers {
     clock: Clock,
     /// `None` in epoch 0, and in collections without leases.
     pub(super) epoch: Option<Epoch>,
     by_key: OrdMap<Arc<[u8]>, Timer>,
-    /// The same, by when it ends.
+    /// Keys ordered by deadline.
     due: OrdSet<(u64, Arc<[u8]>)>,
 }
 
@@ -109,14 +106,14 @@ impl Timers {
             .map(|timer| timer.due.saturating_sub(self.clock.now))
     }
 
-    /// Ends this after so many milliseconds, whenever it was to end before.
+    /// Sets or replaces the timer for `key`.
     pub(crate) fn set(&mut self, key: &[u8], millis: u64, given: u64) {
         let due = self.clock.now.saturating_add(millis);
         self.put(key.into(), Timer { due, given });
     }
 
-    /// The token of whoever was given something by this command. It is greater than those of earlier
-    /// commands, also where the collection was lost and begun anew.
+    /// Returns the token granted by command `given`. Tokens grow even if the collection is
+    /// recreated.
     pub(crate) const fn token(&self, given: u64) -> u64 {
         let begun = self.clock.begun.saturating_mul(TOKENS);
         begun.saturating_add(given)
@@ -168,7 +165,6 @@ impl Timers {
         self.due.insert((timer.due, key));
     }
 
-    /// Does not end this any more.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Timer> {
         // Most collections have none.
         if self.by_key.is_empty() {
@@ -179,7 +175,7 @@ impl Timers {
         Some(timer)
     }
 
-    /// Ends nothing of what there is any more; the time goes on.
+    /// Removes all timers and keeps the clock.
     pub(crate) fn clear(&mut self) {
         (self.by_key, self.due) = Default::default();
     }
@@ -190,7 +186,7 @@ impl Timers {
         Some(due.saturating_sub(self.clock.now))
     }
 
-    /// The most that one command may take.
+    /// Returns the maximum clock step for one command.
     fn allowance(&self) -> u64 {
         self.next().map_or(LEAP, |left| (left / SHARE).max(LEAP))
     }
@@ -215,7 +211,7 @@ impl Timers {
         };
     }
 
-    /// Takes out the next one that is over.
+    /// Removes the next expired timer.
     fn take_due(&mut self) -> Option<(Arc<[u8]>, Timer)> {
         let (due, key) = self.due.get_min()?;
         if *due > self.clock.now {
@@ -226,10 +222,10 @@ impl Timers {
         Some((key, timer))
     }
 
-    /// How long the time may stand still before a tick is needed. `None`: for ever.
+    /// Returns the time until the next tick, or `None` if none is needed.
     pub(crate) fn until_tick(&self) -> Option<Duration> {
         let left = self.next()?;
-        // What passes until then has to be within what counts, though the tick is late.
+        // Leave a margin so that a late tick stays within the maximum step.
         let wait = match left {
             0 => 0,
             _ => left.min(self.allowance() / 4 * 3).max(PAUSE),
@@ -237,7 +233,7 @@ impl Timers {
         Some(Duration::from_millis(wait))
     }
 
-    /// The term in which the time has gone on last.
+    /// Returns the term in which the clock last advanced.
     pub(crate) const fn term(&self) -> u64 {
         self.clock.term
     }
@@ -256,7 +252,7 @@ impl Timers {
 }
 
 impl<S: State> Content<S> {
-    /// Lets time go on to that of a command, and ends what is over by then.
+    /// Advances the clock to a command's time and expires due timers.
     pub(super) fn pass(&mut self, cx: Cx, notes: &mut Notes) {
         let Some(timers) = self.state.timers_mut() else {
             return;
@@ -272,15 +268,13 @@ impl<S: State> Content<S> {
         }
     }
 
-    /// The time goes on from here.
     pub(super) fn restore_clock(&mut self, clock: Clock) {
         if let Some(timers) = self.state.timers_mut() {
             timers.clock = clock;
         }
     }
 
-    /// Puts in what [`Timers::saved`] gave, after all items; says whether it can be a timer of this
-    /// state.
+    /// Restores a timer from [`Timers::saved`], after all items. Returns `false` if it is invalid.
     pub(super) fn restore_timer(&mut self, saved: &[u8]) -> bool {
         let Ok(Saved { timer, key }) = postcard::from_bytes(saved) else {
             return false;

@@ -298,7 +298,7 @@ impl Attempt {
                 // The lock was lost, or the renewal timed out.
                 Ok(Ok(_)) | Err(_) => return,
                 // The lease may still be valid, so retry.
-                Ok(Err(error)) => tracing::debug!(lock = ?target.id(), %error, "not renewed"),
+                Ok(Err(error)) => tracing::debug!(lock = ?target.id(), %error, "renewal failed"),
             }
         }
     }

@@ -11,7 +11,7 @@ const PEERS: usize = 16;
 /// The total byte limit, as a multiple of the per-peer limit.
 const PEERS_BYTES: usize = 4;
 
-/// Sizes this small are not worth recounting; the call limit bounds the error.
+/// Smaller size changes are ignored; the call limit bounds the error.
 const SMALL_BYTES: usize = 4 << 10;
 
 /// The calls that are held. A peer may use half of its sub-streams for calls, and twice
