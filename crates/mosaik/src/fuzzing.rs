@@ -1,6 +1,6 @@
 //! The facade's own decoders, for fuzz targets; built with `--cfg fuzzing` only.
 //!
-//! Each takes any bytes, must not panic, and says whether they were taken.
+//! Each accepts arbitrary bytes, must not panic, and returns whether they decoded.
 
 use {
     crate::{
@@ -30,7 +30,7 @@ pub fn signed_entry(bytes: &[u8]) -> bool {
     decode_bounded::<SignedPeerEntry>(bytes, Limits::DEFAULT.entry_bytes).is_ok()
 }
 
-/// What opens one of discovery's sub-streams.
+/// The handshake of a discovery sub-stream.
 pub fn discovery_greeting(bytes: &[u8]) -> bool {
     discovery::greeting(bytes)
 }
@@ -50,7 +50,7 @@ pub fn record(bytes: &[u8]) -> bool {
     discovery::record(bytes)
 }
 
-/// The greeting of a subscription.
+/// The handshake of a subscription.
 pub fn subscribe(bytes: &[u8]) -> bool {
     streams::subscribe(bytes)
 }
@@ -65,22 +65,22 @@ pub fn frames(bytes: &[u8]) -> bool {
     streams::frames(bytes)
 }
 
-/// What opens a call.
+/// The request header of a call.
 pub fn ask(bytes: &[u8]) -> bool {
     functions::ask(bytes)
 }
 
-/// What a handler says before it answers.
+/// A handler's initial reply to a call.
 pub fn call_reply(bytes: &[u8]) -> bool {
     functions::reply(bytes)
 }
 
-/// The head of a part of an answer.
+/// The header of a response frame.
 pub fn call_frame(bytes: &[u8]) -> bool {
     functions::frame(bytes)
 }
 
-/// What the opener of a lane between members of groups says first.
+/// The handshake of a lane between group members.
 pub fn lane_greeting(bytes: &[u8]) -> bool {
     groups::greeting(bytes)
 }

@@ -14,14 +14,14 @@ pub use {
 #[doc(hidden)]
 pub use mosaik_primitives::{Unreadable, shape};
 
-/// Values to bytes and back, bounded on the way in.
+/// Serialization, with size limits on decoding.
 pub mod encoding {
     pub use mosaik_primitives::codec::{
         DecodeError, EncodeError, deserialize, try_serialize, try_serialize_to_writer,
     };
 }
 
-/// Makes a backoff of its own for each use.
+/// Creates a fresh backoff policy for each use.
 pub type BackoffFactory = Arc<
     dyn Fn() -> Box<dyn crate::util::backoff::Backoff + Send + Sync + 'static>
         + Send

@@ -35,9 +35,9 @@ const REJOIN_MIN: Duration = Duration::from_secs(1);
 const REJOIN_MAX: Duration = Duration::from_secs(10);
 /// Peers asked to become neighbours at one time.
 const REJOIN_PEERS: usize = 3;
-/// Largest network in which a new node joins the gossip overlay immediately. A join costs about ten
-/// connections, which adds up when many nodes start together. Until then, catalog syncs deliver
-/// entries over existing links.
+/// Largest network in which a new node joins the gossip overlay immediately. Larger ones delay the
+/// join, which costs about ten connections, because many nodes may be starting together. Meanwhile,
+/// catalog syncs deliver entries over existing links.
 const JOIN_AT_ONCE: usize = 8;
 /// Base join delay in larger networks. A capped random delay per known node is added.
 const JOIN_AFTER: Duration = Duration::from_secs(1);

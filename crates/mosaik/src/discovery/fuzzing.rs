@@ -22,12 +22,12 @@ pub(crate) fn datagram(bytes: &[u8]) -> bool {
     true
 }
 
-/// What is in a slot of the DHT.
+/// Decodes a DHT record.
 pub(crate) fn record(bytes: &[u8]) -> bool {
     super::bootstrap::dht::fuzz_record(bytes)
 }
 
-/// What lies in the rendezvous directory.
+/// Decodes a rendezvous note.
 #[cfg(unix)]
 pub(crate) fn note(bytes: &[u8]) -> bool {
     super::bootstrap::rendezvous::fuzz_note(bytes)

@@ -129,7 +129,7 @@ impl Gate {
         let mut look_again = tokio::time::interval(LOOK_AGAIN);
         look_again.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let expel = |peer: &PeerId| {
-            tracing::debug!(peer = %peer.fmt_short(), "takes no part in discovery any more");
+            tracing::debug!(peer = %peer.fmt_short(), "peer no longer admitted to discovery");
             state.remove(peer);
             gossip.part();
         };

@@ -37,7 +37,7 @@ impl Metrics {
         }
     }
 
-    /// Counts something that a peer sent and that was turned away.
+    /// Counts a rejected message.
     pub(super) fn refused(&self, refusal: Refusal) {
         let reason = match refusal {
             Refusal::Message => "malformed",
@@ -58,12 +58,12 @@ impl Metrics {
         self.refused.count(reason);
     }
 
-    /// Counts messages that did not fit the queue; whoever sent them will again.
+    /// Counts a message dropped because the queue was full.
     pub(super) fn overloaded(&self) {
         self.refused.count("overloaded");
     }
 
-    /// Counts what a peer said that the protocol does not allow.
+    /// Counts a protocol violation.
     pub(super) fn violation(&self) {
         self.refused.count("protocol-violation");
     }

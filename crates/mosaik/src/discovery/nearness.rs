@@ -1,7 +1,7 @@
-//! Measures peers whose distance decides whether they are wanted.
+//! Measures the RTT of peers whose selection depends on it.
 //!
-//! Only peers with a link are measured anyway, and who is not subscribed to needs none. So a
-//! consumer that wants near producers has those measured that it would take if they were near.
+//! Normally only connected peers are measured. A consumer that filters producers by RTT must
+//! therefore probe the candidates that it has not subscribed to.
 
 use {
     crate::{discovery::Discovery, peer::PeerInfo, util::PeerId},
@@ -11,15 +11,14 @@ use {
     tokio::time::Instant,
 };
 
-/// Producers that one consumer has measured at one time.
+/// Maximum concurrent measurements per consumer.
 const AT_ONCE: usize = 4;
 /// No producer is measured more often, whatever is configured.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Whether another round-trip time would change what `wanted` says of a peer.
+/// Returns whether the result of `wanted` depends on the peer's RTT.
 ///
-/// A program's code cannot be looked into, so it is asked about times from 16 us to 18 minutes, each
-/// four times the one before.
+/// The predicate is opaque, so it is sampled from 16 us to 18 minutes in factors of four.
 pub(crate) fn decides<T: PartialEq>(peer: &PeerInfo, wanted: impl Fn(&PeerInfo) -> T) -> bool {
     let now = wanted(peer);
     (2..16)
@@ -39,7 +38,7 @@ pub(crate) struct Measuring {
 impl Measuring {
     pub(crate) fn new(discovery: Discovery) -> Self {
         let interval = discovery.measure_interval().max(INTERVAL_MIN);
-        // A configuration of centuries is as good as one of an hour.
+        // Cap the interval at an hour to avoid overflow.
         let interval = interval.min(Duration::from_hours(1));
         Self {
             discovery,
@@ -49,7 +48,7 @@ impl Measuring {
         }
     }
 
-    /// Measures exactly these from now on: at once where nothing is known yet.
+    /// Replaces the set of peers to measure. Unmeasured peers are due immediately.
     pub(crate) fn set(&mut self, peers: &[PeerInfo]) {
         let now = Instant::now();
         let mut before = std::mem::take(&mut self.due);
@@ -60,7 +59,7 @@ impl Measuring {
         }
     }
 
-    /// Measures until it is dropped; what is under way goes on at the next call.
+    /// Runs the measurements. Cancel safe: pending ones resume on the next call.
     pub(crate) async fn run(&mut self) -> Infallible {
         loop {
             let next = self.start_due();
@@ -77,7 +76,7 @@ impl Measuring {
         }
     }
 
-    /// Starts what is due and has room; answers when the next is due, should there be room.
+    /// Starts due measurements, and returns the next deadline if there is spare capacity.
     fn start_due(&mut self) -> Option<Instant> {
         while self.under_way.len() < AT_ONCE {
             let (peer, due) = self.due.iter_mut().min_by_key(|(_, due)| **due)?;
@@ -106,7 +105,7 @@ mod tests {
         },
     };
 
-    /// A producer's node, and one that was told of it by nobody and has no link with it.
+    /// Starts a producer's node and a second node that is not connected to it.
     async fn two(config: ConfigBuilder) -> (Network, Network, Producer<u32>) {
         let network = || Network::builder(Digest::from_u8(1)).with_preset(Preset::Isolated);
         let first = network().build().await.unwrap();
@@ -148,7 +147,7 @@ mod tests {
         let (first, second, producer) = two(config).await;
         let _consumer = second.streams().consume::<u32>();
         in_time("unmeasured, it is taken", producer.when().online()).await;
-        // No entry changes: it is the measurement that tells.
+        // Only the RTT changes, not the entry.
         let far = Duration::from_hours(1);
         second.discovery().pretend_rtt(&first.local().id(), far);
         in_time("too far", producer.when().offline()).await;

@@ -147,7 +147,7 @@ pub fn revocations_from_set<const IS_WRITER: bool>(
             now.sort_unstable();
             if known.as_ref() != Some(&now) {
                 if let Err(why) = followed.replace(now.iter().filter_map(revocation)) {
-                    tracing::warn!(%why, "the set of revocations is too large; those known last count");
+                    tracing::warn!(%why, "the set of revocations is too large; keeping the last list");
                 }
                 known = Some(now);
             }
@@ -160,6 +160,6 @@ pub fn revocations_from_set<const IS_WRITER: bool>(
 
 fn revocation(text: &String) -> Option<Revocation> {
     let read = text.parse();
-    read.inspect_err(|why| tracing::warn!(text, why, "a value of the set is no revocation"))
+    read.inspect_err(|why| tracing::warn!(text, why, "skipping an invalid revocation"))
         .ok()
 }

@@ -142,7 +142,7 @@ impl MapClaim<'_> {
             Some(write.await)
         };
         if let Some(Err(error)) = written {
-            tracing::warn!(%error, "others do not know that a request was carried out");
+            tracing::warn!(%error, "cannot share a call result with other handlers");
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn ask<T>(what: &'static str, code: impl FnOnce() -> T) -> Option<T> 
     let said = catch_unwind(AssertUnwindSafe(code));
     said.inspect_err(|panic| {
         let message = text(&**panic);
-        tracing::error!(message, "{what} panicked, which counts as a no");
+        tracing::error!(message, "{what} panicked; peer rejected");
     })
     .ok()
 }

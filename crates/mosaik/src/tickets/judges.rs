@@ -66,7 +66,7 @@ impl Bench {
         match started {
             Ok(_) => self.idle += 1,
             // Waiting peers are rejected. The next job retries the spawn.
-            Err(error) => tracing::error!(%error, "there is no thread to check tickets in"),
+            Err(error) => tracing::error!(%error, "cannot spawn a ticket validation thread"),
         }
     }
 
@@ -92,7 +92,7 @@ fn work() {
     // Only Linux applies the nice value per thread.
     #[cfg(target_os = "linux")]
     if let Err(why) = rustix::process::nice(NICE_LEVEL) {
-        tracing::debug!(%why, "tickets are checked with the priority of everything else");
+        tracing::debug!(%why, "cannot lower the priority of ticket validation");
     }
     let mut bench = BENCH.lock();
     loop {

@@ -229,7 +229,7 @@ impl Task {
                     let (sender, receiver) = topic.split();
                     match self.run_topic(&sender, receiver).await {
                         End::Lagged => {
-                            tracing::debug!("gossip messages were missed; comparisons bring them");
+                            tracing::debug!("gossip lagged; relying on catalog sync");
                             lagged = Some(sender);
                             continue;
                         }

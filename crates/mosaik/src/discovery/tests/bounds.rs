@@ -1,4 +1,4 @@
-//! What stays bounded.
+//! Tests of discovery's resource limits.
 
 use {
     super::{close, fresh, node, node_with_peer, patience, until},
@@ -87,7 +87,7 @@ async fn a_full_catalog_takes_no_more() {
     close(others.into_iter().chain([limited])).await;
 }
 
-/// Promises the victim 32 MiB of messages: as much as all of them may take together.
+/// Announces 32 MiB of messages, the victim's whole budget, without sending them.
 async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
     let longest = victim.discovery().state().max_message_bytes;
     let mut lengths = vec![longest; 25];
@@ -109,7 +109,7 @@ async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
     promised
 }
 
-/// Messages of another peer are taken, small and large ones.
+/// Asserts that another peer's small and large messages are still accepted.
 async fn others_are_heard(victim: &Network) {
     let other = node(*victim.network_id()).await;
     let large = Ticket::new(Digest::from("class"), vec![0; 100 << 10].into());
@@ -150,7 +150,7 @@ async fn messages_that_do_not_end_keep_nobody_elses_out() {
     let writing = promised.into_iter().map(|mut opened| {
         let bytes = bytes.clone();
         tokio::spawn(async move {
-            // What is not taken is refused by the victim.
+            // The write fails if the victim rejects the message.
             let _ = opened.send.write_chunk(bytes).await;
             core::future::pending::<()>().await;
             drop(opened);

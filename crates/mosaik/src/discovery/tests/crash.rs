@@ -1,4 +1,4 @@
-//! Nodes that end without a word.
+//! Nodes that crash without a leave message.
 
 use {
     super::{close, fresh, known, node, node_with_peer, patience, until},

@@ -1,4 +1,4 @@
-//! Networks too large for everybody to know everybody, in which programs notice nothing of it.
+//! Partial views in large networks must be transparent to applications.
 
 use {
     super::{Catalog, Config, close, fresh, patience, until},
@@ -7,7 +7,7 @@ use {
     mosaik_primitives::{Limits, UniqueId},
 };
 
-/// Nodes up to which everybody knows everybody, here.
+/// Largest network with full catalogs in these tests.
 const LIMIT: usize = 16;
 const NODES: usize = 24;
 const TEAMS: usize = 6;
@@ -46,7 +46,7 @@ async fn in_a_large_network_nodes_know_few_others_and_find_whom_they_need() {
         .await;
     }
 
-    // Neither has anything to do with the other until now.
+    // The two nodes have shared no topic so far.
     let double = UniqueId::from("double");
     let (asks, answers) = (&nodes[5], &nodes[18]);
     let caller: Caller<u32, u32> = asks.functions().caller().with_function_id(double).build();

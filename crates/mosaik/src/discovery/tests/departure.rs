@@ -1,4 +1,4 @@
-//! Leaving a network whose other nodes cannot be told.
+//! Leaving a network, including when peers are unreachable.
 
 use {
     super::{close, fresh, node, node_with_peer, patience, seconds, until},
@@ -16,8 +16,7 @@ use {
     tokio::sync::oneshot::error::TryRecvError,
 };
 
-/// While one dial waits for an answer that never comes, the farewell ends with its window. The
-/// gossip layer, and with it the transport, once stayed for ever then.
+/// A hanging dial makes the departure time out. That must not leak gossip or the endpoint.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_farewell_that_is_cut_short_leaves_no_task() {
     let metrics = tokio::runtime::Handle::current().metrics();
@@ -44,13 +43,13 @@ async fn a_farewell_that_is_cut_short_leaves_no_task() {
     );
 }
 
-/// A driver that was late once found its transport gone, and the farewell was never sent.
+/// The leave message must be sent even if the driver is scheduled late.
 #[tokio::test]
 async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
     let secret = SecretKey::generate();
     let entry = PeerEntry::starting_now(fresh(), EndpointAddr::new(secret.public()));
     let config = Config::builder().build().unwrap();
-    // Its driver is this test.
+    // The test acts as the driver.
     let state = State::new(
         &config,
         &Limits::DEFAULT,
@@ -78,7 +77,7 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
     assert_eq!(handed_on.try_recv(), Ok(()));
 }
 
-/// Every node hears of it, though the one that leaves waits for nothing but their answers.
+/// Every node sees the departure, although the leaver waits only for acknowledgements.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everyone_hears_a_farewell_before_its_node_is_gone() {
     let id = fresh();
@@ -91,7 +90,7 @@ async fn everyone_hears_a_farewell_before_its_node_is_gone() {
     let leaving = others.pop().unwrap();
     let peer = leaving.local().id();
     leaving.close().await;
-    // Sooner than silence would tell.
+    // Sooner than failure detection would notice.
     for node in others.iter().chain([&first]) {
         until(node.discovery(), seconds(1.0), "it has left", |catalog| {
             catalog.get(&peer).is_none()
@@ -102,8 +101,7 @@ async fn everyone_hears_a_farewell_before_its_node_is_gone() {
     close(others).await;
 }
 
-/// The farewell named the entry before the last change, and whoever had asked for the newer one
-/// took it for a return.
+/// The leave message must cover the latest entry, or peers mistake that entry for a rejoin.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_just_before_the_farewell_does_not_bring_a_node_back() {
     let id = fresh();

@@ -184,8 +184,7 @@ async fn an_unknown_peer_can_be_asked_for_its_entry() {
     close(nodes).await;
 }
 
-/// A change was told before the snapshot showed it, and whoever subscribed and looked in between
-/// never learnt of a peer.
+/// Events must not precede their snapshot, or a subscriber in between would miss the peer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_subscribes_and_then_looks_misses_nobody() {
     let id = fresh();
@@ -195,7 +194,7 @@ async fn whoever_subscribes_and_then_looks_misses_nobody() {
         let newcomer = entry(id, &secret);
         let (peer, discovery) = (secret.public(), node.discovery().clone());
         let looking = tokio::task::spawn_blocking(move || {
-            // The last ones who looked before the newcomer was there to be seen.
+            // The latest subscribers whose snapshot did not yet contain the new peer.
             let mut waiting = VecDeque::new();
             loop {
                 let events = discovery.events();

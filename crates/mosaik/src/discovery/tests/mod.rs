@@ -17,7 +17,7 @@ use {
     std::{collections::BTreeSet, time::Duration},
 };
 
-/// So many seconds on an idle machine, more on one that `TIME_FACTOR` says is slow.
+/// Scales a duration by `TIME_FACTOR`, for slow machines.
 fn seconds(seconds: f64) -> Duration {
     let factor = std::env::var("TIME_FACTOR")
         .ok()
@@ -25,7 +25,7 @@ fn seconds(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds * factor.unwrap_or(1.0_f64))
 }
 
-/// How long to wait for what happens at once on an idle machine, and in the end on any.
+/// Timeout for events that are immediate on an idle machine.
 fn patience() -> Duration {
     seconds(90.0)
 }

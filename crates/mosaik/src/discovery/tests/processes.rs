@@ -41,7 +41,7 @@ impl Process {
         Self::start_with(network, [("MOSAIK_RUNTIME_DIR", runtime_dir.as_os_str())])
     }
 
-    /// One that is told no runtime directory but what is in `environment`.
+    /// Starts a process whose runtime directories come only from `environment`.
     fn start_with<'e>(
         network: &str,
         environment: impl IntoIterator<Item = (&'e str, &'e std::ffi::OsStr)>,
@@ -84,7 +84,7 @@ impl Process {
         process
     }
 
-    /// Waits for a report that begins so; returns the rest of it.
+    /// Waits for a report that starts with `beginning`, and returns the rest.
     fn report(&self, beginning: &str, limit: Instant) -> String {
         loop {
             let left = limit.saturating_duration_since(Instant::now());
@@ -204,7 +204,7 @@ fn processes_find_each_other_by_name_and_miss_the_killed_one() {
     let mut victim = processes.pop().unwrap();
     victim.child.kill().unwrap();
     let killed = Instant::now();
-    // A process that nobody waited for still has its number.
+    // Reap the process, since a zombie keeps its PID.
     victim.child.wait().unwrap();
     for process in &processes {
         let departed = process.report("departed ", killed + seconds(3.0));
@@ -223,7 +223,7 @@ fn processes_find_each_other_by_name_and_miss_the_killed_one() {
     let notes = scratch.0.join("mosaik").join(&network);
     assert!(!notes.join(&victim.id).exists());
 
-    // Those who close take their notes with them, and the last one the directory.
+    // Each node removes its note on closing, and the last one removes the directory.
     for mut process in processes.into_iter().chain([newcomer]) {
         drop(process.child.stdin.take());
         process.report("closed", Instant::now() + patience());
@@ -279,7 +279,7 @@ fn of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
     let limit = Instant::now() + patience();
     assert_eq!(second.report("shares its key, was first: ", limit), "false");
     assert_eq!(first.report("shares its key, was first: ", limit), "true");
-    // Whoever comes now finds the one that was there first, also when the other has gone.
+    // A new node finds the earlier process, even after the duplicate exits.
     drop(second.child.stdin.take());
     second.report("closed", Instant::now() + patience());
     let newcomer = Process::start(&network, &scratch.0);

@@ -1,4 +1,4 @@
-//! What a hostile or broken peer can send, and what becomes of it: nothing.
+//! Messages from hostile or broken peers must have no effect.
 
 use {
     super::{close, fresh, known, node, node_with_peer, patience, seconds, until},
@@ -36,7 +36,7 @@ async fn send_all(node: &Network, from: &Network, messages: Vec<Message>) {
     .await;
 }
 
-/// Entries as a comparison carries them.
+/// Wraps entries in a catalog sync message.
 fn entries(entries: impl IntoIterator<Item = Bytes>) -> Message {
     let carry = |entry| Carried {
         entry,
@@ -179,7 +179,7 @@ async fn replays_do_not_regress() {
     .await;
     assert_eq!(victim.discovery().catalog().get_signed(&peer), Some(&new));
 
-    // Nor does a replay bring back who has left.
+    // A replayed entry does not bring back a peer that has left.
     attacker.close().await;
     until(victim.discovery(), patience(), "gone", |c| {
         c.get(&peer).is_none()

@@ -1,4 +1,4 @@
-//! What a node knows, when it says that it knows who was there before it.
+//! A settled node knows the peers that started before it.
 
 use {
     super::{close, fresh, node, node_with_peer, patience, seconds, until, until_complete},
@@ -40,7 +40,7 @@ async fn a_node_that_has_settled_knows_who_consumed_before_it() {
     let entry = catalog.get(&nodes[1].local().id()).unwrap();
     assert_eq!(entry.stream_name(&stream), Some("readings"));
 
-    // One that others find first knows as much.
+    // The same holds for a node that its peers contact first.
     let found = node(id).await;
     let peer = found.local().addr();
     let met = nodes[0].discovery().sync_with(peer);

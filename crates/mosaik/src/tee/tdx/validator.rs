@@ -35,7 +35,7 @@ impl Attests for Tdx {
         // Collateral is signed, so the peer being validated may supply it.
         for offer in peer.tickets_of(OFFER_CLASS) {
             if let Err(why) = self.collateral().offer(offer.data(), now) {
-                tracing::debug!(peer = %peer.id().fmt_short(), %why, "collateral was not taken");
+                tracing::debug!(peer = %peer.id().fmt_short(), %why, "collateral rejected");
             }
         }
         let admission = self.check(ticket, peer.id().as_bytes(), peer.network_id(), now)?;

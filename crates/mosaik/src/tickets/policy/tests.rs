@@ -15,7 +15,7 @@ const CLASS: TicketClass = UniqueId::from_u8(7);
 
 type Code = Box<dyn Fn(&[u8]) -> Verdict + Send + Sync>;
 
-/// Does what a test wants, and counts how often it was asked.
+/// A scriptable validator that counts its calls.
 #[derive(Clone)]
 struct Validator {
     code: Arc<Code>,
@@ -180,7 +180,7 @@ async fn a_validator_that_does_not_say_when_it_changes_is_asked_again() {
     while policy.admit(&info(&peer)).await.is_ok() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // And so is one that refuses: what it refuses may become good.
+    // Rejections are rechecked too, since a ticket may become valid.
     *is_open.lock() = true;
     while policy.admit(&info(&peer)).await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -278,12 +278,12 @@ async fn a_thousand_peers_whose_tickets_end_at_once_are_out_soon() {
     let mut news = policy.news();
     let are_all = |expected: &str| {
         let known = peers.iter().map(|peer| policy.known(peer).map(label));
-        // Everybody is asked about, whatever is known of the first.
+        // Collect first, so that every peer is queued for validation.
         let known: Vec<_> = known.collect();
         known.iter().all(|known| *known == Some(expected))
     };
     let left = || (end - chrono::Utc::now()).to_std().unwrap_or_default();
-    // On a busy machine some are judged only when their tickets have ended.
+    // On a busy machine, some tickets expire before they are validated.
     while !are_all("admitted") && !left().is_zero() {
         let _ = tokio::time::timeout(left(), news.changed()).await;
     }

@@ -1,4 +1,4 @@
-//! [`Table`]: what is asked of a DHT.
+//! [`Table`]: the DHT operations that discovery needs.
 
 use {
     super::keys::{Place, Slot},
@@ -22,24 +22,24 @@ pub(super) enum Unreachable {
 pub(super) trait Dht: Send + Sync + 'static {
     type Table: Table;
 
-    /// Connects, as a client that answers nobody's questions.
+    /// Connects as a read-only client.
     fn connect(&self) -> impl Future<Output = Result<Self::Table, Unreachable>> + Send;
 }
 
-/// A connection to a DHT. Each answer comes within seconds; where nobody answers, it is empty.
+/// A DHT connection. Requests finish within seconds, with an empty result if no node responds.
 pub(super) trait Table: Send + Sync + 'static {
-    /// Fills a slot so that as few others as possible can do so afterwards. Whether any node stored it.
+    /// Writes a slot so that it resists overwriting. Returns whether any node stored the value.
     fn put(&self, slot: &Slot, value: &[u8]) -> impl Future<Output = bool> + Send;
 
-    /// What nodes say is in a slot.
+    /// Returns the values that nodes hold for a slot.
     fn get(&self, slot: &Slot) -> impl Future<Output = Vec<Vec<u8>>> + Send;
 
-    /// Announces this machine's address at a place, with a port. Whether any node took note.
+    /// Announces this machine's address and `port`. Returns whether any node accepted it.
     fn announce(&self, place: Place, port: u16) -> impl Future<Output = bool> + Send;
 
     /// Addresses that were announced at a place.
     fn peers(&self, place: Place) -> impl Future<Output = Vec<SocketAddrV4>> + Send;
 
-    /// Is about to be dropped.
+    /// Called before the connection is dropped.
     fn close(&self) -> impl Future<Output = ()> + Send;
 }

@@ -28,9 +28,9 @@ use {
 };
 
 const NETWORK: &str = "weather";
-/// What a question to a DHT takes.
+/// Latency of a DHT request.
 const LATENCY: Duration = Duration::from_millis(700);
-/// Nodes that start now are one network by then.
+/// Time within which nodes that start together must converge.
 const LIMIT: Duration = Duration::from_secs(10);
 /// Addresses of one place that the simulated nodes remember, and that they answer with.
 const KEPT: usize = 500;
@@ -50,7 +50,7 @@ struct State {
     slots: BTreeMap<Digest, Vec<u8>>,
     places: BTreeMap<Place, VecDeque<SocketAddrV4>>,
     questions: usize,
-    /// The nodes that run, in parts that know each other.
+    /// The running nodes, grouped by partition.
     parts: Vec<BTreeSet<PeerId>>,
     known: BTreeMap<PeerId, watch::Sender<usize>>,
 }
@@ -150,7 +150,7 @@ impl World {
         UnixMillis(START.0 + self.origin.elapsed().as_millis() as u64)
     }
 
-    /// Two nodes get to know each other, and so do all whom they know.
+    /// Merges the partitions of two nodes.
     fn meet(&self, one: PeerId, other: PeerId) -> bool {
         let mut state = self.state.lock();
         let part_of = |state: &State, id| state.parts.iter().position(|part| part.contains(&id));
@@ -228,7 +228,7 @@ impl World {
 }
 
 impl State {
-    /// Everybody hears how many others it knows.
+    /// Notifies each node of its peer count.
     fn tell(&self) {
         for part in &self.parts {
             for id in part {
@@ -329,7 +329,7 @@ async fn parts_that_formed_without_the_dht_become_one_and_ask_it_little() {
     let world = World::new();
     world.state.lock().is_down = true;
     let nodes: Vec<Node> = (0..100).map(|n| world.start(n)).collect();
-    // As if each half had found itself in an office of its own.
+    // Form two separate partitions.
     for half in nodes.chunks(50) {
         for node in half {
             world.meet(half[0].id, node.id);
