@@ -1,4 +1,4 @@
-//! The accepting side: connections, then sub-streams, each bounded before it costs anything.
+//! Accepts connections and sub-streams, checking limits before spending resources on them.
 
 use {
     super::{
@@ -41,19 +41,17 @@ pub(crate) struct Incoming {
     send: SendStream,
     recv: RecvStream,
     link: LinkUse,
-    /// How long the peer may take to take in the answer.
-    patience: Duration,
-    /// Its place among those that are not answered yet.
+    /// Timeout for delivering the answer.
+    max_wait: Duration,
+    /// Counts against the peer's quota of unanswered sub-streams.
     _place: OwnedSemaphorePermit,
 }
 
 impl Incoming {
-    /// Whether the connection is still there that it came on.
     pub(crate) fn is_connected(&self) -> bool {
         self.link.conn().is_open()
     }
 
-    /// The link that it came on.
     #[cfg(feature = "tdx")]
     pub(crate) const fn link(&self) -> &LinkUse {
         &self.link
@@ -66,7 +64,7 @@ impl Incoming {
         reply: Bytes,
     ) -> Option<(SendStream, RecvStream, LinkUse)> {
         let answer = Answer::Accepted(reply).encode();
-        match timeout(self.patience, self.send.write_chunk(answer)).await {
+        match timeout(self.max_wait, self.send.write_chunk(answer)).await {
             Ok(Ok(())) => Some((self.send, self.recv, self.link.with_window())),
             Ok(Err(_)) => None,
             Err(_) => {
@@ -76,37 +74,37 @@ impl Incoming {
         }
     }
 
-    /// Gives back its place among those that are not answered yet, for work that takes long. The
-    /// first thing to be written is what [`accepted`] returns.
+    /// Releases the unanswered-sub-stream permit before long-running work. The response must start
+    /// with the output of [`accepted`].
     pub(crate) fn begin(self) -> Begun {
         Begun {
             send: self.send,
             recv: Reader::new(self.recv),
             link: self.link,
-            patience: self.patience,
+            max_wait: self.max_wait,
             requests: 1,
         }
     }
 
-    /// Refuses, and waits until the peer has the reason, is gone, or has had its time.
+    /// Refuses the sub-stream and waits, with a timeout, for the peer to receive the reason.
     pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
         let Self {
             greeting,
             send,
             recv,
             link,
-            patience,
+            max_wait,
             _place: place,
             ..
         } = self;
         // What the peer has sent and goes on sending is thrown away.
         drop((greeting, place, recv));
-        refuse(send, reason.into(), patience).await;
+        refuse(send, reason.into(), max_wait).await;
         drop(link);
     }
 }
 
-/// How long a sub-stream is kept whose peer makes no more requests. Peers let go of it earlier.
+/// Idle timeout between requests on a sub-stream. Clients use a shorter one.
 const UNUSED: Duration = Duration::from_secs(10);
 
 /// A sub-stream that is worked on before it is answered.
@@ -114,25 +112,23 @@ const UNUSED: Duration = Duration::from_secs(10);
 pub(crate) struct Begun {
     pub(crate) send: SendStream,
     pub(crate) recv: Reader,
-    /// A link that has sub-streams is not closed as unused: what was answered has to arrive.
+    /// Keeps the link from being closed as idle before the answer arrives.
     link: LinkUse,
-    patience: Duration,
-    /// Requests that were begun on it.
+    max_wait: Duration,
+    /// Number of requests started on this sub-stream.
     requests: u32,
 }
 
 impl Begun {
-    /// Whether the connection is still there that it came on.
     pub(crate) fn is_connected(&self) -> bool {
         self.link.conn().is_open()
     }
 
-    /// Waits for the next request on a sub-stream that has answered the last: its greeting, of at most
-    /// `max` bytes. `None` when there is none, or none in time.
+    /// Reads the next request's greeting (at most `max` bytes). Returns `None` on close or timeout.
     pub(crate) async fn next(mut self, max: usize) -> Option<(Self, Bytes)> {
         let len = match timeout(UNUSED, self.recv.take(4)).await {
             Ok(Ok(len)) => len.as_ref().get_u32() as usize,
-            // The peer needs it no more.
+            // The peer closed the sub-stream.
             Ok(Err(_)) => return None,
             Err(_) => {
                 self.let_go();
@@ -143,7 +139,7 @@ impl Begun {
             self.refuse(ProtocolViolation).await;
             return None;
         }
-        let greeting = timeout(self.patience, self.recv.take(len)).await;
+        let greeting = timeout(self.max_wait, self.recv.take(len)).await;
         let Ok(Ok(greeting)) = greeting else {
             self.let_go();
             return None;
@@ -152,7 +148,7 @@ impl Begun {
         Some((self, greeting))
     }
 
-    /// Ends the sub-stream. A request that is under way has not begun, which the peer sees by the number.
+    /// Resets the sub-stream with the request count, so the peer knows which requests started.
     fn let_go(mut self) {
         let unused = Ended::new(Success::REASON, self.requests);
         // Fails only where the stream has ended already.
@@ -162,17 +158,17 @@ impl Begun {
     /// As [`Incoming::refuse`], if nothing has been written yet.
     pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
         drop(self.recv);
-        refuse(self.send, reason.into(), self.patience).await;
+        refuse(self.send, reason.into(), self.max_wait).await;
     }
 }
 
-/// What begins the answer on a sub-stream that was [begun](Incoming::begin).
+/// Encodes the start of the response for use after [`Incoming::begin`].
 pub(crate) fn accepted(reply: Bytes) -> Bytes {
     Answer::Accepted(reply).encode()
 }
 
 /// Answers with a reason, and holds nothing else meanwhile.
-async fn refuse(mut send: SendStream, reason: Reason, patience: Duration) {
+async fn refuse(mut send: SendStream, reason: Reason, max_wait: Duration) {
     let told = async {
         if send
             .write_chunk(Answer::Refused(reason).encode())
@@ -180,16 +176,16 @@ async fn refuse(mut send: SendStream, reason: Reason, patience: Duration) {
             .is_ok()
             && send.finish().is_ok()
         {
-            // The peer has it, or does not care; either end is fine.
+            // An error only means that the peer has stopped listening.
             let _ = send.stopped().await;
         }
     };
-    if timeout(patience, told).await.is_err() {
+    if timeout(max_wait, told).await.is_err() {
         give_up(&mut send);
     }
 }
 
-/// Lets go of an answer that the peer does not take.
+/// Resets a sub-stream whose peer does not read the answer.
 fn give_up(send: &mut SendStream) {
     // Fails only where the stream has ended already.
     let _ = send.reset(VarInt::from_u32(HandshakeTimeout::REASON.code));
@@ -310,8 +306,8 @@ impl Links {
                     Err(error) => break error,
                 },
                 () = &mut silence, if !conn.is_greeted() => {
-                    // It may have spoken since this began to wait. A second connection of a peer that
-                    // speaks on another one may stay silent.
+                    // A header may have arrived meanwhile. A connection may also stay silent if the
+                    // peer is active on another one.
                     if conn.is_greeted() || self.speaks_elsewhere(&conn) {
                         conn.set_greeted();
                     } else {
@@ -330,14 +326,14 @@ impl Links {
             let reason = TooManyConnections::REASON;
             self.0.meter.refused_substream(reason.text);
             let answer = Answer::Refused(reason).encode();
-            // Said where it can be at once; there is no room to wait in. The streams end here.
+            // Best effort: the peer is over its quota, so do not wait for the write.
             let _ = send.write_chunk(answer).now_or_never();
             return;
         };
         let links = self.clone();
         let link = LinkUse::new(Arc::clone(conn));
         if conn.is_retired() {
-            // What is closed as unused has served nothing: the peer relies on it.
+            // Serve nothing on a retired connection, so the peer can retry safely.
             return;
         }
         self.0.tasks.spawn(async move {
@@ -348,8 +344,8 @@ impl Links {
 
     /// Reads the header of one sub-stream and hands it to its protocol's server.
     async fn substream(self, link: LinkUse, send: SendStream, mut recv: RecvStream) {
-        let patience = self.0.limits.handshake_timeout;
-        let header = timeout(patience, self.header(&link, &mut recv)).await;
+        let max_wait = self.0.limits.handshake_timeout;
+        let header = timeout(max_wait, self.header(&link, &mut recv)).await;
         let late = Err(Unserved::Refused(HandshakeTimeout::REASON));
         match header.unwrap_or(late) {
             Ok((header, place)) => {
@@ -363,7 +359,7 @@ impl Links {
                     send,
                     recv,
                     link,
-                    patience,
+                    max_wait,
                     _place: place,
                 })
                 .await;
@@ -371,14 +367,13 @@ impl Links {
             Err(Unserved::Refused(reason)) => {
                 self.0.meter.refused_substream(reason.text);
                 drop(recv);
-                refuse(send, reason, patience).await;
+                refuse(send, reason, max_wait).await;
             }
             Err(Unserved::Ended) => {}
         }
     }
 
-    /// Reads a header. Its greeting is read when there is a place for the sub-stream among those
-    /// of its protocol that are not answered yet.
+    /// Reads a header, acquiring the protocol's permit before reading the greeting.
     async fn header(
         &self,
         link: &LinkUse,

@@ -1,10 +1,9 @@
 //! Finds silent peers and unused connections.
 //!
-//! A killed process sends no reset over UDP: only silence tells. Every connection in use is
-//! asked for a sign of life (a one-byte datagram, which the peer's transport acknowledges)
-//! when nothing arrived for [`ASK_AFTER`], and is lost after [`SILENCE`]. Time during which this
-//! process itself did not run does not count, and one that runs late is more patient, so a paused
-//! or starved process does not take its peers for dead.
+//! A killed process sends no reset over UDP. A connection in use is therefore pinged with a
+//! one-byte datagram after [`PING_AFTER`] without traffic, and is lost after [`SILENCE`]. Local
+//! pauses do not count and scheduling delays extend the timeout, so a starved process keeps its
+//! peers.
 
 use {
     super::{
@@ -25,29 +24,28 @@ use {
     tokio::time::{Instant, MissedTickBehavior},
 };
 
-/// How often connections are looked at.
+/// Interval between liveness checks.
 const TICK: Duration = Duration::from_millis(250);
-/// Silence after which the peer is asked for a sign of life.
-const ASK_AFTER: Duration = Duration::from_millis(450);
+/// Silence after which the peer is pinged.
+const PING_AFTER: Duration = Duration::from_millis(450);
 /// Silence after which the peer is lost.
 pub(super) const SILENCE: Duration = Duration::from_millis(1_700);
-/// How often whoever waits for an answer looks whether the peer is silent.
-const LOOK: Duration = Duration::from_millis(100);
-/// Looks in a row at which nothing had arrived, after which the peer is silent to who waits.
-const SILENT_LOOKS: u32 = 4;
+/// Polling interval of [`Links::silence`].
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Consecutive polls without traffic after which [`Links::silence`] resolves.
+const SILENT_POLLS: u32 = 4;
 /// A connection that nothing uses is closed after this long.
 const IDLE: Duration = Duration::from_secs(30);
 /// The connection that lost a dial race is closed when unused for this long.
 const SECOND_IDLE: Duration = Duration::from_secs(2);
 
-/// What is known of one connection's silence.
 struct Watched {
     received: u64,
     /// Silence so far, counted in time during which this process ran.
     silent: Duration,
 }
 
-/// Looks at all connections until the network closes.
+/// Monitors all connections until the network closes.
 pub(super) async fn watch(links: Links) {
     let mut watched: HashMap<usize, Watched> = HashMap::new();
     let mut ticks = tokio::time::interval(TICK);
@@ -61,7 +59,7 @@ pub(super) async fn watch(links: Links) {
         let ran = now.saturating_duration_since(last).min(TICK);
         let on_clock = |at: Instant| clock::Instant::ZERO + at.duration_since(start);
         lag.woke(on_clock(last + TICK), on_clock(now));
-        let patience = SILENCE + lag.grace(on_clock(now));
+        let max_wait = SILENCE + lag.grace(on_clock(now));
         last = now;
         let conns = links.connections();
         let mut next = HashMap::with_capacity(watched.len());
@@ -69,11 +67,11 @@ pub(super) async fn watch(links: Links) {
             links.0.meter.bytes(conn);
             if conn.in_use() {
                 let id = conn.connection.stable_id();
-                if let Some(state) = look(conn, watched.remove(&id), ran, patience) {
+                if let Some(state) = look(conn, watched.remove(&id), ran, max_wait) {
                     next.insert(id, state);
                 } else {
                     links.0.meter.lost.increment(1);
-                    // The peer may have come back by another way before this.
+                    // The peer may already have reconnected over another path.
                     links.end_astray(&conn.peer(), |_| false);
                 }
             } else {
@@ -85,9 +83,8 @@ pub(super) async fn watch(links: Links) {
 }
 
 impl Links {
-    /// Asks all peers for a sign of life, and ends the connections on which none comes in time: for a process
-    /// that stood still for longer than its peers wait.
-    pub(crate) async fn end_dead(&self, patience: Duration) {
+    /// Pings all peers and closes unresponsive connections. Used after a long local pause.
+    pub(crate) async fn end_dead(&self, max_wait: Duration) {
         let received = |conn: &Conn| conn.connection.stats().udp_rx.datagrams;
         let before: Vec<_> = self
             .connections()
@@ -97,7 +94,7 @@ impl Links {
         for (_, conn) in &before {
             ask(conn);
         }
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(max_wait).await;
         for (before, conn) in before {
             if received(&conn) == before {
                 conn.set_lost();
@@ -106,11 +103,10 @@ impl Links {
         }
     }
 
-    /// Ends all connections with a peer that the transport looks for where it is not: at a relay that has
-    /// ended.
+    /// Closes all connections to a peer if iroh still routes to it through a dead relay.
     ///
-    /// It sends to where it last reached a peer as long as any connection with it is open, also what belongs
-    /// to a new connection that the peer has made by another way. That one then has no path that is selected.
+    /// iroh keeps a peer's last path while any connection to it is open. A new connection that the
+    /// peer makes over another path then has no selected path.
     pub(crate) fn end_astray(&self, peer: &PeerId, is_dead: impl Fn(&PeerPath) -> bool) {
         let mut conns = self.connections();
         conns.retain(|conn| conn.peer() == *peer && !conn.is_lost());
@@ -124,25 +120,25 @@ impl Links {
         }
     }
 
-    /// Resolves when nothing has arrived from a peer for nearly half a second, though it was asked to
-    /// give a sign of life. Its link may yet recover; it is lost after [`SILENCE`].
+    /// Resolves when a peer has ignored pings for nearly half a second. The link may still recover
+    /// until [`SILENCE`] has passed.
     pub(crate) async fn silence(&self, peer: &PeerId) {
         let (mut heard, mut silent) = (None, 0);
         loop {
             let before = Instant::now();
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let Some(conn) = self.best(peer) else {
-                // Whoever waits for an answer is told.
+                // The caller's pending request reports the failure.
                 return std::future::pending().await;
             };
             let received = Some(conn.connection.stats().udp_rx.datagrams);
-            // A late look means that this process did not run, and so did not listen.
-            if heard != received || before.elapsed() > 2 * LOOK {
+            // A late poll means that this process was paused and could not receive.
+            if heard != received || before.elapsed() > 2 * POLL_INTERVAL {
                 (heard, silent) = (received, 0);
                 continue;
             }
             silent += 1;
-            if silent >= SILENT_LOOKS {
+            if silent >= SILENT_POLLS {
                 return;
             }
             self.send_datagram(peer, DatagramKind::Ping, &[]);
@@ -150,31 +146,31 @@ impl Links {
     }
 }
 
-/// Looks at one connection in use; `None` when it is lost.
+/// Checks a connection in use. Returns `None` if it is lost.
 fn look(
     conn: &Arc<Conn>,
     before: Option<Watched>,
     ran: Duration,
-    patience: Duration,
+    max_wait: Duration,
 ) -> Option<Watched> {
     let received = conn.connection.stats().udp_rx.datagrams;
     let silent = match before {
         Some(before) if before.received == received => before.silent + ran,
         _ => Duration::ZERO,
     };
-    if silent >= patience {
+    if silent >= max_wait {
         tracing::debug!(peer = %conn.peer().fmt_short(), "peer is silent, link lost");
         conn.set_lost();
         close(&conn.connection, UnexpectedClose::REASON);
         return None;
     }
-    if silent >= ASK_AFTER {
+    if silent >= PING_AFTER {
         ask(conn);
     }
     Some(Watched { received, silent })
 }
 
-/// Asks a peer for a sign of life.
+/// Pings the peer.
 pub(super) fn ask(conn: &Conn) {
     let ping = Bytes::from_static(&[DatagramKind::Ping as u8]);
     // A full datagram buffer means that packets are under way, which serves as well.
@@ -186,8 +182,8 @@ fn close_if_unused(links: &Links, conn: &Arc<Conn>, now: Instant) {
         && links
             .best(&conn.peer())
             .is_some_and(|best| !Arc::ptr_eq(&best, conn));
-    let patience = if second { SECOND_IDLE } else { IDLE };
-    if now.saturating_duration_since(conn.idle_since()) >= patience && conn.retire() {
+    let max_wait = if second { SECOND_IDLE } else { IDLE };
+    if now.saturating_duration_since(conn.idle_since()) >= max_wait && conn.retire() {
         close(&conn.connection, Success::REASON);
     }
 }
