@@ -1,109 +1,15 @@
-//! The command line: the list of commands, and the arguments and parsers that they share.
+//! The arguments and parsers that several commands share.
 
 use {
-    crate::{
-        commands::{
-            beacon::{self, BeaconArgs},
-            call::{self, CallArgs},
-            completions::{self, CompletionsArgs},
-            dht::{self, DhtArgs},
-            doctor::{self, DoctorArgs},
-            group::{self, GroupCommand},
-            map::{self, MapCommand},
-            peers::PeersArgs,
-            publish::{self, PubArgs},
-            serve::{self, ServeArgs},
-            subscribe::{self, SubArgs},
-            ticket::TicketCommand,
-        },
-        demo::DemoArgs,
-        names,
-    },
+    crate::names,
     clap::{
-        Args, Parser, Subcommand, ValueHint,
+        Args, ValueHint,
         builder::{PossibleValuesParser, TypedValueParser},
     },
     core::{str::FromStr, time::Duration},
     mosaik::{Digest, PeerId, SecretKey, iroh::RelayUrl, network::Preset},
     std::path::PathBuf,
 };
-
-/// Processes that form a distributed system from a network name alone.
-#[derive(Debug, Parser)]
-#[command(name = "mosaik", version, about, after_help = EXIT_CODES)]
-pub(crate) struct Cli {
-    #[command(subcommand)]
-    pub(crate) command: Command,
-    /// Write only errors to standard error.
-    #[arg(short, long, global = true)]
-    pub(crate) quiet: bool,
-}
-
-const EXIT_CODES: &str = "\
-Exit codes:
-    0  done, or the program reading the output has exited, as `head` does
-    1  failed
-    2  wrong arguments
-    3  items were lost, or did not reach every subscriber
-  124  --timeout has passed
-  130  interrupted before it was done
-Logs go to standard error. Choose them with RUST_LOG, for example RUST_LOG=mosaik=debug.";
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Command {
-    /// Run several nodes in this process and watch them find each other and stream.
-    Demo(DemoArgs),
-    /// Publish standard input on a stream. Each line or frame is one item.
-    #[command(after_help = publish::HELP)]
-    Pub(PubArgs),
-    /// Write the items of a stream to standard output.
-    #[command(after_help = subscribe::HELP)]
-    Sub(SubArgs),
-    /// List the nodes in a network and what they offer.
-    Peers(PeersArgs),
-    /// Find out why nodes do not find each other.
-    #[command(after_help = doctor::HELP)]
-    Doctor(DoctorArgs),
-    /// List the nodes that published themselves in the DHT.
-    #[command(after_help = dht::HELP)]
-    Dht(DhtArgs),
-    /// Run a node through which others can join the network, until interrupted.
-    #[command(after_help = beacon::HELP)]
-    Beacon(BeaconArgs),
-    /// Run a relay for nodes that cannot connect to each other directly, until interrupted.
-    #[cfg(feature = "relay")]
-    #[command(after_help = crate::commands::relay::HELP)]
-    Relay(crate::commands::relay::RelayArgs),
-    /// Call a function and write its response to standard output.
-    #[command(after_help = call::HELP)]
-    Call(CallArgs),
-    /// Serve a function by running a command for each call.
-    #[command(after_help = serve::HELP)]
-    Serve(ServeArgs),
-    /// Read, write and watch a map that all nodes of a network share.
-    #[command(subcommand, after_help = map::HELP)]
-    Map(MapCommand),
-    /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
-    #[command(subcommand, after_help = group::HELP)]
-    Group(GroupCommand),
-    /// Inspect and verify hardware attestations, and compute expected measurements.
-    #[cfg(feature = "attest")]
-    #[command(subcommand)]
-    Attest(crate::commands::attest::AttestCommand),
-    /// Issue and verify tickets, which admit peers.
-    #[command(subcommand)]
-    Ticket(TicketCommand),
-    /// Write a shell completion script.
-    #[command(after_help = completions::HELP)]
-    Completions(CompletionsArgs),
-}
-
-impl Command {
-    /// Whether the command draws on the whole terminal.
-    pub(crate) fn draws(&self) -> bool {
-        matches!(self, Self::Demo(args) if args.draws())
-    }
-}
 
 /// The arguments that identify a network and configure how to join it.
 #[derive(Debug, Args)]
@@ -253,7 +159,11 @@ fn parse_relay(text: &str) -> Result<RelayUrl, &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, clap::CommandFactory};
+    use {
+        super::*,
+        crate::commands::{Cli, Command},
+        clap::{CommandFactory, Parser},
+    };
 
     fn parse(line: &str) -> Result<Command, clap::Error> {
         Cli::try_parse_from(line.split('|')).map(|cli| cli.command)

@@ -12,7 +12,7 @@ mod io;
 mod names;
 mod session;
 
-use {args::Cli, clap::Parser, failure::Failure, std::process::ExitCode};
+use {clap::Parser, commands::Cli, failure::Failure, std::process::ExitCode};
 
 fn main() -> ExitCode {
     let cli = Cli::parse();

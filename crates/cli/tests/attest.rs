@@ -52,7 +52,10 @@ fn a_quote_is_genuine_at_its_time_and_no_later() {
     let now = attest(&verify);
     assert_eq!(now.status.code(), Some(1));
     let why = String::from_utf8_lossy(&now.stderr);
-    assert!(why.contains("the collateral expired at 2025-07-19"), "{why}");
+    assert!(
+        why.contains("the collateral expired at 2025-07-19"),
+        "{why}"
+    );
 }
 
 #[test]

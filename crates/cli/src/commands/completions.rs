@@ -1,7 +1,7 @@
 //! `mosaik completions`: generates shell completion scripts.
 
 use {
-    crate::{args::Cli, failure::Failure},
+    crate::{commands::Cli, failure::Failure},
     clap::{Args, CommandFactory},
     std::io::{self, Write},
 };

@@ -17,7 +17,87 @@ pub(crate) mod serve;
 pub(crate) mod subscribe;
 pub(crate) mod ticket;
 
-use crate::{args::Command, demo, failure::Failure};
+use {
+    crate::{demo, failure::Failure},
+    clap::{Parser, Subcommand},
+};
+
+/// Processes that form a distributed system from a network name alone.
+#[derive(Debug, Parser)]
+#[command(name = "mosaik", version, about, after_help = EXIT_CODES)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+    /// Write only errors to standard error.
+    #[arg(short, long, global = true)]
+    pub(crate) quiet: bool,
+}
+
+const EXIT_CODES: &str = "\
+Exit codes:
+    0  done, or the program reading the output has exited, as `head` does
+    1  failed
+    2  wrong arguments
+    3  items were lost, or did not reach every subscriber
+  124  --timeout has passed
+  130  interrupted before it was done
+Logs go to standard error. Choose them with RUST_LOG, for example RUST_LOG=mosaik=debug.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run several nodes in this process and watch them find each other and stream.
+    Demo(demo::DemoArgs),
+    /// Publish standard input on a stream. Each line or frame is one item.
+    #[command(after_help = publish::HELP)]
+    Pub(publish::PubArgs),
+    /// Write the items of a stream to standard output.
+    #[command(after_help = subscribe::HELP)]
+    Sub(subscribe::SubArgs),
+    /// List the nodes in a network and what they offer.
+    Peers(peers::PeersArgs),
+    /// Find out why nodes do not find each other.
+    #[command(after_help = doctor::HELP)]
+    Doctor(doctor::DoctorArgs),
+    /// List the nodes that published themselves in the DHT.
+    #[command(after_help = dht::HELP)]
+    Dht(dht::DhtArgs),
+    /// Run a node through which others can join the network, until interrupted.
+    #[command(after_help = beacon::HELP)]
+    Beacon(beacon::BeaconArgs),
+    /// Run a relay for nodes that cannot connect to each other directly, until interrupted.
+    #[cfg(feature = "relay")]
+    #[command(after_help = relay::HELP)]
+    Relay(relay::RelayArgs),
+    /// Call a function and write its response to standard output.
+    #[command(after_help = call::HELP)]
+    Call(call::CallArgs),
+    /// Serve a function by running a command for each call.
+    #[command(after_help = serve::HELP)]
+    Serve(serve::ServeArgs),
+    /// Read, write and watch a map that all nodes of a network share.
+    #[command(subcommand, after_help = map::HELP)]
+    Map(map::MapCommand),
+    /// Inspect and repair groups and collections: status, backup, restore, recover, remove-member.
+    #[command(subcommand, after_help = group::HELP)]
+    Group(group::GroupCommand),
+    /// Inspect and verify hardware attestations, and compute expected measurements.
+    #[cfg(feature = "attest")]
+    #[command(subcommand)]
+    Attest(attest::AttestCommand),
+    /// Issue and verify tickets, which admit peers.
+    #[command(subcommand)]
+    Ticket(ticket::TicketCommand),
+    /// Write a shell completion script.
+    #[command(after_help = completions::HELP)]
+    Completions(completions::CompletionsArgs),
+}
+
+impl Command {
+    /// Whether the command draws on the whole terminal.
+    pub(crate) fn draws(&self) -> bool {
+        matches!(self, Self::Demo(args) if args.draws())
+    }
+}
 
 pub(crate) async fn run(command: Command) -> Result<(), Failure> {
     match command {
