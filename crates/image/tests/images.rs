@@ -334,7 +334,9 @@ fn settings_that_cannot_be_are_named() {
     assert!(said(image().with_default_memory_size("much")).contains("512M"));
     assert!(said(image().with_program("/nowhere/it")).contains("/nowhere/it"));
     assert!(said(image().with_kernel_module("nbd")).contains("no module nbd"));
-    assert!(said(image().with_custom_vmlinuz(shop.path("busybox"))).contains("not an EFI executable"));
+    assert!(
+        said(image().with_custom_vmlinuz(shop.path("busybox"))).contains("not an EFI executable")
+    );
     let unknown = debian()
         .with_custom_vmlinuz(shop.path("vmlinuz"))
         .with_custom_ovmf(shop.path("OVMF.fd"))

@@ -505,7 +505,8 @@ impl State {
     pub(super) fn consumer_closed(&self, stream: &StreamId) {
         let mut core = self.core.lock();
         if core.consumers.close(stream) && !std::mem::replace(&mut core.forgetting, true) {
-            core.actions.push_back(Action::ForgetConsumers(CONSUMER_LINGER));
+            core.actions
+                .push_back(Action::ForgetConsumers(CONSUMER_LINGER));
         }
         self.finish(core);
     }

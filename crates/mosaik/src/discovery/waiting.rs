@@ -77,7 +77,9 @@ impl Waiting {
         if !*online.borrow() {
             let need = Need::Consumers(*stream);
             begun.call_once(|| {
-                explain(discovery, need, EXPLAIN_AFTER, online.clone(), |online| *online);
+                explain(discovery, need, EXPLAIN_AFTER, online.clone(), |online| {
+                    *online
+                });
             });
         }
     }

@@ -103,7 +103,8 @@ struct Question {
 
 impl Desk {
     fn is_stalled(&self) -> bool {
-        self.asked.is_some_and(|since| since.elapsed() >= VERDICT_TIMEOUT)
+        self.asked
+            .is_some_and(|since| since.elapsed() >= VERDICT_TIMEOUT)
     }
 }
 

@@ -184,9 +184,7 @@ impl Member {
             Stage::Idle if self.cutting.marks.is_due(self.cutting.stored_bytes) => {
                 // A leader repeats its snapshot offer after four election timeouts.
                 let timeout = self.config.consensus().election_timeout * 6;
-                let waited_for = self
-                    .cutting
-                    .is_waited_for(io.now, timeout, self.handed_out);
+                let waited_for = self.cutting.is_waited_for(io.now, timeout, self.handed_out);
                 if !waited_for {
                     self.cutting.marks.asked();
                     self.cutting.stage = Stage::Asked;

@@ -100,10 +100,15 @@ pub(crate) enum Wish {
     /// Ask the leader to remove a member.
     Remove(PeerId),
     /// Leave the group. With `for_good`, membership is not resumed at the next start.
-    Leave { for_good: bool },
+    Leave {
+        for_good: bool,
+    },
     /// Turn an observer into a voting member.
     Vote(LeadershipPreference),
-    CloseBond { peer: PeerId, code: u32 },
+    CloseBond {
+        peer: PeerId,
+        code: u32,
+    },
 }
 
 /// An event on a lane.

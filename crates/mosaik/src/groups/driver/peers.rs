@@ -534,7 +534,9 @@ impl Peers {
         if entry.slots.is_empty() {
             return Change::Lost;
         }
-        let lasted = entry.opened_at.is_some_and(|at| cx.1.since(at) >= STABLE_LANE_AGE);
+        let lasted = entry
+            .opened_at
+            .is_some_and(|at| cx.1.since(at) >= STABLE_LANE_AGE);
         if lasted {
             entry.failures = 0;
             self.open(peer, LaneKind::Main);

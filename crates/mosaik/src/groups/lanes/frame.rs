@@ -71,7 +71,10 @@ pub(crate) struct Probe {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     /// A message of the consensus core.
-    Core { slot: u32, message: Bytes },
+    Core {
+        slot: u32,
+        message: Bytes,
+    },
     Hello(Hello),
     /// The hello with this nonce is refused.
     Refused {
@@ -80,9 +83,15 @@ pub(crate) enum Frame {
         code: u32,
     },
     /// The bond has ended.
-    Bye { slot: u32, code: u32 },
+    Bye {
+        slot: u32,
+        code: u32,
+    },
     /// A message between state synchronisations.
-    Sync { slot: u32, message: Bytes },
+    Sync {
+        slot: u32,
+        message: Bytes,
+    },
     Probe(Probe),
 }
 

@@ -201,7 +201,9 @@ async fn ask<D: Datum>(
             let arrived = timeout(silence, next).await??;
             match arrived.kind {
                 // Disconnecting cancels the request on the node.
-                Kind::Working if !wanted() => return Ok(Err(Refused::new("the request was cancelled"))),
+                Kind::Working if !wanted() => {
+                    return Ok(Err(Refused::new("the request was cancelled")));
+                }
                 Kind::Working => {}
                 Kind::Done => return Ok(Ok(Some(arrived.value()?))),
                 Kind::Refused => return Ok(Err(Refused(arrived.value()?))),

@@ -29,7 +29,9 @@ impl Preferred {
     pub(super) fn choose<T>(&self, producers: &mut [(PeerInfo, T)], sources: &Sources) -> usize {
         let standing = |id: &PeerId| match sources.since(id) {
             Some((SourceState::Connected, _)) => Standing::Serves,
-            Some((SourceState::Expected, since)) if since.elapsed() < FAILOVER_DELAY => Standing::Asked,
+            Some((SourceState::Expected, since)) if since.elapsed() < FAILOVER_DELAY => {
+                Standing::Asked
+            }
             Some((SourceState::Expected | SourceState::Refused | SourceState::Lost, _)) => {
                 Standing::Fails
             }

@@ -212,8 +212,8 @@ impl<'s, D: Datum> Attempt<'s, D> {
     /// Subscribes and reads. When reconnecting, the remaining window bounds the handshake.
     async fn subscribe(&mut self, sought: Option<Instant>) -> Ended {
         let resume = self.shared.places.lock().of(&self.producer);
-        let max_wait =
-            sought.map(|since| (since + RECONNECT_WINDOW).saturating_duration_since(Instant::now()));
+        let max_wait = sought
+            .map(|since| (since + RECONNECT_WINDOW).saturating_duration_since(Instant::now()));
         let open = self.open(resume);
         let opened = match max_wait {
             Some(max_wait) => tokio::time::timeout(max_wait.max(RECONNECT_DELAY), open)

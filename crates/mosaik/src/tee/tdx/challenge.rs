@@ -277,7 +277,9 @@ impl Inner {
         for (secret, link, proof) in open {
             match proof {
                 Some(Proof::Missing(_)) if is_proven => refused.push((link, UNPROVEN)),
-                Some(Proof::Missing(since)) if since.elapsed() < RETRY_DELAY => denial = Some(UNPROVEN),
+                Some(Proof::Missing(since)) if since.elapsed() < RETRY_DELAY => {
+                    denial = Some(UNPROVEN)
+                }
                 Some(Proof::Asked) => denial = Some(ASKED),
                 _ => {
                     self.begin(peer, secret, link);

@@ -61,9 +61,7 @@ impl Relays {
         }
         let bound = Gate::bind().await;
         bound
-            .inspect_err(
-                |error| tracing::warn!(%error, "cannot start the loopback relay proxy"),
-            )
+            .inspect_err(|error| tracing::warn!(%error, "cannot start the loopback relay proxy"))
             .ok()
     }
 
