@@ -89,6 +89,13 @@ impl Invariant for CommitMajority {
             return Ok(());
         }
         *shown = position.index;
+        // A member that continues the group may still be replaying what the parent committed.
+        let parent = scene.chronicle.parents.get(&subject.lineage);
+        let inherited =
+            parent.and_then(|parent| scene.chronicle.line(*parent)?.entry(position.index));
+        if inherited.is_some_and(|inherited| inherited.entry == applied.entry) {
+            return Ok(());
+        }
         let logged = memberships(subject.written, position.index);
         let known = core::iter::once(subject.membership).chain(logged);
         check_quorum(subject, position, known, scene)
