@@ -93,10 +93,11 @@ impl Parts {
 
 /// Writes a file, and makes it executable if it is a shell script.
 fn write(directory: &Path, name: &str, content: &[u8]) -> Result<(), Error> {
-    use std::os::unix::fs::PermissionsExt;
     let path = directory.join(name);
     fs::write(&path, content).map_err(Error::file(&path))?;
+    #[cfg(unix)]
     if path.extension().is_some_and(|extension| extension == "sh") {
+        use std::os::unix::fs::PermissionsExt;
         let executable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(&path, executable).map_err(Error::file(&path))?;
     }

@@ -238,6 +238,14 @@ fn parts(path: &str) -> Option<Vec<String>> {
     Some(parts)
 }
 
+/// Guessing the mode would give the image other measurements than it has when built on Unix.
+#[cfg(not(unix))]
+fn is_executable(path: &Path) -> Result<bool, Error> {
+    let error = std::io::Error::other("adding a file to an image needs Unix file permissions");
+    Err(Error::file(path)(error))
+}
+
+#[cfg(unix)]
 fn is_executable(path: &Path) -> Result<bool, Error> {
     use std::os::unix::fs::PermissionsExt;
     let found = fs::metadata(path).map_err(Error::file(path))?;
