@@ -278,6 +278,7 @@ impl Source for Replay {
     }
 }
 
+// Guarantees: T1
 #[tokio::test]
 async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     let mut vault = Vault::open().await;
@@ -369,6 +370,7 @@ impl Source for Relay {
     }
 }
 
+// Guarantees: T1
 #[tokio::test]
 async fn a_machine_with_a_guests_key_and_ticket_and_a_relayed_quote_stays_out_and_the_guest_in() {
     let vault = Vault::open().await;

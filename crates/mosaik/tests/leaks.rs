@@ -12,6 +12,7 @@ fn open_files() -> usize {
     std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closed_networks_leave_no_task_and_no_file_descriptor() {
     let metrics = tokio::runtime::Handle::current().metrics();

@@ -107,6 +107,7 @@ async fn metrics_are_served_and_count_what_happened() {
     );
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_network_that_did_not_start_leaves_its_metrics_address_to_the_next_attempt() {
     let id = network_id();
@@ -133,6 +134,7 @@ async fn a_network_that_did_not_start_leaves_its_metrics_address_to_the_next_att
     started.close().await;
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_network_serves_the_metrics_of_the_process_until_it_is_closed() {
     let ids = [network_id(), network_id()];
@@ -381,6 +383,7 @@ fn shows(page: &str, id: Digest, expected: &[(&str, f64)]) {
     }
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn networks_that_started_before_the_first_exporter_are_counted_from_their_start() {
     if !is_alone("networks_that_started_before_the_first_exporter_are_counted_from_their_start") {
@@ -402,6 +405,7 @@ async fn networks_that_started_before_the_first_exporter_are_counted_from_their_
     drop(kept);
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_program_installs_its_own_recorder_whenever_it_likes() {
     if !is_alone("a_program_installs_its_own_recorder_whenever_it_likes") {

@@ -661,6 +661,7 @@ fn voting_for_old_logs_loses_what_is_committed() {
     );
 }
 
+// Guarantees: H1 to H4
 #[test]
 fn a_tie_breaker_that_is_fixed_or_early_splits_the_group() {
     for tie_breaker in [TieBreaker::Fixed, TieBreaker::Early] {

@@ -51,6 +51,7 @@ fn contents(directory: &Path) -> BTreeMap<String, Vec<u8>> {
         .collect()
 }
 
+// Guarantees: G6
 #[test]
 fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowledged() {
     let directory = TempDir::new("written");
@@ -103,6 +104,7 @@ fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowl
     assert_eq!(store.place(), Ok(original));
 }
 
+// Guarantees: G6
 #[test]
 fn a_backup_that_is_written_over_its_original_is_in_another_place() {
     let directory = TempDir::new("original");
@@ -178,6 +180,7 @@ fn kill_during_a_backup(
     before
 }
 
+// Guarantees: G6
 #[test]
 fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
     let mut rng = SplitMix::new(SEED);
@@ -232,6 +235,7 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
     assert!(interrupted > 0, "no backup was interrupted");
 }
 
+// Guarantees: G6
 #[test]
 fn a_copy_is_refused_where_something_is_and_from_what_is_no_whole_store() {
     let source = TempDir::new("source");

@@ -222,6 +222,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     fs::remove_dir_all(&store).expect("removed");
 }
 
+// Guarantees: G6
 #[test]
 fn a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_room() {
     let disk = env::temp_dir();

@@ -157,6 +157,7 @@ fn a_process_that_is_asked_to_end_says_good_bye() {
     five.still_streams(1);
 }
 
+// Guarantees: S1
 #[test]
 fn a_publisher_that_dies_or_is_interrupted_is_no_end_that_everything_came_before() {
     for signal in ["KILL", "TERM"] {
@@ -185,6 +186,7 @@ fn a_publisher_that_dies_or_is_interrupted_is_no_end_that_everything_came_before
     }
 }
 
+// Guarantees: S1
 #[test]
 fn a_publisher_fails_when_a_subscriber_it_served_lacks_something() {
     let place = Place::new();

@@ -214,6 +214,7 @@ impl Members {
     }
 }
 
+// Guarantees: G6
 #[test]
 fn a_group_that_lost_all_its_data_goes_on_from_backups_taken_while_it_worked() {
     let mut members = Members::start();
@@ -259,6 +260,7 @@ fn a_group_that_lost_all_its_data_goes_on_from_backups_taken_while_it_worked() {
     members.wrote(None);
 }
 
+// Guarantees: G6
 #[test]
 fn a_lost_majority_is_given_up_on_purpose_only() {
     let mut members = Members::start();

@@ -218,6 +218,7 @@ async fn printing_to_a_closed_output_does_not_abort_a_shutdown() {
     child.succeed(seconds(30));
 }
 
+// Guarantees: H1 to H4
 #[test]
 fn a_stall_is_reported_with_a_command_that_recovers_a_waiting_newcomer() {
     let shell = Shell(Place::new());

@@ -48,6 +48,7 @@ fn lines_of_any_bytes_arrive_as_they_are_and_every_one_has_an_end() {
     pipe(&bytes, &[], &expected);
 }
 
+// Guarantees: S1
 #[test]
 fn who_subscribed_first_gets_all_that_any_publisher_sends_in_whole_lines() {
     const LINES: usize = 5_000;

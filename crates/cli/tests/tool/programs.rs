@@ -61,6 +61,7 @@ async fn shown<D: Datum>(items: Vec<D>, options: &[&str]) -> Vec<String> {
     subscriber.lines()
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_shows_streams_of_programs_as_text_and_json() {
     let reading = |note: Option<&str>| Reading {

@@ -349,6 +349,7 @@ mod tests {
         catalog
     }
 
+    // Guarantees: D1
     #[test]
     fn it_says_who_is_there_instead() {
         let stream = StreamId::from("readings");
@@ -378,6 +379,7 @@ mod tests {
         assert!(there.contains("none of which consumes it"), "{there}");
     }
 
+    // Guarantees: D1
     #[test]
     fn it_says_in_what_groups_differ() {
         let config = |key: &str, min_voters| {

@@ -149,6 +149,7 @@ mod tests {
         fs::remove_dir_all(&directory).expect("removed");
     }
 
+    // Guarantees: G6
     #[test]
     fn processes_that_start_at_once_are_one_node() {
         let name = format!("mosaik-identity-{}", mosaik_primitives::Digest::random());
@@ -166,6 +167,7 @@ mod tests {
         fs::remove_dir_all(&directory).expect("removed");
     }
 
+    // Guarantees: G6
     #[test]
     fn a_damaged_or_lost_identity_is_not_replaced() {
         let name = format!("mosaik-identity-{}", mosaik_primitives::Digest::random());

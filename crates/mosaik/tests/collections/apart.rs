@@ -22,6 +22,7 @@ use {
     },
 };
 
+// Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_maps_that_began_apart_become_one_with_the_entries_of_both() {
     let network = network_id();
@@ -106,6 +107,7 @@ macro_rules! twice {
 /// Commands that make a side the winner: more than any loser here commits.
 const MORE: u8 = 40;
 
+// Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_and_additions_carry_over_and_conflicts_are_reported() {
     let nodes = strangers().await;
@@ -196,6 +198,7 @@ async fn a_write_that_the_loser_never_committed_carries_over() {
     assert_eq!(winners[0].displaced_count(), 0);
 }
 
+// Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn finished_jobs_stay_finished_and_claims_end() {
     const LEASE: Duration = Duration::from_hours(1);

@@ -22,6 +22,7 @@ pub async fn restart(network: Digest, directories: &[Directory]) -> Vec<Network>
     nodes
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_is_there_after_all_nodes_were_down_and_logs_are_cut() {
     const ROUNDS: u64 = 3;

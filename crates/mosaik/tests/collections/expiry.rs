@@ -10,6 +10,7 @@ use {
     std::time::Duration,
 };
 
+// Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_end_everywhere_though_nobody_writes_and_watchers_are_told_why() {
     const SHORT: Duration = Duration::from_millis(800);
@@ -59,6 +60,7 @@ async fn entries_end_everywhere_though_nobody_writes_and_watchers_are_told_why()
     assert_eq!(told.await, [Change::Expired((1, 'a'))]);
 }
 
+// Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_renews_a_value_in_time_keeps_it_and_nobody_else_can_add_it() {
     const TTL: Duration = Duration::from_millis(1_500);
@@ -88,6 +90,7 @@ async fn who_renews_a_value_in_time_keeps_it_and_nobody_else_can_add_it() {
     );
 }
 
+// Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_time_for_which_all_nodes_were_down_does_not_count() {
     const TTL: Duration = Duration::from_secs(2);
@@ -110,6 +113,7 @@ async fn the_time_for_which_all_nodes_were_down_does_not_count() {
     until("it ends", || map.is_empty()).await;
 }
 
+// Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_ends_soon_does_not_wait_for_what_was_there_before() {
     let node = node(network_id()).await;

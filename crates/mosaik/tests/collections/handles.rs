@@ -8,6 +8,7 @@ use {
     mosaik::collections::{Map, MapReader, Set},
 };
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_write_returns_can_be_waited_for_and_read_everywhere() {
     let nodes = nodes(network_id(), 3).await;
@@ -46,6 +47,7 @@ async fn what_a_write_returns_can_be_waited_for_and_read_everywhere() {
     assert!(maps[2].version() >= last);
 }
 
+// Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_reader_gets_everything_and_never_votes() {
     let network = network_id();
@@ -89,6 +91,7 @@ async fn a_reader_opened_before_its_writer_on_the_same_node_founds() {
     assert_eq!(other.len(), 2);
 }
 
+// Guarantees: G4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_that_becomes_a_writer_keeps_the_collection_alive() {
     let network = network_id();

@@ -117,6 +117,7 @@ async fn cells_are_written_and_read() {
     assert!(applied(cell.clear()).await && cell.is_empty());
 }
 
+// Guarantees: G2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_written_once_stays() {
     let node = node(network_id()).await;

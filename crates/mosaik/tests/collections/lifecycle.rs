@@ -118,6 +118,7 @@ async fn a_follower_removes_a_voter_that_is_gone() {
     assert_eq!(map.remove_member(gone).await, Err(ManageError::NotAMember));
 }
 
+// Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stall_reaches_writers_readers_and_watchers_and_recovering_ends_it() {
     let directories = [Directory::new(), Directory::new(), Directory::new()];

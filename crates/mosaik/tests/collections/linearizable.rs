@@ -763,6 +763,7 @@ impl Members {
     }
 }
 
+// Guarantees: G1, G8
 #[test]
 fn some_order_explains_what_all_clients_are_told_whatever_happens_to_members() {
     let setting = |name| std::env::var(name).ok();

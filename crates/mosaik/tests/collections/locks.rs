@@ -21,6 +21,7 @@ use {
 
 const LEASE: Duration = Duration::from_secs(2);
 
+// Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_all_who_want_the_lock_one_has_it_at_a_time() {
     const TURNS: u32 = 15;
@@ -65,6 +66,7 @@ async fn of_all_who_want_the_lock_one_has_it_at_a_time() {
     assert_eq!(all.len(), count, "no two have the same token");
 }
 
+// Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
     let mut nodes = nodes(network_id(), 3).await;
@@ -139,6 +141,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
     assert!(next.is_held() && locks[1].holder() == Some(nodes[0].local().id()));
 }
 
+// Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
     // A quarter of it is between the two.
@@ -170,6 +173,7 @@ async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
     assert!(!first.is_held() && next.is_held() && next.token() > first.token());
 }
 
+// Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_stops_waiting_does_not_get_the_lock() {
     let node = node(network_id()).await;
@@ -188,6 +192,7 @@ async fn who_stops_waiting_does_not_get_the_lock() {
     assert!(again.expect("an answer").is_some(), "nobody has it");
 }
 
+// Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_whose_worker_is_too_slow_is_anothers_and_only_that_one_can_end_it() {
     let nodes = nodes(network_id(), 3).await;
@@ -234,6 +239,7 @@ async fn a_job_whose_worker_is_too_slow_is_anothers_and_only_that_one_can_end_it
     assert_eq!(*next.expect("an answer").key(), 7);
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn numbers_and_updates_of_many_at_once_all_count() {
     const EACH: u32 = 40;

@@ -19,6 +19,7 @@ use {
     std::{collections::BTreeMap, time::Duration},
 };
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_all_who_want_the_same_one_gets_it_and_all_are_told() {
     let nodes = nodes(network_id(), 3).await;
@@ -39,6 +40,7 @@ async fn of_all_who_want_the_same_one_gets_it_and_all_are_told() {
     assert!(got.values().all(|times| *times == 1), "{got:?}");
 }
 
+// Guarantees: G2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_several_who_write_once_all_see_the_same() {
     let nodes = nodes(network_id(), 3).await;
@@ -68,6 +70,7 @@ async fn of_several_who_write_once_all_see_the_same() {
     }
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_does_not_reach_a_majority_gets_its_value_back() {
     let network = network_id();
@@ -163,6 +166,7 @@ async fn settings_that_must_be_shared_and_tickets_make_other_collections() {
     assert_ne!(usual, *Set::<u8>::reader(&node, "map").group_id());
 }
 
+// Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_that_came_when_the_log_was_cut_has_all_of_it() {
     let network = network_id();

@@ -86,6 +86,7 @@ fn impatient() -> CollectionConfig {
     })
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_has_no_ticket_to_write_can_only_read_and_is_told_so() {
     let network = network_id();
@@ -111,6 +112,7 @@ async fn who_has_no_ticket_to_write_can_only_read_and_is_told_so() {
     assert!(written.expect("it has a ticket now").applied());
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heeded() {
     let network = network_id();

@@ -46,6 +46,7 @@ fn reader() {
     });
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_one_process_writes_is_read_in_others() {
     let id = crate::support::network_id();

@@ -25,6 +25,7 @@ async fn keep(node: &Network) -> Map<u8, char> {
     map
 }
 
+// Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_writer_without_a_ticket_is_not_allowed_and_joins_once_it_has_one() {
     let network = network_id();
@@ -81,6 +82,7 @@ async fn a_writer_that_founded_alone_is_not_allowed_while_a_member_refuses_it() 
     map.insert(1, 'z').await.expect("it is alone again");
 }
 
+// Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_refusal_of_a_peer_without_a_ticket_blocks_nobody() {
     let nodes = nodes(network_id(), 2).await;

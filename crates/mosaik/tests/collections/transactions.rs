@@ -8,6 +8,7 @@ use {
     mosaik::collections::{Error, Map},
 };
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn money_is_moved_whole_or_not_at_all_whoever_moves_it() {
     const ACCOUNTS: u64 = 4;

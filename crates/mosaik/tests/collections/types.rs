@@ -31,6 +31,7 @@ struct Station {
     celsius: f64,
 }
 
+// Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_version_of_a_program_opens_the_collection_of_this_one() {
     let network = network_id();

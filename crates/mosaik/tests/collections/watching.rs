@@ -16,6 +16,7 @@ async fn next<T: Debug>(changes: &mut Changes<T>) -> Update<T> {
         .expect("the network is open")
 }
 
+// Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watcher_is_told_the_content_and_then_every_write_in_order() {
     let node = node(network_id()).await;
@@ -79,6 +80,7 @@ async fn a_watcher_is_told_the_content_and_then_every_write_in_order() {
     assert!(within("the end", changes.next()).await.is_none());
 }
 
+// Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_watchers_make_of_the_changes_is_the_content() {
     let network = network_id();
@@ -150,6 +152,7 @@ fn follow(copy: &mut std::vec::Vec<u32>, change: Change<(u64, u32)>) {
     }
 }
 
+// Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watcher_that_is_too_slow_gets_the_content_again_and_knows_it() {
     let node = node(network_id()).await;

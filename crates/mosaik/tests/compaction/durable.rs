@@ -63,6 +63,7 @@ async fn online(node: &Network, saves: bool) -> Member {
     member
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_goes_on_from_its_snapshot_and_what_follows_it() {
     let (network, directory) = (network_id(), Directory::new());
@@ -81,6 +82,7 @@ async fn a_member_goes_on_from_its_snapshot_and_what_follows_it() {
     }
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
     let network = network_id();
@@ -115,6 +117,7 @@ async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
     assert_eq!(members[1].ledger().await, Ledger::of(0..7 + MANY));
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_joiner_puts_what_it_gets_on_its_disk() {
     let network = network_id();
@@ -212,6 +215,7 @@ async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
     assert!(answer.expect("an answer").entries > 0);
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_joined_again_while_its_state_is_still_being_saved_starts_when_that_has_ended() {
     static GATE: Gate = Gate::new();
@@ -311,6 +315,7 @@ async fn a_machine_that_does_not_restore_what_it_saved_stops_the_group_on_this_n
     }
 }
 
+// Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_goes_on_alone_says_so_and_keeps_its_state() {
     let (network, directories) = (network_id(), [(); 3].map(|()| Directory::new()));

@@ -130,6 +130,7 @@ fn live(process: &str, place: &Path, mut is_enough: impl FnMut(&str) -> bool) ->
     acknowledged
 }
 
+// Guarantees: G1
 #[test]
 fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
     let directory = Directory::new();
@@ -152,6 +153,7 @@ fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
     assert!(held > Some(0), "nothing was ever entered");
 }
 
+// Guarantees: G1
 #[test]
 fn a_member_that_is_killed_while_it_catches_up_comes_to_the_same_state() {
     let directory = Directory::new();

@@ -16,6 +16,7 @@ use {
     },
 };
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_joiner_gets_the_state_where_the_log_is_gone_and_the_others_go_on() {
     let network = network_id();
@@ -40,6 +41,7 @@ async fn a_late_joiner_gets_the_state_where_the_log_is_gone_and_the_others_go_on
     assert_eq!(members[2].ledger().await.sum, expected.sum + 100);
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_is_bounded_however_much_is_written() {
     let nodes = nodes(network_id(), 2).await;
@@ -126,6 +128,7 @@ async fn the_store_of_commands_is_cut_with_the_log() {
     assert_eq!(value + 1, u64::from(*held.start()));
 }
 
+// Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_side_that_has_cut_its_log_is_given_way_to() {
     let network = network_id();
@@ -160,6 +163,7 @@ async fn the_side_that_has_cut_its_log_is_given_way_to() {
     assert!(trace.restored == 1 && trace.sessions >= 1, "{trace:?}");
 }
 
+// Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_sides_that_have_cut_their_logs_say_so_and_keep_what_they_have() {
     let network = network_id();

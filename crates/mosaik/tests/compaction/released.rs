@@ -76,6 +76,7 @@ fn unpacked(name: &str) -> Directory {
     directory
 }
 
+// Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn directories_of_released_versions_open_whole() {
     let _alone = ALONE.lock().await;
@@ -120,6 +121,7 @@ async fn directories_of_released_versions_open_whole() {
 }
 
 /// These versions did not note where a group was written.
+// Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_from_a_backup_of_a_released_directory_is_a_new_incarnation() {
     let _alone = ALONE.lock().await;

@@ -118,6 +118,7 @@ async fn formed(nodes: &[Network], saves: bool) -> Vec<Member> {
     members
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_same() {
     let network = network_id();
@@ -168,6 +169,7 @@ async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_sam
     }
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_that_is_not_saved_keeps_its_log_and_late_joiners_replay_it() {
     let network = network_id();

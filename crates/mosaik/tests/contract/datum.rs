@@ -245,6 +245,7 @@ where
     received
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn types_of_every_kind_arrive_and_versions_read_each_other() {
     let tagged = [Tagged::Temp { celsius: 1.5 }, Tagged::Door { open: true }];
@@ -269,6 +270,7 @@ async fn types_of_every_kind_arrive_and_versions_read_each_other() {
     assert_eq!(sent::<_, Reading>(&values).await, readings);
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_whose_type_is_another_is_told_what_differs_and_never_online() {
     #[derive(Serialize, Deserialize)]

@@ -108,6 +108,7 @@ fn join(network: &Network, voters: usize) -> Group<Counter> {
 }
 
 /// Whoever carries a ticket can make a validator panic, or a predicate by its tags.
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_of_what_decides_about_a_peer_refuses_that_peer_and_ends_nothing() {
     let id = network_id();

@@ -78,6 +78,7 @@ async fn answers_arrive_in_order_with_their_end_and_no_faster_than_they_are_take
     assert!(matches!(one, Err(CallError::Rejected(_))), "{one:?}");
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_is_cut_does_not_look_whole() {
     let nodes = nodes(network_id(), 2).await;

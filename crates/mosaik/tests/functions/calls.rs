@@ -21,6 +21,7 @@ use {
 
 const ECHO: FunctionDef<Vec<u8>, Vec<u8>> = FunctionDef::with_function_id(mosaik::id!("echo"));
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_request_gets_its_own_answer_whatever_its_length() {
     let nodes = nodes(network_id(), 3).await;
@@ -91,6 +92,7 @@ impl Slow {
     }
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_is_cancelled_when_its_caller_gives_up_or_its_time_is_over() {
     let nodes = nodes(network_id(), 2).await;
@@ -206,6 +208,7 @@ async fn a_call_made_to_answer_another_inherits_its_time_and_trace() {
     }
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_with_a_key_is_carried_out_once_and_its_answer_repeated() {
     let nodes = nodes(network_id(), 3).await;

@@ -31,6 +31,7 @@ fn ended<Res: Debug, E: Debug>(
     error
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_function_s_own_errors_and_panics_end_that_call_only() {
     let nodes = nodes(network_id(), 2).await;
@@ -71,6 +72,7 @@ async fn a_function_s_own_errors_and_panics_end_that_call_only() {
     assert_eq!(second.unwrap_err(), BuilderError::AlreadyExists);
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_no_handler_takes_says_why_and_was_not_carried_out() {
     let nodes = nodes(network_id(), 2).await;
@@ -141,6 +143,7 @@ async fn a_refused_call_whose_time_runs_out_is_known_not_to_have_run() {
     }
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_that_cannot_be_reached_is_a_transport_failure() {
     let id = network_id();

@@ -48,6 +48,7 @@ async fn refusal(link: &Connection, network: Digest, function: Digest, greeting:
     u32::from_be_bytes(answer[5..9].try_into().expect("a code"))
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_is_no_call_gets_a_reason_and_disturbs_nobody() {
     let id = network_id();

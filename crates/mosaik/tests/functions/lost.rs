@@ -54,6 +54,7 @@ fn doomed(id: Digest, to: EndpointAddr) -> (Arc<AtomicUsize>, mpsc::Sender<()>) 
     (begun, die)
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_of_a_handler_that_dies_are_answered_by_the_next_if_they_may_run_twice() {
     let id = network_id();
@@ -87,6 +88,7 @@ async fn calls_of_a_handler_that_dies_are_answered_by_the_next_if_they_may_run_t
     println!("all {CALLS} calls were answered {took:?} after their handler had died");
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_of_a_handler_that_dies_are_unknown_if_they_may_not_run_twice() {
     let id = network_id();
@@ -179,6 +181,7 @@ async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_the
     assert_eq!((handlers.len(), runs.load(Ordering::SeqCst)), (2, 2));
 }
 
+// Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_has_no_room_or_is_gone_costs_a_call_nothing() {
     const LIMIT: usize = 8;

@@ -58,6 +58,7 @@ async fn bond(group: &Group<Counter>) -> Bond<Counter> {
 }
 
 /// Reasons that mosaik does not know were told as `UnexpectedClose`.
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_program_s_own_reason_reaches_both_ends_of_a_bond_and_the_bond_is_made_anew() {
     let nodes = nodes(network_id(), 2).await;
@@ -118,6 +119,7 @@ async fn whoever_looks_at_bonds_and_then_waits_misses_none() {
 }
 
 /// Events were told before what they tell of was to be seen.
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_told_of_a_group_can_be_seen_by_then() {
     let nodes = nodes(network_id(), 2).await;

@@ -37,6 +37,7 @@ async fn a_weak_query_of_a_group_joined_after_the_network_closed_is_answered() {
     within("ended", late.ended()).await;
 }
 
+// Guarantees: N1
 #[test]
 fn nobody_waits_for_a_network_that_was_dropped_outside_its_runtime() {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -106,6 +107,7 @@ impl StateMachine for TouchyCounter {
     }
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_while_a_command_is_decoded_stops_its_group_and_says_why() {
     let node = node(network_id()).await;
@@ -139,6 +141,7 @@ async fn a_panic_while_a_command_is_decoded_stops_its_group_and_says_why() {
     done.expect("executed");
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_for_a_group_that_has_halted_are_handed_back_with_the_reason() {
     let node = node(network_id()).await;
@@ -161,6 +164,7 @@ async fn durable(directory: &Directory) -> Network {
 }
 
 /// On one thread the driver sees nothing before all has been asked for.
+// Guarantees: G1
 #[tokio::test(flavor = "current_thread")]
 async fn a_group_that_is_left_while_much_is_asked_of_it_and_it_is_starting_is_left() {
     let directory = Directory::new();
@@ -231,6 +235,7 @@ async fn a_group_joined_with_another_machine_of_the_same_name_does_not_wait_for_
     assert_eq!(sum(&same).await, (1, 1), "joining it again gives the same");
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_handed_to_a_stranger_stays_where_it_is() {
     let nodes = nodes(network_id(), 3).await;
@@ -247,6 +252,7 @@ async fn leadership_handed_to_a_stranger_stays_where_it_is() {
     assert_eq!(groups[leader].status().term, term);
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_joined_while_its_network_closes_ends() {
     let closing = node(network_id()).await;
@@ -269,6 +275,7 @@ async fn a_group_joined_while_its_network_closes_ends() {
     within("closed", closed).await.expect("closed");
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_waits_for_more_to_come_is_proposed_before_its_group_is_left() {
     let directory = Directory::new();

@@ -334,6 +334,7 @@ async fn a_flood_of_hellos_costs_nobody_else_anything() {
 }
 
 /// A lane on which nothing was said was kept, and its link in use, for ever.
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lane_on_which_nobody_proves_anything_is_closed() {
     let network = network_id();

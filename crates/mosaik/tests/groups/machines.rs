@@ -112,6 +112,7 @@ async fn commands_of_one_handle_are_applied_in_the_order_of_the_calls() {
     }
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_sees_the_same_place_and_time_of_every_command() {
     let nodes = nodes(network_id(), 3).await;
@@ -138,6 +139,7 @@ async fn every_member_sees_the_same_place_and_time_of_every_command() {
     assert!(first.iter().all(|seen| range.contains(&seen.2)));
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_executed_is_seen_by_its_caller_and_by_strong_queries_everywhere() {
     let nodes = nodes(network_id(), 3).await;
@@ -182,6 +184,7 @@ async fn an_observer_follows_and_never_leads() {
     assert_eq!(answer.len(), 1, "what it had applied it still tells");
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_cannot_be_taken_is_handed_back_and_was_not_executed() {
     let nodes = nodes(network_id(), 1).await;
@@ -252,6 +255,7 @@ impl TicketValidator for Stamped {
     }
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_members_with_a_ticket_meet() {
     let nodes = nodes(network_id(), 3).await;
@@ -288,6 +292,7 @@ async fn only_members_with_a_ticket_meet() {
     assert!(!groups[0].bonds().contains_peer(&ids[2]));
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bond_ends_when_the_ticket_that_admitted_it_is_withdrawn() {
     let nodes = nodes(network_id(), 2).await;

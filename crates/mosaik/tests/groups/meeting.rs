@@ -70,6 +70,7 @@ impl mosaik::tickets::TicketValidator for Password {
     }
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_without_a_ticket_is_refused_and_both_sides_say_why() {
     let nodes = nodes(network_id(), 2).await;
@@ -132,6 +133,7 @@ async fn a_peer_that_is_not_known_yet_is_no_refusal() {
     assert!(event(&mut of_two, first).await);
 }
 
+// Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_sides_that_formed_apart_merge_and_lose_nothing() {
     let network = network_id();

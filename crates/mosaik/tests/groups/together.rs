@@ -49,6 +49,7 @@ async fn three_nodes_form_a_group_and_count() {
     assert_eq!(sum(&groups[leader]).await, (5_054, 103));
 }
 
+// Guarantees: G4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_others_go_on_when_the_leader_leaves() {
     let nodes = nodes(network_id(), 3).await;
@@ -102,6 +103,7 @@ async fn durable_node(network: Digest, directory: &Directory, peer: Option<&Netw
         .expect("a node starts in its directory")
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_durable_group_goes_on_after_all_of_it_was_down() {
     let network = network_id();
@@ -225,6 +227,7 @@ async fn a_panic_stops_the_group_on_the_node_and_nothing_else() {
         .expect("executed");
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_poisoned_command_is_skipped_on_every_member_where_that_is_the_policy() {
     let nodes = nodes(network_id(), 3).await;
@@ -288,6 +291,7 @@ async fn commands_that_surely_were_not_executed_come_back() {
     );
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_nothing_is_acknowledged() {
     let mut nodes = nodes(network_id(), 3).await;

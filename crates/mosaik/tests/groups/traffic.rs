@@ -72,6 +72,7 @@ fn scale(node: &Network, key: &str, members: usize) -> Group<Scale> {
 const LARGE: usize = 3 << 20;
 const COUNT: usize = 5;
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor_anybody_else() {
     let nodes = nodes(network_id(), 2).await;
@@ -133,6 +134,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
     }
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_dial_each_other_at_the_same_moment_are_bonded_once() {
     const GROUPS: usize = 20;

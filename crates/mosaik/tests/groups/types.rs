@@ -82,6 +82,7 @@ fn put(key: &str, value: impl Into<Option<Value>>) -> Op {
     }
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_of_any_serde_type_are_applied_everywhere() {
     let id = network_id();
@@ -107,6 +108,7 @@ async fn commands_of_any_serde_type_are_applied_everywhere() {
     a.close().await;
 }
 
+// Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_that_cannot_be_read_back_is_refused_and_its_group_goes_on() {
     let (id, directory) = (network_id(), Directory::new());

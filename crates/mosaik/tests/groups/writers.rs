@@ -80,6 +80,7 @@ fn add_ticket(node: &Network, text: &[u8]) {
     node.discovery().add_ticket(ticket);
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_a_ticket_to_write_gets_neither_a_command_nor_a_vote_in() {
     let nodes = nodes(network_id(), 3).await;

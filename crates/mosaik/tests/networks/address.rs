@@ -19,6 +19,7 @@ fn back(receiver: &Process, since: Instant) {
     println!("back after {:?}", since.elapsed());
 }
 
+// Guarantees: N1
 #[test]
 fn a_machine_that_gets_another_address_goes_on_and_loses_nothing() {
     let Some(pair) = pair([Site::Public, Site::Nat], 1) else {
@@ -52,6 +53,7 @@ fn a_machine_that_was_off_the_network_for_long_is_back_soon() {
     }
 }
 
+// Guarantees: N1
 #[test]
 fn a_process_that_stood_still_as_in_sleep_is_back_soon() {
     let Some(pair) = pair([Site::Nat, Site::Public], 1) else {

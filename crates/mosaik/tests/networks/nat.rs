@@ -94,6 +94,7 @@ fn a_node_behind_nat_is_reached_directly_from_a_public_address() {
     moves_to_a_direct_path([Site::Nat, Site::Public]);
 }
 
+// Guarantees: N1
 #[test]
 fn nodes_that_are_both_behind_nat_move_from_the_relay_to_a_direct_path_and_lose_nothing() {
     moves_to_a_direct_path([Site::Nat, Site::Nat]);

@@ -60,11 +60,13 @@ fn goes_on_without(ends: &[End]) {
     end(nodes);
 }
 
+// Guarantees: N1
 #[test]
 fn when_the_process_of_a_relay_ends_nodes_go_on_through_another_and_back() {
     goes_on_without(&[End::Process; 3]);
 }
 
+// Guarantees: N1
 #[test]
 fn when_the_machine_of_a_relay_vanishes_nodes_go_on_through_another_and_back() {
     goes_on_without(&[End::Machine, End::Process, End::Machine]);

@@ -75,6 +75,7 @@ pub async fn ended(events: &mut Events) -> String {
     .await
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_validators_must_accept_one_ticket_each() {
     let id = network_id();
@@ -99,6 +100,7 @@ async fn all_validators_must_accept_one_ticket_each() {
     assert_eq!(ended(&mut events).await, "NotAllowed");
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscription_ends_when_the_ticket_that_admitted_it_expires() {
     let id = network_id();

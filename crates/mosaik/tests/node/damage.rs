@@ -137,6 +137,7 @@ fn contents(directory: &Path) -> Vec<Option<Vec<u8>>> {
     FILES.iter().map(read).collect()
 }
 
+// Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_data_is_refused_by_name_and_left_as_it_is() {
     let network = network_id();
@@ -188,6 +189,7 @@ async fn damaged_data_is_refused_by_name_and_left_as_it_is() {
     assert_eq!(count(&group).await, 10);
 }
 
+// Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() {
     let network = network_id();
@@ -241,6 +243,7 @@ async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() 
     );
 }
 
+// Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damage_below_what_a_crash_cut_short_is_refused_and_can_be_set_aside() {
     let network = network_id();

@@ -106,6 +106,7 @@ impl Pair {
     }
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn malformed_headers_are_refused_by_reason() {
     let network = network_id();
@@ -174,6 +175,7 @@ async fn a_stranger_without_an_entry_cannot_subscribe() {
     pair.still_flows().await;
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_says_nothing_is_closed_after_the_handshake_timeout() {
     let network = network_id();
@@ -219,6 +221,7 @@ async fn silent_peers_stop_nobody_elses_discovery_or_streams() {
     assert_eq!(within("recv", consumer.recv()).await, Some(7));
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_peer_holds_no_more_connections_than_its_limit() {
     let network = network_id();

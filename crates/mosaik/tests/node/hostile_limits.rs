@@ -167,6 +167,7 @@ async fn still_flows(first: &Network, second: &Network) {
     }
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_peer_holds_no_more_gossip_connections_than_its_limit() {
     let id = counted_network();
@@ -208,6 +209,7 @@ async fn one_peer_holds_no_more_gossip_connections_than_its_limit() {
     .await;
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_strangers_together_hold_no_more_connections_than_the_limit() {
     let id = counted_network();
@@ -235,6 +237,7 @@ async fn all_strangers_together_hold_no_more_connections_than_the_limit() {
     .await;
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gossip_connection_on_which_nothing_is_said_is_closed() {
     let id = counted_network();
@@ -248,6 +251,7 @@ async fn a_gossip_connection_on_which_nothing_is_said_is_closed() {
     until("it is counted", || refused(id, CONNECTIONS, "silent") == 1).await;
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_is_refused_is_counted_by_its_reason() {
     let id = counted_network();
@@ -305,6 +309,7 @@ async fn whatever_is_refused_is_counted_by_its_reason() {
 }
 
 /// Bounds that hold nothing are found when a network starts, and not by whoever goes beyond them.
+// Guarantees: N1
 #[tokio::test]
 async fn a_network_does_not_start_with_bounds_that_cannot_hold() {
     let id = counted_network();

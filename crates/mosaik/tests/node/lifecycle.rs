@@ -107,6 +107,7 @@ async fn dialling_by_id_needs_nothing_but_the_process() {
     assert!(b.discovery().catalog().get(&a.local().id()).is_some());
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_started_again_with_its_key_can_be_dialled_by_id_when_what_it_was_has_ended() {
     let id = network_id();
@@ -122,6 +123,7 @@ async fn a_node_started_again_with_its_key_can_be_dialled_by_id_when_what_it_was
         .unwrap();
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn simultaneous_dials_lose_no_subscription() {
     let id = network_id();

@@ -88,6 +88,7 @@ fn machines() -> Result<[Namespace; 3], String> {
     Ok([alone, one, other])
 }
 
+// Guarantees: N1
 #[test]
 fn the_default_preset_finds_who_is_near_without_an_internet_and_logs_no_storm() {
     let Some([alone, one, other]) = or_skip("network namespaces", machines()) else {

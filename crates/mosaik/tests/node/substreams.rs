@@ -69,6 +69,7 @@ async fn answer(mut answer: RecvStream) -> Vec<u8> {
 }
 
 /// Nobody reads streams that go one way only, so a link has none.
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
     let first = node(network_id()).await;
@@ -83,6 +84,7 @@ async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
     assert_eq!(&close.reason[..], b"ProtocolViolation");
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_take() {
     let id = network_id();
@@ -109,6 +111,7 @@ async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_t
     assert!(link.close_reason().is_none(), "the others may go on");
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() {
     let id = network_id();
@@ -127,6 +130,7 @@ async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() 
 
 /// To admit a subscription a node may have to ask who the subscriber is. Did subscriptions take
 /// the places of such questions, two nodes with many consumers each would wait for each other.
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn substreams_of_one_protocol_take_no_places_of_another() {
     let id = network_id();
@@ -147,6 +151,7 @@ async fn substreams_of_one_protocol_take_no_places_of_another() {
         .unwrap();
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() {
     let id = network_id();
@@ -188,6 +193,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
     assert!(links.iter().all(|link| link.close_reason().is_none()));
 }
 
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_together() {
     /// What a connection takes, and what the stranger has on its own side.
@@ -224,6 +230,7 @@ async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_toget
 }
 
 /// Together they hold more unread than a connection takes from strangers.
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_stalled_subscriptions_slow_nothing_else_between_the_two_peers() {
     const ITEM: usize = 50_000;

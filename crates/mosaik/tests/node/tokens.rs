@@ -36,6 +36,7 @@ impl Issuer {
     }
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_serves_the_holder_of_a_token_and_nobody_who_copies_it() {
     let id = network_id();
@@ -94,6 +95,7 @@ fn join(network: &Network, issuer: &Issuer) -> Group<Counter> {
         .join()
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_holders_of_tokens_form_a_group() {
     let id = network_id();

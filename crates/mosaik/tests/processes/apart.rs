@@ -62,6 +62,7 @@ async fn alone(name: &str) -> (Network, Group<List>) {
 }
 
 /// Its vote and its log are as good as anybody's.
+// Guarantees: G5
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_machine_cannot_start_over_goes_on_voting_and_says_what_it_cannot_do() {
     let name = format!("apart-{}", std::process::id());

@@ -10,6 +10,7 @@ use {
 
 /// As with a disk image that is started a second time. On one machine the second is refused before
 /// it starts; between two, only the network can tell.
+// Guarantees: D1
 #[test]
 fn a_copy_of_a_running_member_is_told_so_and_nobody_else_notices() {
     let Some(mut cluster) = Cluster::with_spare_host(3) else {

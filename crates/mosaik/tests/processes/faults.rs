@@ -2,6 +2,7 @@
 
 use super::process::{Cluster, SOME};
 
+// Guarantees: G1
 #[test]
 fn killed_members_go_on_with_what_they_had_stored() {
     let mut cluster = Cluster::start(3, true);
@@ -41,6 +42,7 @@ fn a_group_whose_members_are_all_killed_at_once_has_lost_nothing() {
     cluster.conclude();
 }
 
+// Guarantees: G4
 #[test]
 fn members_that_lost_everything_are_replaced_by_their_next_lives() {
     let mut cluster = Cluster::start(5, false);
@@ -60,6 +62,7 @@ fn members_that_lost_everything_are_replaced_by_their_next_lives() {
     cluster.conclude();
 }
 
+// Guarantees: G1
 #[test]
 fn a_leader_that_stands_still_is_replaced_and_answers_nothing_stale_when_it_wakes() {
     let cluster = Cluster::start(3, false);
@@ -89,6 +92,7 @@ fn a_group_works_while_its_members_are_restarted_one_after_another() {
     cluster.conclude();
 }
 
+// Guarantees: G1
 #[test]
 fn leadership_goes_where_it_is_handed_and_nothing_is_lost_on_the_way() {
     let mut cluster = Cluster::start(3, true);
@@ -102,6 +106,7 @@ fn leadership_goes_where_it_is_handed_and_nothing_is_lost_on_the_way() {
     cluster.conclude();
 }
 
+// Guarantees: G1
 #[test]
 fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
     let mut cluster = Cluster::start(3, true);
@@ -130,6 +135,7 @@ fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
 }
 
 /// What was acknowledged since the backup is on the member that is away, and nowhere else.
+// Guarantees: G1
 #[test]
 fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {
     let mut cluster = Cluster::start(3, true);
@@ -155,6 +161,7 @@ fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {
 }
 
 /// As when all of a group's data is moved to other disks while it is down.
+// Guarantees: G6
 #[test]
 fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
     let mut cluster = Cluster::start(3, true);
@@ -179,6 +186,7 @@ fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
     cluster.conclude();
 }
 
+// Guarantees: G1
 #[test]
 fn members_that_cut_their_logs_lose_nothing_when_they_are_killed_or_robbed_of_their_data() {
     let mut cluster = Cluster::cutting(3);

@@ -34,6 +34,7 @@ const BETWEEN_CALMS: u32 = 12;
 /// Faults at a time.
 const AT_ONCE: usize = 3;
 
+// Guarantees: G1
 #[test]
 fn whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again() {
     let setting = |name| std::env::var(name).ok();

@@ -100,6 +100,7 @@ fn endure(cluster: &mut Cluster, shape: Shape) {
     );
 }
 
+// Guarantees: G1
 #[test]
 fn a_divided_group_goes_on_where_a_majority_is_and_is_one_again_afterwards() {
     let Some(mut cluster) = Cluster::routed(5, true) else {
@@ -122,6 +123,7 @@ fn a_divided_group_goes_on_where_a_majority_is_and_is_one_again_afterwards() {
     cluster.conclude();
 }
 
+// Guarantees: G1
 #[test]
 fn a_group_goes_on_in_a_network_in_which_not_everybody_sees_everybody() {
     let Some(mut cluster) = Cluster::routed(5, true) else {

@@ -121,6 +121,7 @@ async fn read_all(consumer: &mut Consumer<Vec<u8>>) -> (u64, String) {
 }
 
 /// Closing looked after the producers that were still held, and after no other.
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_producer_accepted_arrives_though_it_is_dropped_before_its_network() {
     for (closes, lossy) in [(true, false), (true, true), (false, false)] {

@@ -111,6 +111,7 @@ async fn bounded(id: Digest, peer: &Network, items: usize, bytes: usize) -> Netw
 }
 
 /// Whole reads were decoded, whatever the bounds: tens of thousands of the smallest items.
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_items_are_decoded_when_there_is_room_for_them() {
     const LIMIT: usize = 64;
@@ -139,6 +140,7 @@ async fn small_items_are_decoded_when_there_is_room_for_them() {
 }
 
 /// What an ended subscription had left was nobody's to count, and the next began anew.
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_that_ends_and_comes_back_fills_no_more_than_its_share() {
     const ITEM_BYTES: usize = 1 << 20;

@@ -25,6 +25,7 @@ async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
 }
 
 /// The subscribers' connections come one after the other, and the first of them made a producer begin.
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last() {
     const ITEMS: u64 = 3_000;
@@ -67,6 +68,7 @@ async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last
 }
 
 /// Its last handle and its network go at once, and one who was there has not come yet.
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_program_sent_before_it_ends_arrives_at_all_who_were_there() {
     let id = network_id();
@@ -89,6 +91,7 @@ async fn what_a_program_sent_before_it_ends_arrives_at_all_who_were_there() {
 }
 
 /// A program that takes hundreds of items over at once was taken for one that stands still.
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_consumer_that_keeps_taking_is_served_to_the_end() {
     const ITEMS: u64 = 120;
@@ -154,6 +157,7 @@ async fn introduced(id: Digest, to: mosaik::iroh::EndpointAddr) -> Network {
 }
 
 /// What was under way when the connection broke was gone, and nobody was told.
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where_it_was() {
     const ITEMS: u64 = 60_000;
@@ -199,6 +203,7 @@ async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where
 }
 
 /// A producer that died was as quiet as one that had ended.
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_that_ended_is_told_from_one_that_died() {
     let id = network_id();
@@ -261,6 +266,7 @@ async fn a_producer_that_ended_is_told_from_one_that_died() {
     }
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_given_up_is_counted() {
     let id = network_id();
@@ -302,6 +308,7 @@ async fn what_is_given_up_is_counted() {
 }
 
 /// They were never answered, and said that they were online.
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_beyond_the_limit_fail_with_its_name() {
     const LIMIT: usize = 32;

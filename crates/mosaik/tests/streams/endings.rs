@@ -36,6 +36,7 @@ async fn drop_with_a_backlog(mut producer: Producer<Vec<u8>>) -> ChannelInfo {
     producer.consumers().next().expect("it is connected")
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_is_told_after_what_it_tells_of_also_by_a_consumer_that_wants_no_more() {
     let id = network_id();
@@ -69,6 +70,7 @@ async fn an_event_is_told_after_what_it_tells_of_also_by_a_consumer_that_wants_n
     }
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn consumers_of_a_producer_that_ends_early_get_what_there_is_and_know_that_it_is_not_all() {
     let id = network_id();
@@ -108,6 +110,7 @@ async fn consumers_of_a_producer_that_ends_early_get_what_there_is_and_know_that
     }
 }
 
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_producer_is_not_kept_by_a_consumer_that_does_not_read() {
     let id = network_id();
@@ -207,6 +210,7 @@ async fn a_buffer_of_no_items_is_refused_and_not_taken_for_another() {
 
 /// Where a consumer had stopped was forgotten with the subscription, and what it missed went by
 /// in silence.
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missed_of_a_producer_that_is_not_wanted_for_a_while_is_told() {
     let id = network_id();

@@ -31,6 +31,7 @@ async fn two() -> (Network, Network) {
     (first, second)
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn items_arrive_in_order_and_nothing_is_lost() {
     let (a, b) = two().await;
@@ -136,6 +137,7 @@ async fn large_items_arrive_whole_and_oversized_ones_come_back() {
     assert_eq!(within("after", consumer.recv()).await, Some(vec![9]));
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
     let (a, b) = two().await;
@@ -181,6 +183,7 @@ async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
     sending.await.unwrap();
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
     let (a, b) = two().await;
@@ -244,6 +247,7 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
     assert_eq!(consumer.stats().missed() as u64 + got, sent);
 }
 
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_does_not_read_costs_the_others_nothing_but_a_moment() {
     const AHEAD: usize = 4;
@@ -326,6 +330,7 @@ async fn small_items_one_by_one_to_a_consumer_that_does_not_read_cost_no_link() 
     assert_eq!(unread.stats().missed() + read.stats().missed(), 0);
 }
 
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stalled_subscription_slows_nothing_else_between_the_two_peers() {
     let (a, b) = two().await;
@@ -462,6 +467,7 @@ async fn several_consumers_on_one_node_and_clones_of_a_producer() {
     }
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn try_send_gives_back_what_it_does_not_take() {
     let (a, b) = two().await;
@@ -524,6 +530,7 @@ async fn requirements_and_capacity_are_enforced_and_looked_at_again() {
     within("cut", producer.when().offline()).await;
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closing_hands_over_what_was_accepted_and_leaves_nothing() {
     let nodes = nodes(network_id(), 2).await;
@@ -548,6 +555,7 @@ async fn closing_hands_over_what_was_accepted_and_leaves_nothing() {
     assert_eq!(within("end", consumer.recv()).await, None);
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_dropped_right_after_its_last_item_does_not_cut_its_readers() {
     let (a, b) = two().await;

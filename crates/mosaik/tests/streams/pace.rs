@@ -119,6 +119,7 @@ async fn send_and_read(item_bytes: usize, pause: Duration) {
 
 /// Only whole items counted, and one that takes the transport a while was never whole: nothing
 /// arrived, however often the consumer came back.
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_takes_a_large_item_slowly_but_steadily_is_not_cut_off() {
     // At this pace it takes five seconds.
@@ -126,11 +127,13 @@ async fn a_consumer_that_takes_a_large_item_slowly_but_steadily_is_not_cut_off()
 }
 
 /// The transport makes room in steps, which are far apart where the path is long or narrow.
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_makes_room_in_steps_is_not_cut_off_between_two() {
     send_and_read(64 << 10, Duration::from_millis(400)).await;
 }
 
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_stops_in_the_middle_of_an_item_is_cut_off() {
     const ITEM_BYTES: usize = 1 << 20;

@@ -131,6 +131,7 @@ fn producer(at: &Network, stream: &str) -> Producer<u32> {
     builder.with_max_consumers(1).build().unwrap()
 }
 
+// Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
     let id = network_id();

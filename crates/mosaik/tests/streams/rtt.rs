@@ -45,6 +45,7 @@ async fn a_producer_is_cut_off_when_its_measured_round_trip_is_not_wanted() {
     within("cut off", producer.when().offline()).await;
 }
 
+// Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_is_near_enough_is_served_before_it_is_measured_and_after() {
     let discovery = Config::builder().with_max_rtt(Duration::from_mins(1));

@@ -88,6 +88,7 @@ async fn outlives(
     within("cut off", producer.when().offline()).await;
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumers_subscription_outlives_the_ticket_that_was_replaced() {
     let id = network_id();

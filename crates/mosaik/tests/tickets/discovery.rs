@@ -66,6 +66,7 @@ async fn until_among_themselves(what: &str, nodes: &[&Network]) {
     .await;
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_get_no_catalog_and_are_not_taken_into_it() {
     let office = Office {

@@ -33,6 +33,7 @@ impl Drop for File {
     }
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_of_revocations_follows_its_file_and_its_loss_has_the_effect_that_was_chosen() {
     let network = node(network_id()).await;
@@ -75,6 +76,7 @@ impl TicketValidator for Anything {
     }
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
     let network = node(network_id()).await;
@@ -102,6 +104,7 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
     }
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_ticket_is_renewed_before_it_ends_though_some_attempts_fail() {
     let network = node(network_id()).await;

@@ -232,6 +232,7 @@ impl Visitor {
     }
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() {
     let (office, forger) = (Office::open("1"), Office::open("1"));
@@ -322,6 +323,7 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
         .await;
 }
 
+// Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
     let (old, new) = (Office::open("old"), Office::open("new"));

@@ -97,6 +97,7 @@ mod octets {
     }
 }
 
+// Guarantees: S1
 #[test]
 fn every_kind_of_type_that_serde_derives_arrives() {
     arrives(
@@ -138,6 +139,7 @@ fn every_kind_of_type_that_serde_derives_arrives() {
     arrives(plain.to_vec(), true);
 }
 
+// Guarantees: S1
 #[test]
 fn what_a_type_cannot_read_back_is_refused() {
     #[derive(Debug, Serialize, Deserialize)]
@@ -310,6 +312,7 @@ proptest! {
         prop_assert_eq!(Everything::decode(&bytes).unwrap(), value);
     }
 
+    // Guarantees: N1
     #[test]
     fn hostile_bytes_neither_panic_nor_take_more_than_they_are_worth(
         bytes in proptest::collection::vec(prop_oneof![0u8..20, any::<u8>()], 0..300),
@@ -334,6 +337,7 @@ fn a_huge_sequence_of_nothing_is_refused() {
     assert!(Vec::<()>::decode_from(Some(&shape), &bytes).is_err());
 }
 
+// Guarantees: N1
 #[test]
 fn deep_nesting_is_refused_before_the_stack_ends() {
     let some = [&MARKER[..], &vec![4; 100_000]].concat();

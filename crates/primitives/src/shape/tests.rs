@@ -139,6 +139,7 @@ fn text_and_bytes_read_each_other() {
     assert_eq!(refused, Err("a text is not UTF-8".to_owned()));
 }
 
+// Guarantees: S1
 #[test]
 fn types_that_differ_are_told_by_the_names_of_what_differs() {
     #[derive(Serialize, Deserialize)]

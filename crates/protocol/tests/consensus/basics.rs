@@ -86,6 +86,7 @@ fn an_observer_that_is_to_vote_founds_where_nobody_else_does() {
     assert_eq!(cluster.membership(1).observers().len(), 1);
 }
 
+// Guarantees: G4
 #[test]
 fn an_observer_that_is_to_vote_becomes_a_voter() {
     let mut cluster = Cluster::formed([1, 2]);

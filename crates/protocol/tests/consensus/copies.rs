@@ -103,17 +103,20 @@ pub(crate) fn a_leader_notices_what_a_member_has_lost() {
     assert_eq!(cluster.leader(), Some(leader));
 }
 
+// Guarantees: G1
 #[test]
 fn nothing_is_decided_by_a_copy() {
     two_members_of_which_one_is_a_copy_decide_nothing();
 }
 
+// Guarantees: G1
 #[test]
 fn losses_are_noticed() {
     a_leader_notices_what_a_member_has_lost();
 }
 
 /// As when all data is moved to other disks, or a whole site is put back.
+// Guarantees: G6
 #[test]
 fn a_group_of_copies_goes_on_with_the_latest_of_them() {
     for cut in [false, true] {
@@ -157,6 +160,7 @@ fn a_lone_member_goes_on_wherever_its_data_is_put() {
 }
 
 /// One has kept what it had, and two are copies: whether it has everything, nobody knows.
+// Guarantees: G1
 #[test]
 fn a_majority_of_copies_is_a_majority_lost() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -185,6 +189,7 @@ fn a_majority_of_copies_is_a_majority_lost() {
 }
 
 /// As containers are: each as soon as the one before is online.
+// Guarantees: G4
 #[test]
 fn whoever_waits_for_each_new_member_can_replace_them_all() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -243,6 +248,7 @@ fn a_copy_that_is_put_back_again_is_another_life_each_time() {
 }
 
 /// It lost everything, and what it takes for the time is earlier than its former life.
+// Guarantees: G4
 #[test]
 fn a_new_member_with_a_slow_clock_is_let_in() {
     let mut cluster = Cluster::formed([1, 2, 3]);

@@ -11,6 +11,7 @@ use {
 };
 
 /// Somebody of the other side followed it there before it lost its log and went to this side.
+// Guarantees: G5
 #[test]
 fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself() {
     let mut cluster = sealed();
@@ -50,6 +51,7 @@ fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself(
 }
 
 /// What it had said before it lost its log was passed on once it led here.
+// Guarantees: G5
 #[test]
 fn a_leader_does_not_give_way_to_an_earlier_life_of_its_own() {
     let mut cluster = Cluster::formed([1, 2, 3]);

@@ -232,6 +232,7 @@ fn entries_that_left_memory_are_read_back_from_the_store() {
     cluster.all_applied(200);
 }
 
+// Guarantees: G5
 #[test]
 fn lineages_that_meet_become_one_and_nothing_acknowledged_is_lost() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -278,6 +279,7 @@ fn lineages_that_meet_become_one_and_nothing_acknowledged_is_lost() {
     }
 }
 
+// Guarantees: G5
 #[test]
 fn a_merge_survives_a_crash_of_everyone_in_the_middle() {
     for step in 0..40 {

@@ -41,6 +41,7 @@ fn lineages_with_leaders(cluster: &Cluster) -> usize {
 /// Two of five nodes, a majority of the three that their genesis named, went on without the third,
 /// which had founded with the other two: what each side acknowledged had to be merged, though
 /// more than half of all nodes had to found.
+// Guarantees: G5
 #[test]
 fn a_named_member_that_founds_elsewhere_leaves_too_few_to_lead() {
     let mut cluster = two_of_three_founders();
@@ -69,6 +70,7 @@ fn a_named_member_that_founds_elsewhere_leaves_too_few_to_lead() {
     assert_eq!(cluster.execute(1, "b"), committed(2));
 }
 
+// Guarantees: G5
 #[test]
 fn a_named_member_that_comes_back_founds_with_the_others() {
     for forgets in [false, true] {

@@ -9,6 +9,7 @@ use {
 };
 
 /// The leader looked for the entry in its store, over and over.
+// Guarantees: G1
 #[test]
 fn a_rejection_of_what_was_never_sent_is_ignored() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -56,6 +57,7 @@ fn forgetful(seq: u64) -> bytes::Bytes {
 }
 
 /// The next operation of such an origin has a number that does not exist.
+// Guarantees: G1
 #[test]
 fn a_window_that_has_seen_every_operation_there_can_be_is_refused() {
     assert!(SnapshotMeta::decode(forgetful(5)).is_ok());

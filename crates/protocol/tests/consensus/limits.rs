@@ -27,6 +27,7 @@ fn fill(cluster: &mut Cluster, ids: &[Id], what: &str) {
 
 /// Small commands of one member, so many that a batch bounded by bytes alone held more of them
 /// than a message may: it could not be read, and the merge never ended.
+// Guarantees: G5
 #[test]
 fn a_merge_hands_over_more_small_commands_than_fit_one_message() {
     let mut cluster = Cluster::new([]);
@@ -59,6 +60,7 @@ fn starve(cluster: &mut Cluster) {
 }
 
 /// Two members take turns, so that no two entries of one of them are neighbours.
+// Guarantees: G1
 #[test]
 fn what_is_yet_to_be_handed_out_does_not_end_as_unknown() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -103,6 +105,7 @@ fn a_snapshot_knows_the_latest_operations_up_to_its_end_and_none_after_it() {
     assert_eq!(meta(&cluster), before);
 }
 
+// Guarantees: G1
 #[test]
 fn a_leader_takes_from_others_whatever_it_would_take_from_its_own_callers() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -120,6 +123,7 @@ fn backlog(cluster: &Cluster, id: Id) -> usize {
     status.last.index.distance(status.commit) as usize * (2 << 20)
 }
 
+// Guarantees: G1
 #[test]
 fn a_leader_holds_no_more_bytes_that_are_not_committed_than_it_may() {
     let mut cluster = Cluster::formed([1, 2, 3]);

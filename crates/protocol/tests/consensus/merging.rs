@@ -50,6 +50,7 @@ pub(crate) fn sealed() -> Cluster {
     cluster
 }
 
+// Guarantees: G5
 #[test]
 fn a_sealed_lineage_goes_on_when_the_one_it_gave_way_to_is_gone() {
     let mut cluster = sealed();
@@ -199,6 +200,7 @@ fn lineages(cluster: &Cluster) -> usize {
 }
 
 /// What was cut off a log cannot be handed over: whoever can, gives way to who cannot.
+// Guarantees: G5
 #[test]
 fn a_lineage_that_has_cut_its_log_is_given_way_to() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -212,6 +214,7 @@ fn a_lineage_that_has_cut_its_log_is_given_way_to() {
     cluster.all_applied(15);
 }
 
+// Guarantees: G5
 #[test]
 fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -243,6 +246,7 @@ fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
 
 /// One member of the sealed side has cut its log. It leaves only when the others have handed over
 /// what it has the effect of, for it may be the last who has that.
+// Guarantees: G5
 #[test]
 fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -464,6 +468,7 @@ pub(crate) const ALL: &[(&str, fn())] = named![
 
 /// The other side had said hello when it was the heavier one, and gave way on the answer. What it
 /// was answered has to hold: were there fewer voters to this side now, both would give way.
+// Guarantees: G5
 #[test]
 fn a_side_that_lost_a_voter_does_not_give_way_to_one_that_was_told_of_it() {
     let mut cluster = Cluster::formed([1, 2, 3, 4]);

@@ -21,6 +21,7 @@ fn founds_after(inputs: Vec<Input>, pause_ms: u64) -> u64 {
     founded.expect("nobody can block founding") / 1_000
 }
 
+// Guarantees: H1 to H4
 #[test]
 fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
     let listed = || Input::Discovered(vec![peer(2)]);

@@ -135,6 +135,7 @@ fn what_is_to_be_handed_out_is_asked_for_again_after_a_while() {
 
 /// Of a question asked in an earlier reign the answer came in a later one. It held entries that had
 /// been replaced in the meantime.
+// Guarantees: G1
 #[test]
 fn a_late_answer_holds_nothing_that_has_been_replaced_since() {
     let (mut cluster, leader, laggard) = with_a_laggard();

@@ -181,6 +181,7 @@ fn a_genesis_reaches_those_it_names_whoever_has_it() {
 
 /// What a new leader says is committed came before the removal of the entries it replaces. A crash
 /// in between left those in its place, and they were handed out.
+// Guarantees: G1
 #[test]
 fn what_is_stored_as_committed_is_there_whatever_a_crash_leaves() {
     let mut cluster = Cluster::formed([1, 2, 3]);

@@ -219,6 +219,7 @@ mod tests {
         tick(to);
     }
 
+    // Guarantees: G6
     #[test]
     fn a_copy_is_another_place_and_so_is_the_original_once_the_copy_is_written_over_it() {
         let original = directory();

@@ -334,6 +334,7 @@ fn an_emptied_shortened_or_missing_file_is_refused_not_started_over() {
     assert_eq!(log(&mut store).expect("reads").len(), 2_000);
 }
 
+// Guarantees: G6
 #[test]
 fn a_store_that_is_set_aside_is_kept_whole_and_makes_room_for_an_empty_one() {
     let directory = TempDir::new("set-aside");
@@ -363,6 +364,7 @@ fn a_store_that_is_set_aside_is_kept_whole_and_makes_room_for_an_empty_one() {
     }
 }
 
+// Guarantees: G6
 #[test]
 fn a_crash_while_a_store_is_set_aside_leaves_what_is_refused_and_can_be_set_aside_again() {
     let directory = TempDir::new("set-aside-twice");

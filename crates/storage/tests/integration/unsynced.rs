@@ -6,6 +6,7 @@ use {
     testkit::TempDir,
 };
 
+// Guarantees: G6
 #[test]
 fn what_was_not_synced_is_written_again_before_it_is_believed() {
     let directory = TempDir::new("unsynced");

@@ -54,11 +54,13 @@ const CASES: &[Case] = cases![
     adding_min_keepers_warns_about_the_stored_map(),
 ];
 
+// Guarantees: H1 to H4
 #[test]
 fn small_groups_keep_one_history_on_one_machine() {
     run_cases(Layout::OneMachine);
 }
 
+// Guarantees: H1 to H4
 #[test]
 fn small_groups_keep_one_history_or_say_why_they_wait_across_machines() {
     run_cases(Layout::Lan);

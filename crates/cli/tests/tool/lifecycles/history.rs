@@ -13,6 +13,7 @@ use {
     testkit::seconds,
 };
 
+// Guarantees: H1 to H4
 #[test]
 fn random_lifecycles_keep_one_history() {
     let (first, count) = setting("SEED").map_or((0, 4), |seed: u64| (seed, 1));

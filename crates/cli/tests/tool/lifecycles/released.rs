@@ -19,6 +19,7 @@ const ARCHIVE: &str = concat!(
     "/tests/fixtures/maps-bc0eff1.tgz"
 );
 
+// Guarantees: G6
 #[test]
 fn maps_and_backups_of_a_released_version_open_whole() {
     let jobs = [&["single"][..], &["first", "second"], &["restored"]].map(|names| {

@@ -15,7 +15,7 @@ use {
 };
 
 /// How many jobs may run however busy the machine is.
-const MIN_JOBS: usize = 5;
+const MIN_JOBS: usize = 2;
 /// The jobs of all tests in this process.
 static RUNNING: AtomicUsize = AtomicUsize::new(0);
 

@@ -86,6 +86,7 @@ mod tests {
     use {super::*, proptest::prelude::*, std::collections::HashMap};
 
     proptest! {
+        // Guarantees: G8
         #[test]
         fn a_token_is_good_until_a_later_one_of_the_same_lock_was_seen(
             tokens in proptest::collection::vec((0..4u64, 0..20u64), 0..60),

@@ -325,6 +325,7 @@ proptest! {
         saved_and_restored(&content, &empty());
     }
 
+    // Guarantees: G1
     #[test]
     fn whatever_is_sent_changes_nothing_or_something_and_ends_nothing(
         commands in vec(vec(any::<u8>(), 0..40), 0..20),

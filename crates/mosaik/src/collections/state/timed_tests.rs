@@ -75,6 +75,7 @@ fn map_step() -> impl Strategy<Value = MapStep> {
 }
 
 proptest! {
+    // Guarantees: G7
     #[test]
     fn entries_stay_for_their_time_and_no_longer(
         steps in vec((0..250u64, map_step()), 0..80),
@@ -166,6 +167,7 @@ proptest! {
         }
     }
 
+    // Guarantees: G8
     #[test]
     fn a_job_is_one_workers_until_its_lease_ends(
         steps in vec((0..250u64, 0..12u8, 0..6u8, 0..4u8), 0..120),
@@ -253,6 +255,7 @@ proptest! {
         }
     }
 
+    // Guarantees: G8
     #[test]
     fn a_lock_has_one_holder_whose_token_is_greater_than_all_before(
         steps in vec((0..250u64, 0..5u8, 0..3u8), 0..120),
@@ -308,6 +311,7 @@ proptest! {
     }
 }
 
+// Guarantees: G7
 #[test]
 fn many_that_are_over_at_once_end_in_batches_with_the_commands_that_follow() {
     const MANY: u16 = 2_500;

@@ -308,6 +308,7 @@ mod tests {
         timers
     }
 
+    // Guarantees: G7
     #[test]
     fn a_leap_of_a_clock_takes_a_bounded_part_of_the_time() {
         let mut timers = begun(1_000);
@@ -322,6 +323,7 @@ mod tests {
         assert_eq!(timers.left(b"second"), Some(740), "and then it goes on");
     }
 
+    // Guarantees: G7
     #[test]
     fn what_passes_between_two_leaders_does_not_count_whatever_their_clocks_show() {
         let mut timers = begun(HOUR);
@@ -351,6 +353,7 @@ mod tests {
         assert_eq!(timers.until_tick(), None, "nothing is left to wait for");
     }
 
+    // Guarantees: G8
     #[test]
     fn tokens_go_on_where_a_collection_begins_anew() {
         let (first, second) = (begun(50 * HOUR), begun(51 * HOUR));

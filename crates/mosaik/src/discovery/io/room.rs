@@ -97,6 +97,7 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
+    // Guarantees: D1
     #[test]
     fn one_peer_fills_its_share_and_no_more() {
         let buffer = Buffer::new(MIB);

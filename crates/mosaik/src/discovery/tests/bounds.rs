@@ -65,6 +65,7 @@ async fn an_entry_that_is_too_large_is_not_published_and_the_last_one_stays() {
     close([limited, other]).await;
 }
 
+// Guarantees: D1
 #[tokio::test]
 async fn a_full_catalog_takes_no_more() {
     let id = fresh();
@@ -131,6 +132,7 @@ async fn others_are_heard(victim: &Network) {
     close([other]).await;
 }
 
+// Guarantees: D1
 #[tokio::test]
 async fn messages_that_are_promised_and_do_not_come_keep_nobody_elses_out() {
     let id = fresh();
@@ -141,6 +143,7 @@ async fn messages_that_are_promised_and_do_not_come_keep_nobody_elses_out() {
     close([victim, attacker]).await;
 }
 
+// Guarantees: D1
 #[tokio::test]
 async fn messages_that_do_not_end_keep_nobody_elses_out() {
     let id = fresh();

@@ -20,6 +20,7 @@ fn doomed(id: NetworkId, peer: EndpointAddr) -> (tokio::runtime::Runtime, Networ
     (runtime, network)
 }
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_ends_without_a_word_is_reported_by_all() {
     let id = fresh();

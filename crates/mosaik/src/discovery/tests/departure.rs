@@ -17,6 +17,7 @@ use {
 };
 
 /// A hanging dial makes the departure time out. That must not leak gossip or the endpoint.
+// Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_farewell_that_is_cut_short_leaves_no_task() {
     let metrics = tokio::runtime::Handle::current().metrics();
@@ -44,6 +45,7 @@ async fn a_farewell_that_is_cut_short_leaves_no_task() {
 }
 
 /// The leave message must be sent even if the driver is scheduled late.
+// Guarantees: D1
 #[tokio::test]
 async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
     let secret = SecretKey::generate();
@@ -78,6 +80,7 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
 }
 
 /// Every node sees the departure, although the leaver waits only for acknowledgements.
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everyone_hears_a_farewell_before_its_node_is_gone() {
     let id = fresh();

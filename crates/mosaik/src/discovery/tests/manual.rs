@@ -185,6 +185,7 @@ async fn an_unknown_peer_can_be_asked_for_its_entry() {
 }
 
 /// Events must not precede their snapshot, or a subscriber in between would miss the peer.
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_subscribes_and_then_looks_misses_nobody() {
     let id = fresh();

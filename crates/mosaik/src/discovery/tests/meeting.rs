@@ -16,6 +16,7 @@ use {
     std::time::Duration,
 };
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_given_one_peer_discover_each_other() {
     let id = fresh();
@@ -85,6 +86,7 @@ async fn changes_of_tags_and_tickets_reach_everyone() {
     close(nodes).await;
 }
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_entry_is_seen_whole_by_all() {
     let id = fresh();
@@ -121,6 +123,7 @@ async fn a_large_entry_is_seen_whole_by_all() {
     close(nodes.into_iter().chain([fourth])).await;
 }
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_departure_is_announced() {
     let id = fresh();
@@ -230,6 +233,7 @@ async fn networks_do_not_mix() {
     close([first, second, third]).await;
 }
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_peer_comes_back_with_its_next_announcement() {
     let id = fresh();
@@ -296,6 +300,7 @@ async fn many_nodes_that_start_at_once_and_are_given_one_peer_know_each_other() 
     close(nodes).await;
 }
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gossip_subscription_that_lagged_is_replaced_by_one_that_knows_its_neighbours() {
     let id = fresh();
@@ -317,6 +322,7 @@ async fn a_gossip_subscription_that_lagged_is_replaced_by_one_that_knows_its_nei
     close([first, second]).await;
 }
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_nodes_with_one_key_both_learn_it_and_others_keep_to_the_first() {
     let id = fresh();
@@ -354,6 +360,7 @@ async fn of_two_nodes_with_one_key_both_learn_it_and_others_keep_to_the_first() 
     close([hub, first, second]).await;
 }
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_beacon_that_starts_again_is_found_by_those_who_are_there_and_those_who_come() {
     let id = fresh();

@@ -182,7 +182,7 @@ fn node() {
 }
 
 #[test]
-fn processes_find_each_other_by_name_and_miss_the_killed_one() {
+fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
     let scratch = Scratch::new();
     let network = crate::NetworkId::random().to_string();
     let mut processes: Vec<_> = (0..3)
@@ -232,6 +232,7 @@ fn processes_find_each_other_by_name_and_miss_the_killed_one() {
     assert!(!notes.exists());
 }
 
+// Guarantees: D1
 #[test]
 fn processes_of_one_user_meet_whatever_runtime_directory_they_were_told() {
     let scratch = Scratch::new();
@@ -256,6 +257,7 @@ fn processes_of_one_user_meet_whatever_runtime_directory_they_were_told() {
     }
 }
 
+// Guarantees: D1
 #[test]
 fn of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
     let scratch = Scratch::new();
@@ -288,6 +290,7 @@ fn of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
     assert_eq!(first.report("discovered ", limit), newcomer.id);
 }
 
+// Guarantees: D1
 #[test]
 fn processes_whose_clocks_differ_name_each_other_and_meet_once_the_clock_is_set() {
     let network = crate::NetworkId::random().to_string();

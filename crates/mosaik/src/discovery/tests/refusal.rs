@@ -55,6 +55,7 @@ fn forged(entry: &PeerEntry) -> Bytes {
     mosaik_primitives::codec::try_serialize(&(entry, signature)).unwrap()
 }
 
+// Guarantees: D1
 #[tokio::test]
 async fn entries_that_are_not_what_they_claim_are_refused() {
     let id = fresh();
@@ -86,6 +87,7 @@ async fn entries_that_are_not_what_they_claim_are_refused() {
     close([victim, attacker]).await;
 }
 
+// Guarantees: D1
 #[tokio::test]
 async fn a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
     let id = fresh();
@@ -126,6 +128,7 @@ async fn a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
     close([victim, attacker]).await;
 }
 
+// Guarantees: D1
 #[tokio::test]
 async fn a_node_goes_beyond_what_it_signed_before_its_clock_was_set_back() {
     let id = fresh();
@@ -151,6 +154,7 @@ async fn a_node_goes_beyond_what_it_signed_before_its_clock_was_set_back() {
     close([other, again]).await;
 }
 
+// Guarantees: D1
 #[tokio::test]
 async fn replays_do_not_regress() {
     let id = fresh();

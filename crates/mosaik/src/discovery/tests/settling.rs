@@ -7,6 +7,7 @@ use {
     std::time::Duration,
 };
 
+// Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_has_settled_knows_who_consumed_before_it() {
     let id = fresh();

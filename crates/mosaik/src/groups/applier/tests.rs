@@ -352,6 +352,7 @@ async fn what_was_not_done_is_told_while_a_session_changes_the_state() {
     assert!(committed.try_recv().is_err(), "it is not applied yet");
 }
 
+// Guarantees: N1
 #[tokio::test]
 async fn a_panic_while_a_message_is_decoded_ends_the_bond_and_nothing_else() {
     let node = node();
@@ -370,6 +371,7 @@ async fn a_panic_while_a_message_is_decoded_ends_the_bond_and_nothing_else() {
     };
 }
 
+// Guarantees: N1
 #[tokio::test]
 async fn an_applier_that_is_cancelled_leaves_nobody_waiting() {
     let node = node();

@@ -496,6 +496,7 @@ fn read_back(mut committed: CommittedEntry, commands: &[Bytes]) -> CommittedEntr
     committed
 }
 
+// Guarantees: G1
 #[test]
 fn what_an_earlier_version_took_and_nobody_could_read_is_skipped() {
     let add = |n| Sum::Add { n };

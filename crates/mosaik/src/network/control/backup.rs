@@ -77,6 +77,7 @@ mod tests {
         std::fs,
     };
 
+    // Guarantees: G6
     #[test]
     fn a_backup_that_is_given_up_or_could_not_be_started_leaves_nothing() {
         let place = std::env::temp_dir().join(format!("mosaik-backup-{}", Digest::random()));

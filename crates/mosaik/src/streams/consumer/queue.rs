@@ -428,6 +428,7 @@ mod tests {
         assert_eq!(queue.poll_take(&mut taken, None), Poll::Ready(None));
     }
 
+    // Guarantees: N1
     #[test]
     fn what_ended_workers_left_counts_among_the_rest() {
         let queue = Arc::new(Queue::new(40, 200));
@@ -448,6 +449,7 @@ mod tests {
         assert!(queue.0.lock().lanes.is_empty());
     }
 
+    // Guarantees: S1
     #[test]
     fn a_producer_that_comes_back_goes_on_behind_what_it_left() {
         let queue = Arc::new(Queue::new(64, 1 << 20));

@@ -228,6 +228,7 @@ mod tests {
     }
 
     proptest! {
+        // Guarantees: S1
         #[test]
         fn items_survive_any_cutting_into_chunks(
             items in proptest::collection::vec(".{0,300}", 0..20),
@@ -264,6 +265,7 @@ mod tests {
             prop_assert!(parser.partial.is_empty());
         }
 
+        // Guarantees: N1
         #[test]
         fn arbitrary_bytes_never_panic(
             bytes in proptest::collection::vec(any::<u8>(), 0..600),

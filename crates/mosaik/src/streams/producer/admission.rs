@@ -170,6 +170,7 @@ mod tests {
         admissions.renew(7, new, Expiration::in_1h());
     }
 
+    // Guarantees: S2
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_consumer_that_is_too_far_is_cut_off_and_served_again_when_it_is_nearer() {
         let network = || Network::builder(Digest::from_u8(2)).with_preset(Preset::Isolated);

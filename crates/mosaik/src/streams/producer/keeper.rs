@@ -204,6 +204,7 @@ mod tests {
         assert_eq!(referee.look(&[one(1, 100, 7)]), [1]);
     }
 
+    // Guarantees: S2
     #[test]
     fn who_is_behind_while_others_keep_up_goes() {
         let mut referee = Referee::default();
@@ -214,6 +215,7 @@ mod tests {
         assert_eq!(referee.look(&[one(1, 100, 500), one(2, 10, 590)]), [1]);
     }
 
+    // Guarantees: S2
     #[test]
     fn who_is_in_the_middle_of_an_item_is_neither_stuck_nor_a_buffer_behind() {
         let mut referee = Referee::default();

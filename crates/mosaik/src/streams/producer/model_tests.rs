@@ -304,6 +304,7 @@ impl Run {
 }
 
 proptest! {
+    // Guarantees: S1
     #[test]
     fn every_subscription_gets_its_items_in_order_and_nothing_else(
         ops in proptest::collection::vec(op(), 1..200),

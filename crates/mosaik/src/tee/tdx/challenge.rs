@@ -278,7 +278,7 @@ impl Inner {
             match proof {
                 Some(Proof::Missing(_)) if is_proven => refused.push((link, UNPROVEN)),
                 Some(Proof::Missing(since)) if since.elapsed() < RETRY_DELAY => {
-                    denial = Some(UNPROVEN)
+                    denial = Some(UNPROVEN);
                 }
                 Some(Proof::Asked) => denial = Some(ASKED),
                 _ => {

@@ -189,6 +189,7 @@ async fn a_validator_that_does_not_say_when_it_changes_is_asked_again() {
     assert!(asked < 10, "not each time: {asked}");
 }
 
+// Guarantees: T1
 #[tokio::test]
 async fn a_stalled_validator_refuses_its_own_peers_and_keeps_nobody_else_waiting() {
     let stalled: Vec<_> = (0..2 * 3)
@@ -256,10 +257,11 @@ async fn many_peers_are_judged_one_after_the_other_and_each_gets_its_answer() {
 }
 
 /// As many as a busy producer has, whose tickets were issued together.
+// Guarantees: T1
 #[tokio::test]
-async fn a_thousand_peers_whose_tickets_end_at_once_are_out_soon() {
+async fn timed_a_thousand_tickets_that_expire_at_once_are_rejected_within_5_s() {
     let key = EdDsaSigningKey::from_bytes([1; 32]);
-    let end = chrono::Utc::now() + chrono::Duration::seconds(4);
+    let end = chrono::Utc::now() + testkit::seconds(12);
     let tickets = JwtTicketBuilder::new(key.clone()).expires_at(Expiration::At(end));
     let exact = Leeway {
         start: chrono::Duration::minutes(1),
@@ -283,9 +285,11 @@ async fn a_thousand_peers_whose_tickets_end_at_once_are_out_soon() {
         known.iter().all(|known| *known == Some(expected))
     };
     let left = || (end - chrono::Utc::now()).to_std().unwrap_or_default();
-    // On a busy machine, some tickets expire before they are validated.
-    while !are_all("admitted") && !left().is_zero() {
-        let _ = tokio::time::timeout(left(), news.changed()).await;
+    while !are_all("admitted") {
+        let changed = tokio::time::timeout(left(), news.changed()).await;
+        changed
+            .expect("all are admitted before they expire")
+            .expect("the policy is there");
     }
     tokio::time::sleep(left()).await;
     let all_are_out = async {
@@ -293,6 +297,6 @@ async fn a_thousand_peers_whose_tickets_end_at_once_are_out_soon() {
             news.changed().await.expect("the policy is there");
         }
     };
-    let late = tokio::time::timeout(Duration::from_mins(1), all_are_out).await;
-    late.expect("a second of work takes a minute at most");
+    let late = tokio::time::timeout(testkit::seconds(5), all_are_out).await;
+    late.expect("all are rejected within 5 s");
 }

@@ -265,6 +265,7 @@ mod tests {
     }
 
     proptest! {
+        // Guarantees: N1
         #[test]
         fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let bytes = Bytes::from(bytes);

@@ -87,6 +87,7 @@ mod tests {
         },
     };
 
+    // Guarantees: T1
     #[test]
     fn who_may_only_read_can_neither_write_nor_come_to_lead() {
         let (me, other) = (

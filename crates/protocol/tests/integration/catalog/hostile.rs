@@ -270,6 +270,7 @@ fn claim(version: Version, issued: u64) -> Item {
     }
 }
 
+// Guarantees: D1
 #[test]
 fn an_unsigned_claim_about_this_node_does_not_move_its_version() {
     let last = Version {
@@ -302,6 +303,7 @@ fn an_unsigned_claim_about_this_node_does_not_move_its_version() {
     }
 }
 
+// Guarantees: D1
 #[test]
 fn a_node_goes_beyond_whatever_it_signed_while_its_clock_was_ahead() {
     let (peer, network, newer) = (key(0), Digest::hash(b"n"), version(8));
@@ -345,6 +347,7 @@ fn a_node_goes_beyond_whatever_it_signed_while_its_clock_was_ahead() {
     }
 }
 
+// Guarantees: D1
 #[test]
 fn a_peer_that_lies_about_its_clock_fills_no_log_and_holds_nobody_out() {
     let mut catalog = catalog();

@@ -73,6 +73,7 @@ fn receive(
     pulls.collect()
 }
 
+// Guarantees: D1
 #[test]
 fn invented_offers_keep_no_entry_from_being_pulled() {
     let mut catalog = catalog();
@@ -98,6 +99,7 @@ fn invented_offers_keep_no_entry_from_being_pulled() {
     }
 }
 
+// Guarantees: D1
 #[test]
 fn who_does_not_deliver_what_it_offers_is_not_asked_on() {
     let mut catalog = catalog();
@@ -114,6 +116,7 @@ fn who_does_not_deliver_what_it_offers_is_not_asked_on() {
     assert!(catalog.counters().pulls_dropped >= OFFERED - asked);
 }
 
+// Guarantees: D1
 #[test]
 fn a_comparison_does_not_wait_for_what_has_come_another_way() {
     let mut catalog = catalog();

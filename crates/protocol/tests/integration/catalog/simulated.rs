@@ -276,6 +276,7 @@ fn many_large_entries_at_once_and_a_newcomer_to_them() {
 /// Fifty years, in milliseconds: a machine whose clock starts in 1970, or runs far ahead.
 const YEARS: i64 = 50 * 365 * 24 * 3_600_000;
 
+// Guarantees: D1
 #[test]
 fn a_node_whose_clock_is_set_right_is_known_by_all_within_seconds() {
     for (seed, ahead) in [600_000, -600_000, -200_000, 86_400_000, -YEARS, YEARS]
@@ -306,6 +307,7 @@ fn a_node_whose_clock_is_set_right_is_known_by_all_within_seconds() {
     }
 }
 
+// Guarantees: D1
 #[test]
 fn a_network_whose_clocks_were_all_wrong_is_whole_again_as_they_are_set_right() {
     for (seed, ahead) in [600_000, -600_000, YEARS].into_iter().enumerate() {
@@ -330,6 +332,7 @@ fn a_network_whose_clocks_were_all_wrong_is_whole_again_as_they_are_set_right() 
     }
 }
 
+// Guarantees: D1
 #[test]
 fn a_node_that_starts_again_with_an_earlier_clock_is_known_by_all() {
     // Killed or closed while its clock was ahead, though not so far that it was refused; or started

@@ -97,6 +97,7 @@ fn lie_about(seed: u64, size: usize, lies: impl Fn(Version, u64) -> (Version, u6
     }
 }
 
+// Guarantees: D1
 #[test]
 fn a_suspicion_of_a_version_that_never_was_puts_nobody_down() {
     lie_about(30, 5, |_, _| (NEVER, 0));
@@ -107,6 +108,7 @@ fn a_suspicion_of_a_version_that_never_was_puts_nobody_down() {
     });
 }
 
+// Guarantees: D1
 #[test]
 fn a_suspicion_of_an_incarnation_that_never_was_puts_nobody_down() {
     lie_about(33, 5, |known, _| (known, u64::MAX));
@@ -184,6 +186,7 @@ fn is_down(outputs: &[Output], peer: usize) -> bool {
     })
 }
 
+// Guarantees: D1
 #[test]
 fn what_this_node_never_announced_is_not_refuted() {
     let mut catalog = catalog();
@@ -264,6 +267,7 @@ fn announced(peer: usize, of: Version, bytes: &Bytes, incarnation: u64) -> Annou
 }
 
 /// Reports of reporters who are ahead of this node count as soon as it has caught up.
+// Guarantees: D1
 #[test]
 fn a_report_by_one_who_knows_more_counts_once_it_is_proven() {
     let newer = entry(key(3), version(2), WALL, 200);

@@ -409,6 +409,7 @@ fn a_lock_of_the_loser_ends_and_later_tokens_exceed_its_token() {
     assert!(acquire(&mut winner, 2) > Some(lost));
 }
 
+// Guarantees: H1 to H4
 #[test]
 fn a_new_epoch_waits_out_one_lease_and_issues_higher_tokens() {
     for is_held in [false, true] {

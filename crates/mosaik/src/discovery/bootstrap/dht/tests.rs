@@ -251,6 +251,7 @@ impl Drop for Node {
     }
 }
 
+// Guarantees: D1
 #[tokio::test(start_paused = true)]
 async fn nodes_that_know_only_the_name_become_one_network_and_do_so_again() {
     for count in [2, 10, 35, 200] {
@@ -310,6 +311,7 @@ async fn stranger(world: Arc<World>) {
     }
 }
 
+// Guarantees: D1
 #[tokio::test(start_paused = true)]
 async fn a_stranger_who_takes_all_it_can_delays_members_and_does_not_part_them() {
     let world = World::new();

@@ -101,6 +101,7 @@ async fn half(world: &mut World, session: &mut LogReplaySession<Notes>) -> usize
     from
 }
 
+// Guarantees: G1
 #[tokio::test(start_paused = true)]
 async fn a_state_goes_on_from_another_member_where_the_first_is_lost() {
     let mut world = cut(&[Manner::Honest; 2]);
@@ -129,6 +130,7 @@ async fn a_session_goes_on_with_what_the_one_before_has_left() {
     assert_eq!(parts, 6 + 3, "only what is missing");
 }
 
+// Guarantees: G1
 #[tokio::test(start_paused = true)]
 async fn whoever_gives_a_bad_state_is_done_without() {
     for manner in [Manner::Garbles, Manner::Strays, Manner::Silent] {
