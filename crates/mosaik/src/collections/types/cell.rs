@@ -36,7 +36,7 @@ use {
 /// # }
 /// ```
 ///
-/// See [the module](super) for what all collections have in common.
+/// See [the module](crate::collections) for what all collections have in common.
 pub struct Cell<T: Value, const IS_WRITER: bool = WRITER> {
     shared: Replicated<Single<CellKind>>,
     types: PhantomData<fn() -> T>,

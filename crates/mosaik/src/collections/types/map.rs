@@ -46,7 +46,7 @@ use {
 /// # }
 /// ```
 ///
-/// See [the module](super) for what all collections have in common.
+/// See [the module](crate::collections) for what all collections have in common.
 pub struct Map<K: Key, V: Value, const IS_WRITER: bool = WRITER> {
     pub(in crate::collections) shared: Replicated<Keyed<MapKind>>,
     types: PhantomData<fn() -> (K, V)>,

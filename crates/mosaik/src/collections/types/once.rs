@@ -40,7 +40,7 @@ use {
 /// **With the default settings, two writers that cannot see each other can each write a value.** One
 /// of the two is replaced when they meet, see [`CollectionConfig::with_consensus`].
 ///
-/// See [the module](super) for what all collections have in common.
+/// See [the module](crate::collections) for what all collections have in common.
 pub struct Once<T: Value, const IS_WRITER: bool = WRITER> {
     shared: Replicated<Single<OnceKind>>,
     types: PhantomData<fn() -> T>,

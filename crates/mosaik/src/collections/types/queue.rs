@@ -50,7 +50,7 @@ use {
 /// # }
 /// ```
 ///
-/// See [the module](super) for what all collections have in common.
+/// See [the module](crate::collections) for what all collections have in common.
 pub struct PriorityQueue<
     P: OrderedKey,
     K: Key,

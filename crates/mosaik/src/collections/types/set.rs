@@ -32,7 +32,7 @@ use {
 /// # }
 /// ```
 ///
-/// See [the module](super) for what all collections have in common.
+/// See [the module](crate::collections) for what all collections have in common.
 pub struct Set<T: Key, const IS_WRITER: bool = WRITER> {
     pub(in crate::collections) shared: Replicated<Keyed<SetKind>>,
     types: PhantomData<fn() -> T>,

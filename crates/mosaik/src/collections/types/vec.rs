@@ -35,7 +35,7 @@ use {
 ///
 /// Indices are resolved at commit time, so concurrent writes can change which value they refer to.
 ///
-/// See [the module](super) for what all collections have in common.
+/// See [the module](crate::collections) for what all collections have in common.
 pub struct Vec<T: Value, const IS_WRITER: bool = WRITER> {
     shared: Replicated<List>,
     types: PhantomData<fn() -> T>,

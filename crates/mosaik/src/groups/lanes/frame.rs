@@ -100,7 +100,7 @@ pub(crate) enum Frame {
 pub(crate) enum FrameError {
     #[error("a frame of {len} bytes exceeds the limit of {max}")]
     TooLarge { len: usize, max: usize },
-    #[error("frame kind {0} is not spoken here")]
+    #[error("unsupported frame kind {0}")]
     Kind(u8),
     #[error("invalid length of {0} bytes for this frame kind")]
     Length(usize),
