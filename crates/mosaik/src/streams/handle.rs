@@ -80,7 +80,7 @@ impl Streams {
         Some(Subscriber { streams, peer })
     }
 
-    /// Advertises the stream if a local producer accepts subscriptions, or else withdraws it.
+    /// Stops advertising the stream if no local producer accepts subscriptions.
     pub(super) fn update_advertised(&self, stream_id: &StreamId) {
         let producers = self.0.producers.lock();
         let mut of_stream = producers.get(stream_id).into_iter().flatten();
