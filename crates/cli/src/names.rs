@@ -199,6 +199,6 @@ mod tests {
         let told = oddity("\u{feff}living\u{a0} room ")
             .expect("odd")
             .to_string();
-        assert!(told.ends_with("than \"living room\""), "{told}");
+        assert!(told.ends_with("from \"living room\""), "{told}");
     }
 }

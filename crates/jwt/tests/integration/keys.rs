@@ -81,6 +81,6 @@ fn what_is_no_key_is_refused_without_a_word_of_it() {
     }
     for text in [PEM, &own] {
         let refused = VerifyingKey::from_text(text).expect_err("a secret key");
-        assert!(refused.to_string().contains("public one"), "{refused}");
+        assert!(refused.to_string().contains("needs the public key"), "{refused}");
     }
 }

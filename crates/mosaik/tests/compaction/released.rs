@@ -58,8 +58,13 @@ impl StateMachine for Tagged {
     }
 }
 
-/// All copies of the directory hold the same node, of which one may run at a time.
-static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+/// Locks the fixture against other test processes. All its copies hold the same node identity.
+fn lock_fixture() -> std::fs::File {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tgz");
+    let file = std::fs::File::open(path).expect("the fixture exists");
+    file.lock().expect("the fixture can be locked");
+    file
+}
 
 /// A copy of the directory that a version wrote.
 fn unpacked(name: &str) -> Directory {
@@ -79,7 +84,7 @@ fn unpacked(name: &str) -> Directory {
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn directories_of_released_versions_open_whole() {
-    let _alone = ALONE.lock().await;
+    let _lock = lock_fixture();
     let directory = unpacked("format-1.tgz");
     // Twice: what this version makes of it must open as well.
     for start in 0..2 {
@@ -124,7 +129,7 @@ async fn directories_of_released_versions_open_whole() {
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_from_a_backup_of_a_released_directory_is_a_new_incarnation() {
-    let _alone = ALONE.lock().await;
+    let _lock = lock_fixture();
     let (directory, backup) = (unpacked("format-1.tgz"), Directory::new());
     let store = DiskStore::open(&directory.0).expect("it opens");
     let made = store.back_up_with(&backup.0, &["identity"]);
