@@ -79,8 +79,8 @@ fn what_is_no_key_is_refused_without_a_word_of_it() {
         assert!(refused.contains(why), "{text}: {refused}");
         assert!(!refused.contains("secretsecret"));
     }
-    for text in [PEM, &own] {
+    for (text, why) in [(PEM, "public one"), (&own, "needs the public key")] {
         let refused = VerifyingKey::from_text(text).expect_err("a secret key");
-        assert!(refused.to_string().contains("needs the public key"), "{refused}");
+        assert!(refused.to_string().contains(why), "{refused}");
     }
 }
