@@ -156,11 +156,19 @@ impl<K: Kind> Keyed<K> {
     fn insert(&mut self, entry: Entry<'_>, cx: Cx, notes: &mut Notes) -> bool {
         let Entry { key, value, ttl } = entry;
         if !K::REPLACES && self.table.get(key.0).is_some() {
+            self.note_read(key, notes);
             return false;
         }
         self.set_ttl(key, ttl);
         self.put(key, value.0, cx, notes);
         true
+    }
+
+    /// Records that the command depends on an entry with a time to live.
+    fn note_read(&self, key: Raw<'_>, notes: &mut Notes) {
+        if self.timers.get(key.0).is_some() {
+            notes.findings.read.extend(self.table.get(key.0).cloned());
+        }
     }
 
     fn put(&mut self, key: Raw<'_>, value: &[u8], cx: Cx, notes: &mut Notes) {
@@ -256,6 +264,9 @@ impl<K: Kind> State for Keyed<K> {
             KeyedOperation::Transact { expected, changes } => {
                 let is_so = self.is_so(&expected);
                 if is_so {
+                    for (key, _) in expected {
+                        self.note_read(key, notes);
+                    }
                     for edit in changes {
                         self.edit(edit, cx, notes);
                     }

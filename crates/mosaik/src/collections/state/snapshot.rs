@@ -140,6 +140,7 @@ impl<S: State> Content<S> {
         };
         let is_carried = !trailer.is_empty() || matches!(command, Ok(Command::Displaced(..)));
         self.pass(cx, notes);
+        let before = is_carried.then(|| self.before_carried(trailer));
         let has_effect = match command {
             Ok(Command::Declare(schema)) => self.schemas.declare(&schema),
             Ok(Command::Operate(schema, operation)) => {
@@ -161,6 +162,9 @@ impl<S: State> Content<S> {
             }
             Ok(Command::Displaced(..)) | Err(_) => false,
         };
+        if let Some(before) = before {
+            self.shorten_ttls(before);
+        }
         if !has_effect {
             self.refused.add(cx.index);
             if is_carried {

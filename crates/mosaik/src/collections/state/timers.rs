@@ -46,8 +46,19 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timer {
     pub(crate) due: u64,
-    /// The command that granted the lease, or 0 if there is no holder.
+    /// The command that granted the lease, or 0 if there is no holder. For an entry of a map or a
+    /// set: the earliest deadline that a merge may move it to, or 0 if a merge may not move it.
     pub(crate) given: u64,
+}
+
+impl Timer {
+    const fn earliest(self) -> u64 {
+        if self.given == 0 {
+            self.due
+        } else {
+            self.given
+        }
+    }
 }
 
 /// What is saved of one timer.
@@ -110,6 +121,22 @@ impl Timers {
     pub(crate) fn set(&mut self, key: &[u8], millis: u64, given: u64) {
         let due = self.clock.now.saturating_add(millis);
         self.put(key.into(), Timer { due, given });
+    }
+
+    /// Lets [`Self::shorten`] move an entry's deadline, but not to before that of `replaced`.
+    pub(super) fn allow_shortening(&mut self, key: &[u8], replaced: Option<Timer>) {
+        if let Some(timer) = self.by_key.get_mut(key) {
+            timer.given = replaced.map_or(1, Timer::earliest);
+        }
+    }
+
+    /// Shortens an entry's time to live to `left` milliseconds, as far as that is allowed.
+    pub(super) fn shorten(&mut self, key: &[u8], left: u64) {
+        if let Some(timer) = self.get(key) {
+            let wanted = self.clock.now.saturating_add(left);
+            let due = wanted.max(timer.earliest()).min(timer.due);
+            self.put(key.into(), Timer { due, given: 0 });
+        }
     }
 
     /// Returns the token granted by command `given`. Tokens grow even if the collection is

@@ -5,7 +5,7 @@
 
 use {
     crate::collections::state::Item,
-    std::collections::{HashMap, VecDeque},
+    std::collections::{HashMap, HashSet, VecDeque},
 };
 
 /// Bytes that a journal holds. Beyond that, it forgets the oldest commands.
@@ -19,6 +19,8 @@ pub(crate) struct Findings {
     pub(crate) found: Vec<Item>,
     /// Items whose time to live ended just before the command.
     pub(crate) expired: Vec<Item>,
+    /// Items with a time to live that the command depended on.
+    pub(crate) read: Vec<Item>,
     is_incomplete: bool,
 }
 
@@ -36,11 +38,19 @@ impl Findings {
 /// Items with the index of their command, oldest first.
 type Records = VecDeque<(u64, Item)>;
 
-/// What the latest commands found.
+fn of_command(records: &Records, index: u64) -> impl Iterator<Item = &Item> {
+    let first = records.partition_point(|(of, _)| *of < index);
+    records
+        .range(first..)
+        .map_while(move |(of, item)| (*of == index).then_some(item))
+}
+
+/// The findings of the latest commands.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
     found: Records,
     expired: Records,
+    read: Records,
     bytes: usize,
     /// Nothing is known about commands up to this one.
     forgotten: u64,
@@ -60,6 +70,7 @@ impl Journal {
         for (records, items) in [
             (&mut self.found, &mut findings.found),
             (&mut self.expired, &mut findings.expired),
+            (&mut self.read, &mut findings.read),
         ] {
             for item in items.drain(..) {
                 self.bytes += item.bytes().len() + OVERHEAD;
@@ -70,7 +81,9 @@ impl Journal {
             self.forget(index);
         }
         while self.bytes > BYTES {
-            let fronts = self.found.front().into_iter().chain(self.expired.front());
+            let fronts = [&self.found, &self.expired, &self.read]
+                .into_iter()
+                .filter_map(Records::front);
             self.forget(fronts.map(|(of, _)| *of).min().unwrap_or(index));
         }
     }
@@ -78,7 +91,7 @@ impl Journal {
     /// Forgets the commands up to and including this one.
     pub(crate) fn forget(&mut self, upto: u64) {
         self.forgotten = self.forgotten.max(upto);
-        for records in [&mut self.found, &mut self.expired] {
+        for records in [&mut self.found, &mut self.expired, &mut self.read] {
             while let Some((_, item)) = records.pop_front_if(|(of, _)| *of <= upto) {
                 self.bytes -= item.bytes().len() + OVERHEAD;
             }
@@ -90,9 +103,17 @@ impl Journal {
 
     /// What an applied command found, unless it is forgotten.
     pub(super) fn found(&self, index: u64) -> Option<Vec<Item>> {
-        let first = self.found.partition_point(|(of, _)| *of < index);
-        let records = self.found.range(first..).take_while(|(of, _)| *of == index);
-        (index > self.forgotten).then(|| records.map(|(_, item)| item.clone()).collect())
+        (index > self.forgotten).then(|| of_command(&self.found, index).cloned().collect())
+    }
+
+    /// Returns the keys of the items with a time to live that a command depended on.
+    pub(super) fn read(&self, index: u64) -> HashSet<&[u8]> {
+        of_command(&self.read, index).map(Item::key).collect()
+    }
+
+    /// Returns the items that commands replaced, removed or depended on.
+    pub(super) fn used(&self) -> impl Iterator<Item = &(u64, Item)> {
+        self.found.iter().chain(&self.read)
     }
 
     /// The expired items by key, oldest first.

@@ -1,8 +1,7 @@
 //! Merging maps and sets: a write to a map becomes a transaction that expects what it found.
 //!
-//! A time to live starts again when its write is carried over, so the winner may still hold an entry
-//! that had expired on the losing side. A later write to that key is guarded: its trailer lists the
-//! expired entry, which then counts as absent.
+//! The winner may still hold an entry that had expired on the losing side. A later write to that key
+//! is guarded: its trailer lists the expired entry, which then counts as absent.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -106,6 +105,22 @@ fn after_expiry<'a>(operation: KeyedOperation<'a>, past: Past<'_>) -> Carried<Ke
 }
 
 impl<K: Kind> Rules<Self> for Keyed<K> {
+    fn keys<'a>(operation: &<Self as State>::Operation<'a>) -> Vec<Raw<'a>> {
+        if let KeyedOperation::Add { key, .. } | KeyedOperation::SetTtl(key, _) = operation {
+            return vec![*key];
+        }
+        let edits = edits(operation);
+        let pairs = edits.iter().map(result).chain(conditions(operation));
+        let keys: BTreeSet<_> = pairs
+            .filter_map(|(key, value)| value.and(Some(key.0)))
+            .collect();
+        keys.into_iter().map(Raw).collect()
+    }
+
+    fn item<'a>(state: &'a Self, key: &[u8]) -> Option<&'a Item> {
+        state.table.get(key)
+    }
+
     fn carry<'a>(
         operation: KeyedOperation<'a>,
         past: Past<'a>,
@@ -173,8 +188,10 @@ impl<K: Kind> Rules<Self> for Keyed<K> {
             .collect();
         match &mut operation {
             KeyedOperation::Add { key, .. } => written.push(*key),
-            // They hold, and an entry that is only read must stay.
-            KeyedOperation::Transact { expected, .. } => expected.clear(),
+            // The conditions were checked above, with expired entries counting as absent.
+            KeyedOperation::Transact { expected, .. } => {
+                expected.retain(|(_, value)| value.is_some())
+            }
             _ => {}
         }
         for key in written.iter().filter(|key| stale.contains(key.0)) {

@@ -6,6 +6,7 @@
 //!
 //! Which commands are handed over, and that each arrives once, is left to consensus.
 
+mod expiry;
 mod journal;
 mod keyed;
 mod lease;
@@ -19,7 +20,7 @@ mod tests;
 
 use {
     super::{
-        Cx, Fingerprint, Item, Notes, State,
+        Cx, Fingerprint, Item, Notes, Raw, State,
         snapshot::{Command, Content},
     },
     serde::{Deserialize, Serialize},
@@ -37,6 +38,9 @@ pub(crate) struct Trailer {
     is_blind: bool,
     /// Items of the losing side that the condition or the report needs.
     found: Vec<Item>,
+    /// Encoded after the other fields, unless empty.
+    #[serde(skip)]
+    ttls: Vec<expiry::Ttl>,
 }
 
 /// How the winner treats a carried operation.
@@ -85,7 +89,7 @@ impl<O> Carried<O> {
 pub(crate) struct Past<'a> {
     /// The items that it replaced or removed, in order. `None` if they are no longer known.
     found: Option<&'a [Item]>,
-    /// Returns the item with this key that expired most recently before the command.
+    /// Returns the item with this key that expired last before the command, unless the key was back.
     expired: &'a dyn Fn(&[u8]) -> Option<Item>,
     /// Whether all members understand [`Form::Guarded`].
     can_guard: bool,
@@ -107,6 +111,16 @@ pub(crate) trait Rules<S: State> {
     /// Whether the operation issues a fencing token.
     fn grants(_operation: &S::Operation<'_>) -> bool {
         false
+    }
+
+    /// Returns the keys that an operation writes or expects, if entries can have a time to live.
+    fn keys<'a>(_operation: &S::Operation<'a>) -> Vec<Raw<'a>> {
+        Vec::new()
+    }
+
+    /// Returns the entry with this key, if entries can have a time to live.
+    fn item<'a>(_state: &'a S, _key: &[u8]) -> Option<&'a Item> {
+        None
     }
 
     /// On the losing side: makes an operation conditional. `None` if there is nothing to carry over.
@@ -131,7 +145,18 @@ pub(crate) trait Rules<S: State> {
 impl Trailer {
     /// Decodes the bytes that follow a command.
     fn read(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
+        let (trailer, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        let ttls = postcard::from_bytes(rest).unwrap_or_default();
+        Some(Self { ttls, ..trailer })
+    }
+
+    fn append_to(&self, command: Vec<u8>) -> Vec<u8> {
+        if self.ttls.is_empty() {
+            postcard::to_extend(self, command)
+        } else {
+            postcard::to_extend(&(self, &self.ttls), command)
+        }
+        .expect("bytes can be encoded")
     }
 }
 

@@ -1,7 +1,7 @@
 //! [`Rewriter`]: turns the commands of the losing side into those that the winner gets.
 
 use {
-    super::{Carried, Form, Journal, Past, Rules, Trailer},
+    super::{Carried, Form, Journal, Past, Rules, Trailer, expiry::Timeline},
     crate::collections::state::{
         Cx, Fingerprint, Notes, State,
         snapshot::{Command, Content, encode},
@@ -11,10 +11,11 @@ use {
 
 /// Whether a version that does not merge by effect applies this command as this version does.
 pub(crate) fn is_portable<S: State>(command: &[u8]) -> bool {
-    !matches!(
-        postcard::from_bytes::<Command<'_, S::Operation<'_>>>(command),
-        Ok(Command::Guarded(..) | Command::RaiseTokens(_))
-    )
+    match postcard::take_from_bytes::<Command<'_, S::Operation<'_>>>(command) {
+        Ok((Command::Guarded(..) | Command::RaiseTokens(_), _)) => false,
+        Ok((_, trailer)) => Trailer::read(trailer).is_none_or(|trailer| trailer.ttls.is_empty()),
+        Err(_) => true,
+    }
 }
 
 /// A private copy of the losing side's state.
@@ -42,10 +43,12 @@ impl<S: State> Rewriter<S> {
         can_guard: bool,
     ) -> Vec<Bytes> {
         let expired = self.journal.expired();
+        let timeline = Timeline::new(&self.content, &self.journal);
         let rewritten = commands.iter().zip(first..).map(|(command, index)| {
             let found = self.journal.found(index);
+            let alive = self.journal.read(index);
             let expired = |key: &[u8]| {
-                let all = expired.get(key)?;
+                let all = expired.get(key).filter(|_| !alive.contains(key))?;
                 let earlier = &all[..all.partition_point(|(at, _)| *at <= index)];
                 earlier.last().map(|(_, item)| item.clone())
             };
@@ -57,7 +60,7 @@ impl<S: State> Rewriter<S> {
                     expired: &expired,
                     can_guard,
                 };
-                self.rewrite_one(index, command, past)
+                self.rewrite_one(index, command, past, &timeline)
             });
             let rewritten = attempts
                 .find(|rewritten| rewritten.len() <= room)
@@ -68,7 +71,13 @@ impl<S: State> Rewriter<S> {
         rewritten.collect()
     }
 
-    fn rewrite_one<'a>(&self, index: u64, command: &'a [u8], past: Past<'a>) -> Vec<u8> {
+    fn rewrite_one<'a>(
+        &self,
+        index: u64,
+        command: &'a [u8],
+        past: Past<'a>,
+        timeline: &Timeline<'_, S>,
+    ) -> Vec<u8> {
         let (schema, operation, trailer) = match postcard::take_from_bytes(command) {
             // The token was checked on this side. On the other it may belong to another history of
             // the lock, and would shut out the rightful holders.
@@ -90,11 +99,17 @@ impl<S: State> Rewriter<S> {
             (Some(false), None) => None,
             (Some(true), earlier) => S::Merge::carry(operation, past).map(|mut carried| {
                 carried.trailer.is_blind |= earlier.is_some_and(|earlier| earlier.is_blind);
+                if past.can_guard && past.found.is_some() {
+                    carried.trailer.ttls = timeline.ttls(index, &carried.operation);
+                }
                 carried
             }),
             // An earlier merge displaced it, or its outcome is forgotten.
             (_, trailer) => Some(Carried {
-                trailer: trailer.unwrap_or_default(),
+                trailer: Trailer {
+                    ttls: Vec::new(),
+                    ..trailer.unwrap_or_default()
+                },
                 ..Carried::new(Form::Displaced, operation)
             }),
         };
@@ -131,7 +146,7 @@ impl<S: State> Rewriter<S> {
             Form::Guarded => Command::Guarded(schema, carried.operation),
             Form::Displaced => Command::Displaced(schema, carried.operation),
         });
-        postcard::to_extend(&carried.trailer, command).expect("bytes can be encoded")
+        carried.trailer.append_to(command)
     }
 
     fn pack(command: &Command<'_, S::Operation<'_>>) -> Vec<u8> {

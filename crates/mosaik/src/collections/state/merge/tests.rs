@@ -4,7 +4,8 @@ use {
     super::{Journal, Rewriter, is_portable},
     crate::collections::state::{
         Cx, Edit, Entry, Integer, Item, Keyed, KeyedOperation, Lease, LeaseOperation, List,
-        ListOperation, MapKind, Pushed, Queue, QueueOperation, Queued, Raw, State,
+        ListOperation, MapKind, Pushed, Queue, QueueOperation, Queued, Raw, SetKind, State,
+        keyed::Kind,
         snapshot::{Command, Content, encode},
         tests::{places, saved_and_restored},
     },
@@ -279,6 +280,42 @@ fn steps() -> impl Strategy<Value = Vec<(u8, u8, u8)>> {
     vec((0..14u8, 0..5u8, 0..4u8), 0..24)
 }
 
+/// Runs writes with times to live on one side. Two merges in a row must keep its entries and
+/// their remaining times.
+fn merge_ttls<K: Kind>(steps: &[(u8, u8, u8)]) {
+    let mut base = Side::new(Keyed::<K>::new(places()));
+    base.wait(200);
+    let (mut winner, mut loser) = (base.fork(), base.fork());
+    for (step, key, amount) in steps {
+        let ttl = (*amount > 0).then_some(u64::from(*amount) * 200);
+        let timed = Entry {
+            ttl,
+            ..entry(key, if K::REPLACES { amount } else { &0 })
+        };
+        let found = model(loser.state().items()).get(key).copied();
+        let exchange = Write::Change(vec![(*key, found)], vec![(*amount, Some(1))]);
+        let add = Write::Add(*key);
+        loser.cx.at += u64::from(*step % 3) * 100;
+        loser.run(match step {
+            0 => KeyedOperation::Remove(raw(key)),
+            1 | 2 => KeyedOperation::SetTtl(raw(key), ttl),
+            3 | 4 => KeyedOperation::Extend(vec![timed, entry(amount, &0)]),
+            5 if K::REPLACES => add.operation(),
+            6..=8 if K::REPLACES => exchange.operation(),
+            _ => KeyedOperation::Insert(timed),
+        });
+    }
+    loser.wait(100);
+    winner.absorb(&loser);
+    base.absorb(&winner);
+    let entries = |side: &Side<Keyed<K>>| {
+        let left: Vec<_> = (0..5).map(|key| side.state().left(&[key])).collect();
+        (model(side.state().items()), left, side.displaced())
+    };
+    assert_eq!(entries(&winner), entries(&loser));
+    assert_eq!(entries(&base), entries(&loser));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(13), ..Default::default() })]
 
@@ -330,6 +367,13 @@ proptest! {
         prop_assert!(before.iter().all(|(key, value)| after.get(key) == Some(value)));
     }
 
+    // Guarantees: G7
+    #[test]
+    fn a_merge_neither_revives_nor_extends_entries(lost in steps()) {
+        merge_ttls::<MapKind>(&lost);
+        merge_ttls::<SetKind>(&lost);
+    }
+
     #[test]
     fn work_on_a_queue_carries_over_and_spares_other_jobs(shared in steps(), lost in steps()) {
         let mut base = Side::new(Queue::<u8>::new(places(), 99));
@@ -374,6 +418,28 @@ fn an_entry_that_had_expired_does_not_displace_its_successor() {
     winner.wait(300);
     assert_eq!(model(winner.state().items()), Model::from([(1, 2)]));
     assert_eq!(winner.displaced(), 0);
+}
+
+// Guarantees: G7
+#[test]
+fn expiry_on_the_loser_does_not_end_an_entry_that_the_winner_renewed() {
+    let renew = || {
+        KeyedOperation::Insert(Entry {
+            ttl: Some(500),
+            ..entry(&1, &1)
+        })
+    };
+    let mut winner = MapSide::new(Keyed::new(places()));
+    winner.run(renew());
+    let mut loser = winner.fork();
+    loser.run(renew());
+    loser.run(renew());
+    loser.wait(600);
+    winner.wait(400);
+    winner.run(renew());
+    winner.wait(200);
+    winner.absorb(&loser);
+    assert_eq!(winner.state().left(&[1]), Some(300));
 }
 
 #[test]

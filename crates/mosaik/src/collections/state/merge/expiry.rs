@@ -1,0 +1,120 @@
+//! Carries the elapsed part of a time to live (TTL) over to the winner.
+//!
+//! A carried write starts its TTL again, because later carried writes may depend on the entry. The
+//! last write that used the entry then shortens the TTL to what the losing side had left, which is
+//! zero if the entry had expired.
+
+use {
+    super::{Journal, Rules, Trailer},
+    crate::collections::state::{Item, State, snapshot::Content, timers::Timer},
+    serde::{Deserialize, Serialize},
+    std::collections::HashMap,
+};
+
+/// An entry with a TTL that a carried write sets or uses.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Ttl {
+    key: Vec<u8>,
+    /// Milliseconds left on the losing side. `None` if a later write uses the entry.
+    left: Option<u64>,
+}
+
+/// An entry expires before the command with the same index runs, hence the order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Expired,
+    Used,
+}
+
+/// On the losing side: when each entry with a TTL was used and when it expired.
+pub(super) struct Timeline<'a, S> {
+    content: &'a Content<S>,
+    events: HashMap<&'a [u8], Vec<(u64, Event)>>,
+}
+
+impl<'a, S: State> Timeline<'a, S> {
+    pub(super) fn new(content: &'a Content<S>, journal: &'a Journal) -> Self {
+        let mut events = HashMap::<_, Vec<_>>::new();
+        for (key, records) in journal.expired() {
+            events.insert(
+                key,
+                records
+                    .iter()
+                    .map(|(at, _)| (*at, Event::Expired))
+                    .collect(),
+            );
+        }
+        for (at, item) in journal.used() {
+            let has_ttl = events.contains_key(item.key()) || content.timer(item.key()).is_some();
+            if has_ttl && content.had_effect(*at) == Some(true) {
+                events
+                    .entry(item.key())
+                    .or_default()
+                    .push((*at, Event::Used));
+            }
+        }
+        for events in events.values_mut() {
+            events.sort_unstable();
+        }
+        Self { content, events }
+    }
+
+    /// Returns the TTLs to send with the operation at `index`.
+    pub(super) fn ttls(&self, index: u64, operation: &S::Operation<'_>) -> Vec<Ttl> {
+        let ttls = S::Merge::keys(operation).into_iter().filter_map(|key| {
+            let events = self.events.get(key.0).map_or(&[][..], Vec::as_slice);
+            let left = match events.get(events.partition_point(|(at, _)| *at <= index)) {
+                Some((_, Event::Used)) => None,
+                Some((_, Event::Expired)) => Some(0),
+                None => Some(self.content.state.timers()?.left(key.0)?),
+            };
+            let key = key.0.to_vec();
+            Some(Ttl { key, left })
+        });
+        ttls.collect()
+    }
+}
+
+/// On the winning side: an entry as it was before a carried write.
+pub(crate) struct Before {
+    ttl: Ttl,
+    item: Option<Item>,
+    timer: Option<Timer>,
+}
+
+impl<S: State> Content<S> {
+    fn timer(&self, key: &[u8]) -> Option<Timer> {
+        self.state.timers()?.get(key)
+    }
+
+    /// Records the entries whose TTLs `trailer` lists. Call this before applying its command.
+    pub(crate) fn before_carried(&self, trailer: &[u8]) -> Vec<Before> {
+        let ttls = Trailer::read(trailer).unwrap_or_default().ttls.into_iter();
+        ttls.map(|ttl| Before {
+            item: S::Merge::item(&self.state, &ttl.key).cloned(),
+            timer: self.timer(&ttl.key),
+            ttl,
+        })
+        .collect()
+    }
+
+    /// Shortens the TTLs that carried writes have started. If the winner held the same value, its
+    /// own deadline is the limit, because it may have renewed the entry during the fork.
+    pub(crate) fn shorten_ttls(&mut self, entries: Vec<Before>) {
+        for Before { ttl, item, timer } in entries {
+            let Some(now) = S::Merge::item(&self.state, &ttl.key) else {
+                continue;
+            };
+            let is_same = item.is_some_and(|item| item.value() == now.value());
+            let Some(timers) = self.state.timers_mut() else {
+                return;
+            };
+            if timers.get(&ttl.key) != timer {
+                timers.allow_shortening(&ttl.key, timer.filter(|_| is_same));
+            }
+            if let Some(left) = ttl.left {
+                timers.shorten(&ttl.key, left);
+            }
+        }
+    }
+}
