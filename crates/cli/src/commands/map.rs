@@ -16,7 +16,7 @@ use {
         Network,
         collections::{Change, CollectionConfig, Error, Map, Update},
         futures,
-        groups::{ConsensusConfig, Event, ManageError},
+        groups::{ConsensusConfig, Event, ManageError, Mismatch},
         network::control::{self, NodeOverview},
     },
     serde_json::Value,
@@ -262,9 +262,13 @@ async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
     let mut event = current();
     let mut reported = 0;
     let mut apart_from = None;
+    let mut has_mismatch = false;
     loop {
         event.take_if(|event| match event {
             Event::Displaced { .. } => !with_conflicts,
+            Event::Mismatch { differs, .. } => {
+                *differs != [Mismatch::Consensus] || std::mem::replace(&mut has_mismatch, true)
+            }
             // Skip repeats, and prefer the stall message, which gives better advice.
             Event::Apart(other) => {
                 current().is_some() || apart_from.replace(*other) == Some(*other)
@@ -306,6 +310,9 @@ fn report_displaced(map: &JsonMap, reported: &mut u64) {
 fn describe(event: &Event) -> Option<String> {
     Some(match event {
         Event::Stalled(stall) => format!("the map is stalled; {stall}"),
+        Event::Mismatch { .. } => "another node has a separate map with this name, because its \
+            settings differ. Use the same --min-keepers in all commands"
+            .to_owned(),
         Event::Resumed => "the map has resumed".to_owned(),
         Event::Continued { .. } => "the map continues from a surviving copy".to_owned(),
         Event::Merged {
@@ -333,7 +340,7 @@ fn describe(event: &Event) -> Option<String> {
 
 /// Waits until the map can be used, for at most `--timeout`.
 async fn online(map: &JsonMap, timeout: &TimeoutArgs) -> Result<(), Failure> {
-    let what = "waiting for somebody who keeps the map (mosaik map keep)";
+    let what = "waiting for a majority of the map's keepers (mosaik map keep)";
     let online = meanwhile(map.when().online(), what);
     let nobody = || "nobody keeps the map, or no majority of its keepers was there".to_owned();
     let found = timeout.bound(online, || 0, nobody).await;

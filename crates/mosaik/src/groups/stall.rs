@@ -43,7 +43,8 @@ impl fmt::Display for Stall {
                  that restore (leader {earlier}). The sides stay apart, and both refuse writes. Stop \
                  every node of one side; `mosaik group status -n {network}` lists them. Keep their data \
                  directories, which may hold writes that the other side lacks, and restart them with \
-                 new ones"
+                 new ones. If the earlier side loses its majority first, its remaining nodes follow the \
+                 backup and move their data to `set-aside/`"
             );
         }
         if self.missing.is_empty() {
@@ -61,14 +62,13 @@ impl fmt::Display for Stall {
             )?;
         }
         match self.writers_needed {
-            0 => f.write_str(". Start or reconnect them. If they are gone for good,")?,
-            1 => {
-                f.write_str(". Start one more writer that votes (such as `mosaik map keep`), or")?;
-            }
-            n => write!(
-                f,
-                ". Start {n} more writers that vote (such as `mosaik map keep`), or"
+            0 if self.voters == 2 && self.missing.len() == 1 => f.write_str(
+                ". If that voter was the follower and one voter is enough, the leader continues alone in \
+                 a few seconds. Otherwise start or reconnect it. If it is gone for good,",
             )?,
+            0 => f.write_str(". Start or reconnect them. If they are gone for good,")?,
+            1 => f.write_str(". Start one more voting writer (a keeper), or")?,
+            n => write!(f, ". Start {n} more voting writers (keepers), or")?,
         }
         write!(
             f,

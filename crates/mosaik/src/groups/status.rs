@@ -120,6 +120,8 @@ pub struct GroupStatus {
     pub(crate) membership_index: u64,
     /// Voters that have rejoined as new members after losing their data.
     pub(crate) lost_voters: Vec<PeerId>,
+    /// Members to which this leader sends no entries, because their version cannot apply them.
+    pub(crate) outdated: Vec<PeerId>,
     /// Why the group has stopped on this node, if it has. With [`Halted::CannotStartOver`], only
     /// the state machine has stopped, and the member still takes part in the group.
     pub halted: Option<Halted>,

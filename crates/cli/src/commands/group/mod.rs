@@ -215,6 +215,13 @@ async fn remove_member(args: &RemoveArgs) -> Result<(), Failure> {
         member.short(),
         after.voters().count()
     );
+    if after.voters().count() < after.min_voters as usize {
+        say!(
+            "warning: the group now accepts writes with fewer than {} voters (its --min-keepers or \
+             min_voters); start a replacement",
+            after.min_voters
+        );
+    }
     Ok(())
 }
 
@@ -322,6 +329,9 @@ fn member_text(member: &MemberOverview, group: &GroupOverview) -> String {
     if group.leader == Some(member.node) {
         text.push_str("  leader");
     }
+    if group.outdated.contains(&member.node) {
+        text.push_str("  receives no writes until it is upgraded");
+    }
     if member.is_lost {
         text.push_str("  came back as a new member");
     } else if let Some(silent) = member.silent_ms {
@@ -359,6 +369,7 @@ fn as_json(node: &NodeOverview) -> Value {
             "log_entries": group.log_entries,
             "snapshot": group.snapshot,
             "members": group.members.iter().map(member).collect::<Vec<_>>(),
+            "outdated": group.outdated.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "halted": group.halted,
             "stall": group.stall.as_ref().map(|stall| json!({
                 "missing": stall.missing.iter().map(ToString::to_string).collect::<Vec<_>>(),

@@ -256,8 +256,10 @@ fn old_keepers_return_after_a_restore(world: &World) {
         is_told(&restored) && old.iter().all(is_told)
     });
     let set = world.map(DESK, "set", &["lost", "1"]);
-    until("a new client is told", || is_told(&set));
-    drop((set, old));
+    let get = world.map(DESK, "get", &["k"]);
+    until("new clients are told", || is_told(&set) && is_told(&get));
+    assert!(get.lines().is_empty(), "a client read from one side");
+    drop((set, get, old));
     let _replacement = world.keeper(1, &["--data-dir", &world.path("new")]);
     assert_continued(world, &[]);
 }

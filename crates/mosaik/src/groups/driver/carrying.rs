@@ -10,6 +10,7 @@ use {
         carrier::{Carrier, Handover},
         store::{self, Store},
     },
+    crate::util::PeerId,
     bytes::Bytes,
     mosaik_protocol::consensus::{
         Body, Entry, EntryBody, Lineage, Message, OpRun, PeerKey, limits, message::Resubmit,
@@ -177,8 +178,21 @@ impl Member {
                 "a member runs an older version of mosaik that cannot follow this collection's \
                  merge or recovery: it receives no further writes until it is upgraded",
             );
+            self.shared.status.lock().outdated = self.outdated();
         }
         is_portable
+    }
+
+    /// Returns the connected legacy members from which entries are withheld.
+    pub(super) fn outdated(&self) -> Vec<PeerId> {
+        let peers = self
+            .carrying
+            .withheld
+            .iter()
+            .filter(|peer| self.runs_legacy(peer));
+        peers
+            .filter_map(|peer| PeerId::from_bytes(&peer.0).ok())
+            .collect()
     }
 
     /// Logs the end of a hand-over, and frees what was kept for it.

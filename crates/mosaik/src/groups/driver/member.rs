@@ -576,6 +576,7 @@ impl Member {
                 .lost_voters()
                 .filter_map(status::peer_id)
                 .collect(),
+            outdated: self.outdated(),
             quiet: status.quiet,
             stall: shown.stall.take(),
             halted: shown.halted.take(),

@@ -35,6 +35,8 @@ static SUBJECT: LazyLock<Digest> = LazyLock::new(|| Digest::from("mosaik/groups/
 pub(super) struct Probing {
     timer: Option<Instant>,
     rounds: u32,
+    /// The differences that were logged, so that each kind is logged once.
+    logged: Vec<Vec<Mismatch>>,
 }
 
 fn proof(key: &GroupKey, link: &Link, peer: PeerId) -> Digest {
@@ -93,7 +95,7 @@ impl Member {
     }
 
     /// Reports how the configuration of a peer with the same key differs.
-    fn on_mismatch(&self, peer: PeerId, theirs: &Facets, machine: Option<&str>) {
+    fn on_mismatch(&mut self, peer: PeerId, theirs: &Facets, machine: Option<&str>) {
         let ours = self.facets();
         let differs: Vec<_> = [
             (ours.consensus != theirs.consensus, Mismatch::Consensus),
@@ -113,10 +115,13 @@ impl Member {
         {
             *self.shared.other_machine.lock() = Some(machine.to_owned());
         }
-        tracing::warn!(
-            group = ?self.config.group_id(), peer = %peer.fmt_short(), ?differs, machine,
-            "a peer holds this group's key but runs another group with it",
-        );
+        if !self.probing.logged.contains(&differs) {
+            self.probing.logged.push(differs.clone());
+            tracing::warn!(
+                group = ?self.config.group_id(), peer = %peer.fmt_short(), ?differs, machine,
+                "a peer holds this group's key but runs another group with it",
+            );
+        }
         self.shared.tell(Event::Mismatch { peer, differs });
     }
 }
@@ -158,7 +163,7 @@ impl Driver {
             .map(|(slot, _)| *slot)
             .collect();
         for slot in holders {
-            if let Some(member) = self.members.get(&slot) {
+            if let Some(member) = self.members.get_mut(&slot) {
                 member.on_mismatch(peer, &probe.facets, machine);
             }
             if !probe.answer {

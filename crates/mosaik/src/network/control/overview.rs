@@ -79,6 +79,12 @@ pub struct GroupOverview {
     /// Stored groups that differ from this one only in their settings.
     #[serde(default)]
     pub other_settings: Vec<OtherSettings>,
+    /// Members that receive no writes until they are upgraded. Only the leader knows them.
+    #[serde(default)]
+    pub outdated: Vec<Digest>,
+    /// The group's `min_voters`, or zero if the program has not joined the group.
+    #[serde(default)]
+    pub min_voters: u32,
 }
 
 /// See [`Stall`](crate::groups::Stall).
@@ -181,6 +187,8 @@ impl GroupOverview {
                 message: stall.to_string(),
             }),
             other_settings: Vec::new(),
+            outdated: status.outdated.iter().map(digest).collect(),
+            min_voters: 0,
         }
     }
 
@@ -203,6 +211,7 @@ impl GroupOverview {
         };
         let mut shown = Self {
             joined: true,
+            min_voters: group.config.consensus().min_voters,
             is_observer: group.is_observer,
             role: role(status.role).to_owned(),
             committed: Some(status.committed.as_u64()),

@@ -213,8 +213,15 @@ impl Control {
             .member
             .and_then(|id| PeerId::from_bytes(id.as_bytes()).ok());
         let peer = peer.ok_or_else(|| Refused::new("the request names no valid member"))?;
-        group.remove_member(peer).await.map_err(Refused::new)?;
-        Ok(GroupOverview::joined(&group, &self.local))
+        let removed = group.remove_member(peer).await;
+        let overview = GroupOverview::joined(&group, &self.local);
+        match (removed, &overview.stall) {
+            (Ok(()), _) => Ok(overview),
+            (Err(error @ crate::groups::ManageError::Unknown), Some(stall)) => {
+                Err(Refused::new(format!("{error}; {}", stall.message)))
+            }
+            (Err(error), _) => Err(Refused::new(error)),
+        }
     }
 
     async fn back_up(&self, to: &[u8], tasks: &Tasks) -> Result<BackUp, Refused> {

@@ -16,7 +16,7 @@ use {
         ffi::OsString,
         fs::File,
         io::{Read, Write},
-        os::unix::fs::MetadataExt,
+        os::unix::fs::{DirBuilderExt, MetadataExt},
         path::{Path, PathBuf},
         time::{SystemTime, UNIX_EPOCH},
     },
@@ -85,6 +85,13 @@ impl Location {
 
     /// Opens the directory, making it where it is missing.
     pub(super) fn open(&self) -> Result<Directory, DirectoryError> {
+        if let Some(parent) = self.base.parent() {
+            // `MOSAIK_RUNTIME_DIR` may not exist yet. If this fails, so does the next step.
+            let _ = std::fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(parent);
+        }
         let base = open_own(fs::CWD, &self.base, &self.base)?;
         let path = self.base.join(&self.network);
         let network = open_own(base.as_fd(), Path::new(&self.network), &path)?;
@@ -332,6 +339,13 @@ pub(in crate::discovery) mod tests {
             path == Path::new("/elsewhere") || has_session && path == Path::new("/run/user/7")
         };
         bases(7, from_env, PathBuf::from(temporary), is_own)
+    }
+
+    #[test]
+    fn a_missing_runtime_directory_is_created() {
+        let scratch = Scratch::new();
+        let location = Location::under(scratch.0.join("not/yet/mosaik"), &NetworkId::zero());
+        location.open().unwrap();
     }
 
     #[test]
