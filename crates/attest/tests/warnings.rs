@@ -1,5 +1,5 @@
-//! The log warns of policies that admit more than their author may think. Tests of their own program, since
-//! one of the warnings is given once in a process.
+//! Tests the warnings about permissive policies. This is a separate binary because one warning is
+//! logged only once per process.
 
 use {
     chrono::Utc,
@@ -30,7 +30,7 @@ impl Write for Log {
 }
 
 impl Log {
-    /// What was written since the last call.
+    /// Returns the log output since the last call.
     fn take(&self) -> String {
         String::from_utf8(std::mem::take(&mut *self.0.lock().unwrap())).unwrap()
     }

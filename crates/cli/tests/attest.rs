@@ -9,7 +9,7 @@ use {
     testkit::vectors::{file, tdx_sample},
 };
 
-/// A moment at which the quote is good.
+/// A Unix time at which the quote is valid.
 const GOOD: &str = "1752919234";
 
 fn text(path: &Path) -> &str {

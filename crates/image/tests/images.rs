@@ -1,5 +1,5 @@
-//! Images from files that are given by hand, so that every machine can run this. `cargo xtask image` builds one
-//! from a distribution's packages and starts it.
+//! Builds images from local stand-in files, so that the tests run on any machine. `cargo xtask
+//! release image` builds and boots an image from real packages.
 
 use {
     flate2::read::GzDecoder,
@@ -17,12 +17,12 @@ use {
     testkit::{guest, or_skip, test_command},
 };
 
-/// A directory of a test's own, removed with this value.
+/// A temporary directory that is removed on drop.
 struct Workshop(PathBuf);
 
 impl Drop for Workshop {
     fn drop(&mut self) {
-        // What is left disturbs nobody.
+        // Cleanup is best effort.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -49,7 +49,7 @@ impl Workshop {
         path
     }
 
-    /// Gives everything by hand that packages would bring, and a program that every machine has.
+    /// Configures a local kernel and firmware instead of packages, with `/bin/ls` as the program.
     fn fit<R: mosaik_image::Root>(
         &self,
         builder: ImageBuilder<R>,
@@ -63,7 +63,7 @@ impl Workshop {
             .with_artifacts_output_path(self.path(output))
     }
 
-    /// An archive like those of distributions: merged directories, links, a program under two names.
+    /// Writes a root file system archive with merged directories, symlinks and a hard link.
     fn root(&self, name: &str) -> PathBuf {
         let mut archive = tar::Builder::new(Vec::new());
         let mut add = |kind, path: &str, target: &str, content: &[u8]| {
@@ -107,7 +107,7 @@ fn built(outcome: Result<Option<BuilderOutput>, Error>) -> BuilderOutput {
         .expect("nothing says that there is to be none")
 }
 
-/// The files of an image: mode and content by path. Checks what must be the same for all.
+/// Returns the mode and content of each file in the initramfs, checking their common headers.
 fn files(image: &BuilderOutput) -> BTreeMap<String, (u32, Vec<u8>)> {
     let mut archive = Vec::new();
     let packed = fs::read(&image.initramfs_path).unwrap();
@@ -198,7 +198,7 @@ fn what_was_downloaded_needs_its_published_digest() {
     let digest = sha256(&root);
     shop.file("SHA256SUMS", format!("{digest} *{name}\r\n").as_bytes());
     built(image().try_build());
-    // What is given counts more than what lies there.
+    // An explicit digest takes precedence over the `SHA256SUMS` file.
     let wrong = "00".repeat(32);
     let refused = image().with_rootfs_sha256(&wrong).try_build().unwrap_err();
     assert!(matches!(refused, Error::Digest { found, .. } if found == digest));
@@ -265,10 +265,10 @@ fn packages_are_downloaded_once_and_checked() {
     let image = || shop.fit(debian(), "out").with_apt_sources(&list);
     let first = files(&built(image().try_build()));
     assert_eq!(first["bin/busybox"].1, b"a busybox");
-    // Gone from where it came from.
+    // The cached package is used when the repository no longer has it.
     fs::rename(&busybox, shop.path("moved.deb")).unwrap();
     assert_eq!(files(&built(image().try_build())), first);
-    // What was changed since is not used.
+    // A modified package in the cache is rejected.
     let kept = fs::read_dir(shop.path("out/packages")).unwrap();
     let mut kept = kept.map(|entry| entry.unwrap().path());
     let kept = kept.find(|path| path.extension().is_some_and(|kind| kind == "deb"));
@@ -287,7 +287,7 @@ fn the_scripts_give_qemu_the_files_and_the_command_line_that_was_measured() {
         .with_ssh_forward(2222)
         .with_default_memory_size("512M");
     let image = built(image.try_build());
-    // Tells its arguments, and what the files are that they name.
+    // A fake QEMU that prints its arguments and the hash of each file among them.
     let qemu = shop.file(
         "qemu",
         b"#!/bin/sh\nfor one; do echo \"[$one]\"; [ ! -f \"$one\" ] || sha256sum <\"$one\"; done\n",
@@ -314,7 +314,7 @@ fn the_scripts_give_qemu_the_files_and_the_command_line_that_was_measured() {
     }
     let bundled = said(&image.bundle_path, "1");
     assert!(bundled.contains("[tcg]") && !bundled.contains("tdx-guest"));
-    // The same files, wherever they are.
+    // Both launchers pass identical files to QEMU, although the paths differ.
     let digests = |text: &str| -> Vec<String> {
         let lines = text.lines().filter(|line| line.ends_with("  -"));
         lines.map(str::to_owned).collect()
@@ -346,8 +346,8 @@ fn settings_that_cannot_be_are_named() {
     assert!(said(debian()).contains("with_program"));
 }
 
-/// What the build script of the package does that `a_build_script_builds_its_own_package` makes. By itself,
-/// it checks that a program without cargo's variables is told where to write.
+/// Acts as the build script for `a_build_script_builds_its_own_package`. Run on its own, it checks
+/// that building outside a build script requires an output directory.
 #[test]
 fn the_build_script() {
     let Some(shop) = env::var_os("TEST_WORKSHOP").map(PathBuf::from) else {
@@ -355,7 +355,7 @@ fn the_build_script() {
         assert!(matches!(refused, Err(Error::NoDirectory)));
         return;
     };
-    // After what the test's harness has written.
+    // End the test harness's line, so that cargo's directives start on a new one.
     println!();
     let image = debian()
         .with_custom_vmlinuz(shop.join("vmlinuz"))

@@ -1,4 +1,4 @@
-//! What the macros expand to, against a facade that records the calls made on it.
+//! Tests macro expansion against a mock of the library that records builder calls.
 
 #![allow(
     missing_docs,
@@ -27,7 +27,7 @@ macro_rules! unique_id {
 }
 
 thread_local! {
-    /// The builder calls made by the definitions of this test's thread.
+    /// The builder calls recorded on this test's thread.
     static CALLS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -95,9 +95,9 @@ pub mod streams {
         ) -> impl Future<Output = Self::Consumer> + Send + Sync + 'static;
     }
 
-    /// `Sync` only where the datum is.
+    /// `Sync` only if `D` is.
     pub struct Producer<D>(pub Option<UniqueId>, PhantomData<D>);
-    /// `Sync` only where the datum is.
+    /// `Sync` only if `D` is.
     pub struct Consumer<D>(pub Option<UniqueId>, PhantomData<D>);
     #[derive(Clone)]
     pub struct When;
@@ -164,7 +164,7 @@ pub mod streams {
             methods!(require_ticket online_when with_max_consumers with_buffer_size disconnect_lagging);
             common!();
 
-            /// Says that one exists already: the definition hands that one out.
+            /// Always fails with `AlreadyExists`; generated code must return that producer.
             pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
                 Err(BuilderError::AlreadyExists(Producer(
                     self.0.id,
@@ -241,7 +241,7 @@ pub mod functions {
         }
     }
 
-    /// A builder of either side, which says of what it was told.
+    /// A mock handler or caller builder that records its method calls.
     pub struct Builder<Req, Res, E>(FunctionDef<Req, Res, E>, &'static str);
 
     impl Functions {
@@ -326,7 +326,7 @@ fn a_definition_without_keys_opens_both_sides_by_its_id() {
 }
 
 stream! {
-    /// Documentation stays.
+    /// The macro accepts doc comments.
     #[derive(Default)]
     Sided = u64, "sided",
     require: |peer| peer.0,
@@ -375,10 +375,10 @@ fn requirements_go_to_the_side_that_must_enforce_them() {
 
 stream!(producer OnlyProducer = u8, "one-sided", max_consumers: 1);
 stream!(consumer OnlyConsumer = u8, "one-sided");
-// A side's name is an ordinary name where it is not followed by one.
+// `producer` is an ordinary type name unless another identifier follows it.
 stream!(producer = u8, "called producer");
 
-/// Has `producer` and `consumer` of its own exactly where the traits do not provide them.
+/// Fallback methods. Calling one compiles only if the macro did not also generate that side.
 trait Absent {
     fn producer() {}
     fn consumer() {}
@@ -464,7 +464,7 @@ fn online_sides_are_futures_of_the_opened_side() {
 }
 
 function! {
-    /// Documentation stays.
+    /// The macro accepts doc comments.
     Asked = u8 -> Result<String, u16>, "asked",
     require: |peer| peer.0,
     handler require: |peer| !peer.0,
@@ -491,7 +491,7 @@ fn what_a_function_asks_of_a_side_is_known_to_those_who_have_to_know() {
         }
     });
     assert_eq!(handler.unwrap().0, Digest::from("asked"));
-    // Tickets are part of the id, so both are told of all of them.
+    // Ticket requirements are part of the function id, so both builders receive all of them.
     assert_eq!(
         calls(),
         [

@@ -1,5 +1,4 @@
-//! Peers that are admitted by what their hardware says. The hardware is in software, so that every machine
-//! can run this; nothing else is different.
+//! Tests admission by hardware attestation. Only the hardware is simulated.
 
 mod support;
 
@@ -40,7 +39,7 @@ fn publication() -> Publication {
     Publication::at(Utc::now())
 }
 
-/// A node with something to protect, and the vendor that it trusts.
+/// A node that produces a protected stream, and the hardware vendor that it trusts.
 struct Vault {
     network: Network,
     vendor: Vendor,
@@ -135,7 +134,7 @@ async fn of_three_peers_only_the_honest_one_gets_in() {
     let mut reader = consume(&honest);
     vault.gives(&mut reader, 1).await;
 
-    // The same measurements, signed by somebody else's processor.
+    // The measurements match, but the processor is from an untrusted vendor.
     let forger = vault.guest().await;
     let forged = Vendor::new().device().with_rtmr(2, PROGRAM);
     forger
@@ -145,7 +144,7 @@ async fn of_three_peers_only_the_honest_one_gets_in() {
         .unwrap();
     refused(&consume(&forger)).await;
 
-    // The honest peer's ticket, which all can read.
+    // A thief copies the honest peer's ticket, which is public.
     let thief = vault.guest().await;
     let ticket = honest
         .discovery()
@@ -195,7 +194,7 @@ async fn a_ticket_that_ends_ends_the_subscription_and_a_renewed_one_keeps_it() {
     assert_eq!(within("both get it", kept.recv()).await, Some(2));
     dropped(&mut cut_events).await;
     assert!(Utc::now() >= ends_at(ends));
-    // The other one's first ticket has ended by now, too.
+    // The first ticket of `kept` has also expired by now, but was renewed.
     vault.gives(&mut kept, 3).await;
     let event = futures::FutureExt::now_or_never(kept_events.next());
     assert!(event.is_none(), "{event:?}");
@@ -203,7 +202,7 @@ async fn a_ticket_that_ends_ends_the_subscription_and_a_renewed_one_keeps_it() {
 
 fn ends_at(expiration: Expiration) -> chrono::DateTime<Utc> {
     match expiration {
-        // Tickets are exact to the second.
+        // Expiry times in tickets have a resolution of one second.
         Expiration::At(end) => end - TimeDelta::seconds(1),
         Expiration::Never => unreachable!("the test has set an end"),
     }
@@ -263,8 +262,8 @@ async fn a_processor_on_a_list_that_nodes_share_is_refused_from_then_on() {
     dropped(&mut events).await;
 }
 
-/// Signs once, and shows the same ever after: the best that somebody can do who has a guest's key and what
-/// the guest has published, but not the guest.
+/// Produces one quote and then replays it. Models an attacker who has a guest's key and published
+/// evidence, but no access to the guest.
 struct Replay(Device, OnceLock<Vec<u8>>);
 
 impl Source for Replay {
@@ -305,11 +304,11 @@ async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     let replay = Replay(vault.device(), OnceLock::new());
     let tdx = thief.tdx().with_source(replay);
     tdx.install_own_ticket().unwrap();
-    // Its ticket is good.
+    // The thief's ticket is valid, so a stream without a challenge admits it.
     vault.gives(&mut consume(&thief), 2).await;
     let mut nothing = consume_guarded(&thief);
     refused(&nothing).await;
-    // Nor is it let in after it was asked.
+    // The thief is still refused after it has answered the challenge.
     refused(&nothing).await;
     within("it is sent", guarded.send(3)).await.unwrap();
     assert_eq!(within("it arrives", reader.recv()).await, Some(3));
@@ -317,7 +316,7 @@ async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     assert_eq!(received, None);
 }
 
-/// A guest's processor, whose answers somebody else gets to see.
+/// A device that records its quotes, so that an attacker can reuse them.
 #[derive(Clone)]
 struct Overheard {
     device: Arc<Device>,
@@ -349,7 +348,7 @@ impl Source for Overheard {
     }
 }
 
-/// Has a good ticket of its own, and passes on what a guest has answered last when it is asked itself.
+/// An attacker with a valid ticket, who answers challenges with the latest quote of `guest`.
 struct Relay {
     own: Device,
     guest: Overheard,
@@ -403,14 +402,14 @@ async fn a_machine_with_a_guests_key_and_ticket_and_a_relayed_quote_stays_out_an
     within("it is sent", guarded.send(1)).await.unwrap();
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
 
-    // An accomplice asks the guest the same question, for the connection between the two.
+    // An accomplice challenges the guest, whose quote is then bound to their connection.
     let accomplice = node_knowing(*guest.network_id(), &guest).await;
     let question = accomplice.tdx().challenge(policy());
     let me = guest.discovery().me();
     let ticket = me.tickets_of(TICKET_CLASS).next().unwrap();
     let answers = processor.count();
     until("the guest answers", || {
-        // It is judged by what it has proven, which is nothing yet.
+        // The call only triggers the challenge. Its result does not matter.
         drop(question.machine(ticket.data(), &me));
         processor.count() > answers
     })
@@ -459,7 +458,7 @@ async fn a_peer_can_bring_the_collateral_by_which_it_is_judged() {
     own.add(vault.vendor.publish(&publication()), Utc::now())
         .unwrap();
     guest.tdx().share_collateral(&own);
-    // Only where the program wants it.
+    // Collateral from peers is ignored until the program calls `take_offers`.
     refused(&reader).await;
     assert!(vault.store.all().is_empty());
     vault.store.take_offers();
@@ -530,7 +529,7 @@ async fn a_ticket_says_whose_it_is() {
     assert!(matches!(refused, Err(NetworkTdxError::ExpirationInThePast)));
 }
 
-/// This machine is none, or the test says nothing.
+/// Uses a nonexistent path, so that the test also passes on TDX hardware.
 #[tokio::test]
 async fn machines_without_the_hardware_say_so() {
     let network = node(network_id()).await;
@@ -541,7 +540,6 @@ async fn machines_without_the_hardware_say_so() {
     assert_eq!(refused.to_string(), "TDX is not supported on this platform");
 }
 
-/// Programs use these names and texts.
 #[test]
 #[expect(
     clippy::no_effect_underscore_binding,
@@ -577,7 +575,7 @@ fn names_and_texts_are_those_of_the_contract() {
         TicketValidator::signature(&policy),
         Tdx::empty().signature()
     );
-    // Not called: they ask this machine's processor.
+    // Only type-check these functions, because calling them needs TDX hardware.
     let _own: [fn(Tdx) -> Result<Tdx, QuoteGenerationError>; 5] = [
         Tdx::require_own_mrtd,
         Tdx::require_own_rtmr0,

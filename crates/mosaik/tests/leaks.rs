@@ -1,5 +1,5 @@
-//! After a network closed, nothing of it is left. Alone in its process: it counts the process'
-//! tasks and file descriptors.
+//! Checks that a closed network leaks no tasks or file descriptors. This is a separate binary
+//! because the descriptor count is process-wide.
 
 mod support;
 
@@ -26,14 +26,14 @@ async fn closed_networks_leave_no_task_and_no_file_descriptor() {
         within("send", producer.send(round)).await.unwrap();
         assert_eq!(within("recv", consumer.recv()).await, Some(round));
         within("close", async { tokio::join!(a.close(), b.close()) }).await;
-        // The transport's last tasks, and what they hold, end at once, but in their own time.
+        // iroh's last tasks exit asynchronously, shortly after `close` returns.
         until("no task is left", || metrics.num_alive_tasks() == 0).await;
-        // The first round opens what the process keeps for good.
+        // Take the baseline after the first round, which opens process-wide descriptors.
         if round == 0 {
             before = open_files();
         }
         until("no file is left", || open_files() <= before).await;
-        // The handles outlived their networks, and held nothing of them.
+        // Drop the handles only now, to show that they keep no resources alive.
         drop((producer, consumer));
     }
 }

@@ -1,4 +1,4 @@
-//! After churn, memory is where it was. Alone in its process: it counts what the process holds.
+//! Checks that peer churn leaks no memory. A separate binary, because it replaces the allocator.
 
 mod support;
 
@@ -21,17 +21,17 @@ struct Counting;
     unsafe_code,
     reason = "an allocator that counts can be made no other way"
 )]
-// SAFETY: everything is handed to the system's allocator as it came; counting touches no memory.
+// SAFETY: all calls are forwarded unchanged to `System`, and counting does not allocate.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         HELD.fetch_add(layout.size().cast_signed(), Relaxed);
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         HELD.fetch_sub(layout.size().cast_signed(), Relaxed);
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(block, layout) }
     }
 }
@@ -39,14 +39,14 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Rounds that fill whatever is filled once, and rounds that must add nothing.
+/// The number of warm-up rounds. The `MORE` rounds that follow must not increase memory use.
 const FIRST: u32 = 6;
 const MORE: u32 = 12;
-/// What the tables of the process and of the node that stays may differ by: tombstones of those
-/// who left, capacity of tables. A node that is not let go of is 500 KiB, a subscription 40.
+/// The allowed growth in bytes, for tombstones and spare table capacity. For comparison, a leaked
+/// node costs 500 KiB and a leaked subscription 40 KiB.
 const SLACK: isize = 300 << 10;
 
-/// Two nodes join the one that stays, stream with it and leave, one of them without a word.
+/// Two nodes join `staying`, stream items and leave, only one of them gracefully.
 async fn churn(staying: &Network) {
     let id = *staying.network_id();
     let producing = node_knowing(id, staying).await;
@@ -79,7 +79,7 @@ async fn memory_returns_to_where_it_was_after_churn() {
         churn(&staying).await;
     }
     let mut tasks = usize::MAX;
-    // The tasks of the last round's connections end in their own time.
+    // Wait for the connection tasks of the last round to exit.
     until("the first rounds have ended", || {
         let before = std::mem::replace(&mut tasks, metrics.num_alive_tasks());
         tasks >= before

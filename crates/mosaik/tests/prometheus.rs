@@ -1,5 +1,5 @@
-//! Metrics are served over HTTP, under the names and labels that dashboards know. In a process of
-//! their own: a recorder is the process'.
+//! Pins the metric names and labels that the Prometheus exporter serves. This is a separate binary
+//! because the metrics recorder is process-wide.
 
 #![cfg(feature = "prometheus")]
 
@@ -36,8 +36,8 @@ async fn scrape(address: SocketAddr) -> String {
     answer
 }
 
-/// A free address. The system gives its port to nobody who asks for none in particular, so it stays
-/// free until it is used here.
+/// Returns a free address. Its port is below the ephemeral range, so the OS will not assign it to
+/// another socket before the test binds it.
 fn free_address() -> SocketAddr {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -79,7 +79,7 @@ async fn metrics_are_served_and_count_what_happened() {
         ("mosaik_network_connections_opened", ""),
         ("mosaik_network_egress_bytes", ""),
     ];
-    // What is sampled appears with the next sample.
+    // Poll, because sampled metrics are only updated periodically.
     let shown = within("all metrics", async {
         loop {
             let page = scrape(address).await;
@@ -158,7 +158,7 @@ async fn each_network_serves_the_metrics_of_the_process_until_it_is_closed() {
     second.close().await;
 }
 
-/// What a metric is of, which its labels name.
+/// The scope of a metric, which determines its labels.
 #[derive(Clone, Copy)]
 enum Of {
     Network,
@@ -168,8 +168,8 @@ enum Of {
 
 use Of::{Group as G, Network as N, Stream as S};
 
-/// Name, what it is of, and what it is at least after [`eventful`]. Gauges that each node of the
-/// process sets are not compared: which of them was last is not known.
+/// Each metric's name, scope and minimum value after [`eventful`]. The values of gauges that
+/// several nodes set are not checked, because the last writer is unknown.
 const COUNTERS: &[(&str, Of, f64)] = &[
     ("mosaik.network.connections.opened", N, 1.0),
     ("mosaik.network.egress.bytes", N, 1.0),
@@ -212,14 +212,14 @@ const GAUGES: &[(&str, Of, f64)] = &[
     ("mosaik.groups.raft.committee.size", G, 1.0),
 ];
 
-/// Keeps what is counted as being there.
+/// Keeps alive the handles that the gauges count.
 struct Kept {
     stream: StreamId,
     groups: Vec<Group<Counter>>,
     _ends: (Producer<u32>, Consumer<u32>, Network),
 }
 
-/// A third node comes and goes, a consumer is refused, cut and misses items, a group executes.
+/// Exercises the metrics: peer churn, a consumer that is refused and misses items, and commits.
 async fn eventful(id: Digest, a: &Network, b: Network) -> Kept {
     let stream = StreamId::from("counted");
     let mut producer = a
@@ -273,7 +273,7 @@ async fn eventful(id: Digest, a: &Network, b: Network) -> Kept {
     }
 }
 
-/// The sum of a metric's series that have all of the labels; `None` where there is none.
+/// Sums the series of a metric that have all `labels`. Returns `None` if no series matches.
 fn value(page: &str, name: &str, labels: &[String]) -> Option<f64> {
     let series = page.lines().filter_map(|line| {
         let (of, rest) = line.split_once('{')?;
@@ -313,7 +313,7 @@ async fn every_documented_metric_is_served(
         })
         .collect()
     };
-    // What is sampled appears with the next sample.
+    // Poll, because sampled metrics are only updated periodically.
     let deadline = Instant::now() + seconds(60);
     loop {
         let page = scrape(address).await;
@@ -326,8 +326,7 @@ async fn every_documented_metric_is_served(
     }
 }
 
-/// Runs a test alone in a process of its own, where nobody has installed a recorder. Says whether
-/// this is that process.
+/// Runs `test` in a child process, which has no recorder yet. Returns `true` only in the child.
 fn is_alone(test: &str) -> bool {
     const ALONE: &str = "MOSAIK_TEST_IS_ALONE";
     if std::env::var_os(ALONE).is_some() {
@@ -344,8 +343,7 @@ fn is_alone(test: &str) -> bool {
     false
 }
 
-/// Two nodes that have streamed ten items, and are in a group each; and how the page of metrics must
-/// show what they have done and hold.
+/// Starts two nodes with stream and group activity. Returns their handles and the expected metrics.
 async fn busy(id: Digest) -> (impl Sized, Vec<(&'static str, f64)>) {
     let a = support::node(id).await;
     let b = node_knowing(id, &a).await;
@@ -396,7 +394,7 @@ async fn networks_that_started_before_the_first_exporter_are_counted_from_their_
     let serving = serving.await.unwrap();
     shows(&scrape(address).await, id, &expected);
 
-    // What histograms record takes room until it is summed up: for as long as there is a recorder.
+    // Histogram samples accumulate until drained, so the upkeep thread must outlive the network.
     serving.close().await;
     let threads = std::fs::read_dir("/proc/self/task").unwrap();
     let mut names =
@@ -419,7 +417,7 @@ async fn a_program_installs_its_own_recorder_whenever_it_likes() {
         metrics::set_global_recorder(recorder).is_ok(),
         "nobody took its place"
     );
-    // With the next thing that is counted.
+    // The new recorder is picked up at the next metric update.
     until("counted", || own.render().contains("mosaik_groups_active")).await;
     shows(&own.render(), id, &expected);
     let refused = isolated(id).with_prometheus_addr(free_address()).build();

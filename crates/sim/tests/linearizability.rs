@@ -1,4 +1,4 @@
-//! The checker accepts what one machine could have answered and rejects every corruption of it.
+//! Checks that the linearizability checker accepts valid histories and rejects corrupted ones.
 
 use mosaik_sim::{
     history::{Call, History, Register, Reply},
@@ -6,8 +6,8 @@ use mosaik_sim::{
     rng::Rng,
 };
 
-/// A history that overlapping clients could have seen: each operation takes effect at a random
-/// point between call and answer, one in ten stays unanswered.
+/// Generates a linearizable history of overlapping operations. Each takes effect at a random time
+/// between its call and its reply, and one in ten gets no reply.
 fn truthful(seed: u64, operations: u64) -> History {
     let mut rng = Rng::new(seed);
     let mut points = Vec::new();
@@ -104,7 +104,7 @@ fn a_compare_and_set_that_lied_is_rejected() {
     for seed in 0..50 {
         let history = truthful(seed, 120);
         for (position, operation) in history.operations().iter().enumerate() {
-            // A set that claims to have failed while its value was seen afterwards.
+            // Make a compare-and-set report failure, although another operation saw its value.
             if let (Call::CompareAndSet { new, .. }, Some((end, Reply::Done(true)))) =
                 (operation.call, operation.answered)
                 && history.operations().iter().any(|other| {
@@ -170,7 +170,7 @@ fn an_unanswered_write_may_take_effect_late_or_never() {
         history.answer(after, 1_001, Reply::Value(seen));
         assert_eq!(check_history(&history), Ok(()));
     }
-    // Once seen, it stays.
+    // Once a read has seen the unanswered write, later reads must see it too.
     let mut history = History::default();
     history.invoke(0, 0, Call::Swap(7));
     for (start, seen) in [(10, 7), (30, 0)] {

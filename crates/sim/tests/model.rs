@@ -1,12 +1,10 @@
-//! A model of formation, election and one membership change, checked exhaustively in a small
-//! scope: every order of deliveries, losses and timeouts of three nodes.
+//! Model-checks bootstrap, elections and one membership change, over every order of deliveries,
+//! losses and timeouts of three nodes.
 //!
-//! It models the rules that the core follows, not the core's code: genesis accepted once and
-//! counted as a vote in term 1, votes for logs that are not behind, the membership in force as
-//! soon as it is in the log, a change only after an entry of the leader's term is committed, and
-//! commits counted for entries of the leader's own term only. What the code does is the business
-//! of the seeds and scenarios. Each rule can be left out, and the model then finds the run that
-//! shows why it is there.
+//! The simulator tests the core's code; this model tests its rules. A genesis is accepted once and
+//! counts as a vote in term 1. Votes require an up-to-date log. A membership takes effect when it
+//! is appended. A leader changes the membership only after committing in its own term, and counts
+//! replicas only for entries of that term. Disabling a rule must produce a counterexample.
 
 use {
     stateright::{Checker, HasDiscoveries, Model, Property},
@@ -15,12 +13,12 @@ use {
 
 type Id = u8;
 
-/// Nodes by bit: a set of up to eight.
+/// A bit set of up to eight nodes.
 type Set = u8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Kind {
-    /// The membership in force from here on.
+    /// A membership that takes effect at this entry.
     Members(Set),
     /// The first entry of a term.
     Noop,
@@ -34,7 +32,7 @@ struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Message {
-    /// `founder` offers its genesis, which names `members`.
+    /// The founder `from` proposes a genesis with `members` as voters.
     Genesis {
         from: Id,
         to: Id,
@@ -55,7 +53,7 @@ enum Message {
         to: Id,
         term: u8,
     },
-    /// The whole log: what matters here is which entries arrive, not how they are packed.
+    /// Carries the leader's whole log, because batching is irrelevant to the model.
     Append {
         from: Id,
         to: Id,
@@ -73,7 +71,7 @@ enum Message {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Node {
-    /// Who founded the lineage it belongs to; none while it is fresh.
+    /// The founder of the node's lineage, or `None` if the node has not joined one.
     lineage: Option<Id>,
     term: u8,
     vote: Option<Id>,
@@ -83,18 +81,18 @@ struct Node {
     standing: bool,
     votes: Set,
     matched: [usize; 3],
-    /// Whether it may continue the group alone.
+    /// Whether the node may continue the group alone.
     breaks_ties: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     nodes: Vec<Node>,
-    /// In flight, or lost: a message that is never delivered is lost.
+    /// The messages in flight. Loss is modelled by never delivering a message.
     messages: BTreeSet<Message>,
-    /// What was committed, with the lineage: (founder, index, entry).
+    /// Every committed entry, as `(founder, index, entry)`.
     committed: BTreeSet<(Id, usize, Entry)>,
-    /// Who led which term of which lineage.
+    /// Every elected leader, as `(founder, term, leader)`.
     leaders: BTreeSet<(Id, u8, Id)>,
     foundings: u8,
     timeouts: u8,
@@ -111,15 +109,15 @@ enum Action {
 
 #[derive(Clone, Copy, PartialEq)]
 enum TieBreaker {
-    /// The leader of a committed pair, until it votes for another or adds a voter.
+    /// The leader of two committed voters breaks ties until it votes for another or adds a voter.
     Sound,
-    /// Keeps the role when it votes for its partner.
+    /// Faulty: the node keeps the role after voting for its partner.
     Fixed,
-    /// Takes the role before the pair is committed.
+    /// Faulty: the node takes the role before the two-voter membership is committed.
     Early,
 }
 
-/// The rules, each of which can be left out.
+/// The model's configuration: which rules are enabled, and how often each action may occur.
 #[derive(Clone, Copy)]
 struct Group {
     votes_look_at_logs: bool,
@@ -233,10 +231,10 @@ impl World {
         let node = &mut self.nodes[usize::from(id)];
         node.matched[usize::from(id)] = node.log.len();
         let (term, commit, log) = (node.term, node.commit, node.log.clone());
-        // Whoever was a member before the change hears of it too.
+        // Send to all nodes, so that a removed member also learns of the change.
         for to in (0..3).filter(|to| *to != id) {
             let log = log.clone();
-            // What it said before in this term says nothing more: such messages count as lost.
+            // This append supersedes the earlier ones of this term, so treat those as lost.
             self.messages.retain(|message| {
                 !matches!(message, Message::Append { from: f, to: t, term: when, .. }
                     if (*f, *t, *when) == (id, to, term))
@@ -273,7 +271,7 @@ impl World {
         }
     }
 
-    /// Messages that their receiver would ignore whatever happens are as good as lost.
+    /// Drops messages that their receiver would always ignore, to reduce the state space.
     fn forget_what_is_late(&mut self) {
         let nodes = &self.nodes;
         self.messages.retain(|message| match message {
@@ -428,7 +426,7 @@ impl Model for Group {
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         for id in 0..3 {
             let node = &world.nodes[usize::from(id)];
-            // The third node never founds: it is there to be added.
+            // The third node never bootstraps; it can only be added.
             if node.lineage.is_none() && id < 2 && world.foundings < self.foundings {
                 actions.push(Action::Found(id));
             }
@@ -464,7 +462,7 @@ impl Model for Group {
         match action {
             Action::Found(id) => {
                 world.foundings += 1;
-                // The first two see each other; one of them may also found with everybody.
+                // Node 0 bootstraps with all three nodes, and node 1 only with node 0.
                 let members = if id == 0 { ALL } else { 0b011 };
                 let node = &mut world.nodes[usize::from(id)];
                 node.take_genesis(id, members);
@@ -541,7 +539,7 @@ impl Model for Group {
                     })
                 })
             }),
-            // Continuing alone looks to the others like silence, and messages may be lost at any time.
+            // Continuing alone needs no action in the model: to others, it looks like message loss.
             Property::always(TIE_BREAKER, |_, world: &World| {
                 world
                     .nodes
@@ -570,7 +568,7 @@ impl Model for Group {
     }
 }
 
-/// Bound on states, far above what the sound model has: a safeguard, not a part of the proof.
+/// A safety limit on explored states, far above the number that the correct model has.
 const STATES: usize = 6_000_000;
 
 fn exhaust(rules: Group) {

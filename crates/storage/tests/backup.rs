@@ -1,4 +1,4 @@
-//! Backups of a store that is in use, and the stores made from them.
+//! Tests backing up a store while it is in use, and restoring from backups.
 
 mod common;
 
@@ -31,7 +31,7 @@ fn workload(group: u64) -> Workload {
     }
 }
 
-/// Checks that each group is a whole prefix of its workload, with at least what was acknowledged.
+/// Checks that each group holds a prefix of its workload that includes all acknowledged batches.
 fn check(store: &mut DiskStore, acknowledged: [u64; GROUPS as usize]) {
     for (group, acknowledged) in (0..GROUPS).zip(acknowledged) {
         let checked = workload(group).check(store, &mut MemoryStore::new(), acknowledged, u64::MAX);
@@ -114,14 +114,14 @@ fn a_backup_that_is_written_over_its_original_is_in_another_place() {
     let mut places = BTreeSet::from([store.place().expect("known")]);
     store.back_up(backup.path()).expect("made");
     drop(store);
-    // The files stay the same ones, and what tells the directory from a copy is not written over.
+    // Overwrite the files in place. The store must still detect that it has been restored.
     for (name, content) in contents(backup.path()) {
         fs::write(directory.file(name), content).expect("written");
     }
     let store = DiskStore::open(directory.path()).expect("opens");
     assert!(places.insert(store.place().expect("known")));
     drop(store);
-    // The same backup again is no more than it was, in whatever place.
+    // Each restore of the same backup gets a new location id (`place`).
     for number in 0..2 {
         let restored = backup.file("..").join(format!(
             "{}-{number}",
@@ -135,8 +135,8 @@ fn a_backup_that_is_written_over_its_original_is_in_another_place() {
     }
 }
 
-/// Starts a process that writes and makes backups, kills it while it makes one, and returns what it
-/// had acknowledged in the end and before each backup.
+/// Starts a writer process and kills it during a backup. Returns each group's last acknowledged
+/// batch before each backup and at the end.
 fn kill_during_a_backup(
     directory: &Path,
     backups: &Path,
@@ -151,7 +151,7 @@ fn kill_during_a_backup(
     );
     let output = BufReader::new(writer.stdout.take().expect("its output is a pipe"));
     let (mut acknowledged, mut before) = ([0; GROUPS as usize], Vec::new());
-    // The second backup begins some time, and is as far as the writer in so many batches.
+    // The lines left to read before the kill, counted from the start of the second backup.
     let mut left = None;
     for line in output.lines() {
         let line = line.expect("the pipe is read");
@@ -166,7 +166,7 @@ fn kill_during_a_backup(
             acknowledged[group] = acknowledged[group].max(number);
         }
         match &mut left {
-            // What else the writer has said is read to the end.
+            // Keep reading after the kill, to collect the remaining acknowledgements.
             Some(0) => {
                 writer.kill().expect("the writer is killed");
                 left = None;
@@ -220,7 +220,7 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
                 }
             }
         }
-        // What the crash left of the store itself, with a journal that is ahead of the tables.
+        // Open the crashed store read-only, while its journal is ahead of its tables.
         let files = contents(directory.path());
         let mut view = DiskStore::open_read_only(directory.path()).expect("opens");
         check(&mut view, acknowledged);
@@ -326,7 +326,7 @@ fn what_lies_beside_a_store_is_copied_with_it_if_it_is_named() {
     }
 }
 
-/// A monitor that asks for the status again and again must not keep a service from starting.
+/// A monitor that polls the store's status must not prevent a service from starting.
 #[test]
 fn a_store_opens_while_others_keep_looking_into_it() {
     let directory = TempDir::new("looked-into");

@@ -1,4 +1,4 @@
-//! A disk that is really full: a small file system in a mount namespace that the test makes itself.
+//! Tests running out of disk space, on a small file system in a private mount namespace.
 #![cfg(target_os = "linux")]
 
 use {
@@ -20,11 +20,11 @@ use {
 
 const TEST: &str =
     "a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_room";
-/// What this process is in the test: nothing yet, the one that has the disk, or the number of the
-/// load that it writes.
+/// Environment variable that selects a child process's role: owner of the mount, or writer of the
+/// load with the given index. It is unset in the parent.
 const ROLE: &str = "MOSAIK_FULL_DISK";
 
-/// What the groups write.
+/// The parameters of a write workload.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     groups: u64,
@@ -42,7 +42,7 @@ impl Load {
     }
 }
 
-/// Many small records, pages of many groups, pages that are half empty, and records of many pages.
+/// Covers many small records, many groups, half-empty pages, and records that span many pages.
 const LOADS: [Load; 5] = [
     Load::new(1, 100, 256 << 10),
     Load::new(300, 10, 256 << 10),
@@ -76,7 +76,7 @@ impl Load {
         }
     }
 
-    /// Checks that all of the group's log can be read and is what was written. Returns its last index.
+    /// Verifies the contents of a group's log, and returns its last index.
     fn read(self, store: &mut DiskStore, group: u64) -> Result<u64, StoreError> {
         let id = GroupId::from_u64(group);
         let Some(state) = store.load(id)? else {
@@ -92,8 +92,7 @@ impl Load {
         Ok(state.last.index)
     }
 
-    /// Checks that the store holds what was acknowledged, and at most the one batch more that each
-    /// group had submitted.
+    /// Checks that each group holds all acknowledged batches, and at most one more.
     fn check(self, store: &mut DiskStore, acknowledged: &[u64]) {
         for (group, &acknowledged) in (0..).zip(acknowledged) {
             let last = self.read(store, group).expect("it can be read");
@@ -102,7 +101,7 @@ impl Load {
         }
     }
 
-    /// Writes for ever. Says what was acknowledged, and `full` each time that a batch is refused.
+    /// Writes forever, printing each acknowledged batch, and `full` for each refused one.
     fn write(self, directory: &Path) {
         const THREADS: u64 = 8;
         let store = self.open(directory).expect("opens");
@@ -136,8 +135,8 @@ impl Load {
     }
 }
 
-/// Lets a process write until it has said `enough` lines that begin with `what`, kills it, and notes
-/// what it had acknowledged.
+/// Kills a writer process after it has printed `enough` lines that start with `what`, and records
+/// its progress in `acknowledged`.
 fn write_and_kill(load: usize, what: &str, enough: usize, acknowledged: &mut [u64]) {
     let mut command = test_command(None, TEST);
     command.env(ROLE, load.to_string()).stdout(Stdio::piped());
@@ -172,7 +171,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     let [store, filler] = ["store", "filler"].map(|name| disk.join(name));
     let mut acknowledged = vec![0; load.groups as usize];
 
-    // Killed with a journal that is ahead, and somebody else has taken all the room that there was.
+    // Kill the writer with its journal ahead of its tables, then use up all free space.
     write_and_kill(number, "0 ", 10, &mut acknowledged);
     fs::remove_file(store.join("reserve")).expect("it was there");
     let filled = fill(&filler);
@@ -189,7 +188,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
         &acknowledged,
     );
 
-    // Room for the reserve and some more of the tables, which the store fills by itself.
+    // Leave space for the reserve and some table growth, so that the store itself fills the disk.
     let file = File::create(&filler).expect("emptied");
     let room = 4 * load.journal_bytes + (7 << 20);
     file.set_len(0).expect("emptied");
@@ -213,7 +212,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     while let Err(error) = opened.write(load.batch(0, last + 1)) {
         assert!(matches!(error, StoreError::NoSpace { .. }), "{error}");
         assert!(Instant::now() < deadline, "there is room again: {load:?}");
-        // Refused at once, while the store looks for room by the clock.
+        // Writes fail immediately until the store's periodic check finds free space.
         thread::yield_now();
     }
     acknowledged[0] = last + 1;

@@ -1,4 +1,4 @@
-//! A writing process is killed again and again: what it acknowledged is there, nothing is there twice.
+//! Repeatedly kills a writer process, and checks that no acknowledged batch is lost or duplicated.
 //!
 //! `MOSAIK_CRASH_CYCLES` sets the number of kills; the long run is
 //! `MOSAIK_CRASH_CYCLES=200 cargo test -p mosaik-storage --test kill`.
@@ -19,8 +19,7 @@ const GROUPS: u64 = 4;
 /// Batches that a group has in flight in the writing process.
 const IN_FLIGHT: u64 = 8;
 
-/// Runs the writer until it acknowledged `acknowledgements` batches, kills it, and returns the last
-/// batch that it acknowledged of each group.
+/// Kills the writer after `acknowledgements` batches. Returns each group's last acknowledged batch.
 fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as usize] {
     let mut writer = ChildGuard::spawn(
         Command::new(env!("CARGO_BIN_EXE_crash_writer"))
@@ -33,7 +32,7 @@ fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as us
     let mut count = 0;
     for line in output.lines() {
         let line = line.expect("the pipe is read");
-        // A line that the kill cut short acknowledges nothing that can be told.
+        // Skip a line that the kill truncated.
         let Some((group, number)) = line.split_once(' ') else {
             continue;
         };
@@ -41,7 +40,7 @@ fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as us
             continue;
         };
         let last: &mut u64 = &mut acknowledged[group];
-        // A cut number is shorter than the one before it, never longer.
+        // A truncated number is too small, so `max` is safe.
         *last = (*last).max(number);
         count += 1;
         if count == acknowledgements {
@@ -77,8 +76,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
             let acknowledged = acknowledged[group as usize];
             let reached = workload.check(&mut store, model, acknowledged, u64::MAX);
             let reached = reached.unwrap_or_else(|error| panic!("cycle {cycle}: {error}"));
-            // All lines up to the kill were read: what is there beyond them was in flight, or its
-            // line was.
+            // The store may be ahead by the batches that were in flight or not yet reported.
             let slack = if acknowledged == 0 {
                 u64::MAX
             } else {

@@ -1,4 +1,4 @@
-//! The whole service works, also when the auctioneer that leads is killed.
+//! Tests the service end to end, including crashes of the leading auctioneer.
 
 use std::process::{Command, Stdio};
 

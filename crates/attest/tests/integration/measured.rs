@@ -8,7 +8,7 @@ use {
     testkit::guest::{firmware, kernel},
 };
 
-/// The example of Intel's documentation: a register starts with zeros.
+/// Follows the example in Intel's documentation, in which a register starts as zeros.
 #[test]
 fn a_register_holds_the_hash_of_what_it_held_and_the_event() {
     let digest = Measurement::of(b"event");
@@ -25,8 +25,8 @@ fn a_register_holds_the_hash_of_what_it_held_and_the_event() {
     assert_eq!(EventLog::from_json(&json).unwrap().replay()[2], expected);
 }
 
-/// The expected values come from a program in another language, which gives the known values for the
-/// firmware of Debian 12, too.
+/// The expected values come from an independent implementation, which also reproduces the known
+/// values for Debian 12's firmware.
 #[test]
 fn mrtd_follows_from_the_firmware_and_the_hosts_page_order() {
     let predict = |order| predict_mrtd(&firmware(), order).unwrap().to_string();
@@ -50,7 +50,7 @@ fn images_that_do_not_describe_themselves_are_refused() {
     refused(&[]);
     refused(&[0; 4096]);
     refused(&image[..image.len() - 1]);
-    // Sections outside of the image, without end, and too many.
+    // A section outside the image, an oversized section, and too many sections.
     for (at, value) in [(16, 0xffff_f000_u32), (36, u32::MAX), (12, 65)] {
         let mut image = image.clone();
         image[0x3000 + at..][..4].copy_from_slice(&value.to_le_bytes());
@@ -58,8 +58,8 @@ fn images_that_do_not_describe_themselves_are_refused() {
     }
 }
 
-/// The expected values come from a program in another language. For the kernel of Debian 12, that program
-/// computes the digest which Debian has signed.
+/// The expected values come from an independent implementation, which also reproduces the digest
+/// that Debian signed for the Debian 12 kernel.
 #[test]
 fn registers_follow_from_kernel_command_line_and_files() {
     let predict = |profile| predict_boot(&kernel(), "console=ttyS0", b"files", profile).unwrap();
@@ -73,7 +73,7 @@ fn registers_follow_from_kernel_command_line_and_files() {
     ];
     let predicted = [newer.rtmr1, older.rtmr2, newer.rtmr2];
     assert_eq!(predicted.map(|register| register.to_string()), expected);
-    // A signature is not part of the program.
+    // The kernel's signature is not measured.
     let mut signed = kernel();
     signed[0x850] ^= 1;
     let again = predict_boot(

@@ -1,4 +1,4 @@
-//! Each way in which a machine can be unfit has a reason of its own. The machines are in software.
+//! Checks that each defect of a simulated TDX machine is refused with a distinct reason.
 
 use {
     chrono::{DateTime, TimeDelta, Utc},
@@ -31,7 +31,6 @@ fn judge_by(
     )
 }
 
-/// A vendor and one of its devices.
 struct World {
     vendor: Vendor,
     device: Device,
@@ -100,7 +99,7 @@ fn only_the_trusted_root_counts() {
     let judge = |quote: &[u8], collateral, anchor: &TrustAnchor| {
         judge_by(quote, collateral, anchor, &Requirements::DEFAULT).unwrap_err()
     };
-    // All of it from a root in software, judged by Intel's.
+    // Evidence from the simulated vendor does not verify against Intel's root.
     assert_eq!(
         judge(&quote, &our_collateral, &TrustAnchor::Intel),
         Refusal::OtherRoot
@@ -126,7 +125,7 @@ fn guests_that_others_can_read_or_move_are_refused() {
     assert_eq!(refused(GOOD | 1 << 29), Refusal::Migratable);
     assert_eq!(refused(GOOD | 1 << 17), Refusal::ServiceGuest);
     assert_eq!(refused(0), Refusal::MemoryFaults);
-    // What the verifying library accepts, we do not.
+    // This attribute is refused even though the quote verification library accepts it.
     assert_eq!(refused(GOOD | 1 << 63), Refusal::Attributes(1 << 63));
 }
 
@@ -223,7 +222,7 @@ fn exceptions_are_made_by_name() {
     );
     let configuration = default().allow_configuration_needed();
     assert!(judge(TcbStatus::ConfigurationNeeded, configuration.clone()).is_ok());
-    // Each exception is for one thing.
+    // Each `allow_*` option waives only its own condition.
     let both = TcbStatus::ConfigurationAndSWHardeningNeeded;
     assert!(judge(both, configuration.clone()).is_err());
     assert!(judge(both, configuration.allow_hardening_needed()).is_ok());

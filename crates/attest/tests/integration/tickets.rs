@@ -1,4 +1,4 @@
-//! Which tickets admit a peer, and how the collateral grows older but never younger.
+//! Tests attestation ticket validation and rollback protection for collateral.
 
 use {
     chrono::{DateTime, TimeDelta, Utc},
@@ -42,7 +42,7 @@ fn ticket(device: &Device, statement: Statement) -> Vec<u8> {
         .encode()
 }
 
-/// A device whose vendor a store trusts.
+/// Returns a device and a collateral store that trusts its vendor.
 fn world() -> (Device, CollateralStore) {
     let vendor = Vendor::new();
     let store = CollateralStore::new(vendor.anchor());
@@ -104,7 +104,7 @@ fn a_ticket_admits_its_peer_until_it_ends() {
     assert_eq!(refused, Err(Refusal::DeniedProcessor(processor)));
 }
 
-/// What is in the ticket beside the evidence can be changed by whoever has it.
+/// Anyone who holds a ticket can edit its statement, so the evidence must cover every byte.
 #[test]
 fn no_byte_of_the_statement_can_be_changed() {
     let (device, store) = world();
@@ -117,7 +117,7 @@ fn no_byte_of_the_statement_can_be_changed() {
         assert!(check(&policy, &bytes).is_err(), "byte {at}");
         bytes[at] ^= 1;
     }
-    // Another peer takes the evidence, and says that it is its own.
+    // Another peer presents the evidence as its own.
     let stolen = Ticket::decode(&bytes).unwrap().evidence().to_vec();
     let claimed = Ticket::new(Platform::Tdx, statement([2; 32]), stolen).unwrap();
     let refused = policy.check(&claimed.encode(), &[2; 32], &network(), now());
@@ -176,7 +176,7 @@ fn only_the_programs_that_are_named_are_admitted() {
         .allow_variant(kernel(other))
         .allow_variant(kernel(KERNEL));
     assert_eq!(judge(both), None);
-    // A variant that asks for nothing would open the policy to all.
+    // A variant without criteria would admit every guest.
     let open = Tdx::new()
         .allow_variant(kernel(other))
         .allow_variant(MeasurementsCriteria::new());
@@ -214,7 +214,7 @@ fn policies_that_trust_different_roots_are_never_the_same() {
     assert_eq!(all.len(), count);
 }
 
-/// Each part of the collateral is good for a month, so last month's could hide this month's fault.
+/// Collateral is valid for a month, so replaying older collateral could hide a new revocation.
 #[test]
 fn older_collateral_is_refused_after_newer_was_seen_and_after_a_restart() {
     let vendor = Vendor::new();
@@ -250,7 +250,7 @@ fn older_collateral_is_refused_after_newer_was_seen_and_after_a_restart() {
         Err(rolled_back.clone())
     );
     assert_eq!(check(&policy(&restarted), &ticket), Err(Refusal::Revoked));
-    // Even if the newer one has ended before the restart.
+    // Rollback is refused even if the newer collateral expired before the restart.
     let late = newer.ends + TimeDelta::days(1);
     let restarted = CollateralStore::new(vendor.anchor());
     restarted.restore(&store.save(), late).unwrap();

@@ -1,4 +1,4 @@
-//! A token that other software has made, with synthetic keys. No evidence of real hardware is public.
+//! Verifies a third-party CCA token with synthetic keys. No real hardware evidence is public.
 
 use {
     mosaik_attest::{
@@ -38,7 +38,7 @@ fn only_known_platforms_count() {
     assert_eq!(verify(&cca_token(), &[other]), Err(Refusal::QuoteIssuer));
     let mut other = key();
     other.key = hex::decode(
-        // The generator of the curve: a key, but another one.
+        // The curve's generator point: a valid public key, but not the signer's.
         "046b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296\
          4fe342e2fe1a7f9b8ee7eb4a7c0f9e162bce33576b315ececbb6406837bf51f5",
     )

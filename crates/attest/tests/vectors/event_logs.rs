@@ -26,7 +26,7 @@ fn the_replay_of_a_real_log_gives_the_registers_of_its_quote() {
 fn a_real_table_is_read_to_its_end() {
     let table = read(&file(CCEL));
     let log = EventLog::from_ccel(&table).unwrap();
-    // The firmware says so itself, in the last events before the kernel takes over.
+    // The firmware's last event is the hand-over to the kernel.
     let last = log.events().last().unwrap();
     assert_eq!(last.register, 1);
     let text = b"Exit Boot Services Returned with Success";
@@ -34,7 +34,7 @@ fn a_real_table_is_read_to_its_end() {
         (&last.data[..], last.digest),
         (&text[..], Measurement::of(text))
     );
-    // Without the space that was not used, it is the same.
+    // Trimming the table's unused space does not change the log.
     let used = table.iter().rposition(|byte| *byte != 0xff).unwrap() + 1;
     assert_eq!(EventLog::from_ccel(&table[..used]).unwrap(), log);
 }
@@ -51,13 +51,12 @@ fn damaged_logs_are_refused_or_give_other_registers() {
             Err(why) => assert!(matches!(why, Refusal::Malformed(_)), "{why:?}"),
         }
     }
-    // A log can end after each of its events.
+    // A log truncated at an event boundary still parses.
     assert_eq!(shorter, whole.events().len());
     let no_register = br#"[{"imr": 4, "type": 1, "digest": ""}]"#;
     assert!(EventLog::from_json(no_register).is_err());
 }
 
-/// Real firmware has measured the same texts, in the same order.
 #[test]
 fn a_real_guest_measures_the_events_that_are_predicted_after_its_kernel() {
     let log = EventLog::from_json(&read(&file(EVENTS))).unwrap();

@@ -1,4 +1,4 @@
-//! A report of a real processor of the kind Milan.
+//! Verifies an SEV-SNP report from a real AMD Milan processor.
 
 use {
     chrono::{DateTime, Utc},
@@ -44,7 +44,7 @@ fn a_genuine_processor_is_accepted_while_its_certificate_is_valid() {
 fn every_flipped_bit_and_every_truncation_is_refused() {
     const SIGNED: usize = 0x2a0;
     let mut evidence = snp_evidence();
-    // Of the signature, one bit of each byte.
+    // In the signature, flip only one bit per byte.
     let of_signature = (SIGNED..REPORT_BYTES).map(|byte| byte * 8 + byte % 8);
     for bit in (0..SIGNED * 8).chain(of_signature) {
         evidence[bit / 8] ^= 1 << (bit % 8);

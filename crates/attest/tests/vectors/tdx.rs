@@ -1,4 +1,4 @@
-//! Quotes of real machines, judged at a time when their collateral was good.
+//! Verifies quotes from real TDX machines, at a time when their collateral was valid.
 
 use {
     chrono::{DateTime, TimeDelta, Utc},
@@ -13,7 +13,7 @@ use {
 struct Sample {
     quote: fn() -> PathBuf,
     collateral: &'static str,
-    /// A moment at which the quote is good.
+    /// A time at which the quote is valid.
     at: &'static str,
 }
 
@@ -27,7 +27,7 @@ const V5: Sample = Sample {
     collateral: "tdx_quote_td15ex_collateral.json",
     at: "2026-11-06T23:45:10Z",
 };
-/// That of a machine whose log is known, too. It is of the same family as the one before.
+/// A quote whose event log is available. Its machine is of the same family as that of `V5`.
 const WITH_LOG: Sample = Sample {
     quote: || file("attestation/tdx-quote-with-log.bin"),
     ..V5
@@ -94,14 +94,14 @@ fn a_machine_below_every_level_is_refused() {
     assert_eq!(refused, Refusal::BelowAllLevels);
 }
 
-/// The machine of the one sample, judged by what was known when the other was made.
+/// Verifies the older sample's quote against the newer sample's collateral.
 #[test]
 fn a_machine_that_gets_no_updates_is_refused_a_year_later() {
     let refused = judge(&V4.quote(), &V5.collateral(), V5.at()).unwrap_err();
     assert!(matches!(refused, Refusal::OutOfDate(_)), "{refused:?}");
 }
 
-/// Padding has no meaning, so it must not make two identities out of one.
+/// Otherwise, padding could make one quote look like two different ones.
 #[test]
 fn padding_does_not_change_a_quote() {
     let plain = Quote::parse(&V4.quote()).unwrap();
@@ -116,7 +116,7 @@ fn padding_does_not_change_a_quote() {
 
 #[test]
 fn every_truncation_is_refused() {
-    // The samples end with padding of their certificates' text.
+    // The samples have padding after their PEM certificates, which may be truncated safely.
     for sample in [V4, V5, WITH_LOG] {
         let (collateral, now) = (sample.collateral(), sample.at());
         let quote = sample.quote();

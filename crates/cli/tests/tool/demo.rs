@@ -1,4 +1,4 @@
-//! The demo, the list of peers, the beacon, and arguments that make no sense.
+//! Tests the `demo`, `peers` and `beacon` commands, and invalid arguments.
 
 use {
     crate::tool::{Place, create, wait_id},
@@ -62,7 +62,7 @@ fn peers_are_listed_with_what_they_offer() {
     let mut command = place.command(&["pub", "-n", "list", "news"]);
     let publisher = Process::start(command.stdin(Stdio::piped()));
     let publisher_id = wait_id(&publisher);
-    // The beacon knows the publisher before the list is asked for.
+    // Wait until the beacon has discovered the publisher before listing peers.
     beacon.wait_said("the publisher", |line| {
         line.contains(&publisher_id).then_some(())
     });

@@ -1,4 +1,4 @@
-//! Processes that die, and what others make of it.
+//! Tests how publishers and subscribers react when a peer's process dies.
 
 use {
     crate::tool::{Place, wait_id},
@@ -14,7 +14,7 @@ use {
     testkit::{Process, seconds},
 };
 
-/// Two publishers, one with two subscribers and one with one; numbered lines flow all the time.
+/// Two publishers that continuously stream numbered lines to three subscribers.
 struct Five {
     /// The publishers of `first` and `second`.
     publishers: [Arc<Mutex<Process>>; 2],
@@ -47,7 +47,7 @@ impl Five {
         for subscriber in &five.subscribers {
             subscriber.wait_lines(10);
         }
-        // Everyone knows everyone.
+        // Wait until each process has discovered all others.
         let ids = five.ids();
         five.each(|own, tool| {
             for id in ids.iter().filter(|id| *id != own) {
@@ -74,9 +74,9 @@ impl Five {
         }
     }
 
-    /// Fails unless every process but the dead one says in time that it is gone.
+    /// Asserts that every surviving process reports the peer `dead` as gone in time.
     fn all_report(&self, dead: &str, since: Instant) {
-        // A machine with time for it needs 3 s, which the library's own tests hold.
+        // Detection takes 3 s on an idle machine. The library's tests check the tighter bound.
         let limit = seconds(15);
         let line = format!("peer {dead} is gone");
         self.each(|id, tool| {
@@ -88,7 +88,7 @@ impl Five {
         });
     }
 
-    /// Fails unless new lines reach the subscriber, and none is missing or doubled.
+    /// Asserts that the subscriber still receives lines, without gaps or duplicates.
     fn still_streams(&self, subscriber: usize) {
         let subscriber = &self.subscribers[subscriber];
         let lines = subscriber.wait_lines(subscriber.lines().len() + 100);
@@ -108,7 +108,7 @@ impl Drop for Five {
     }
 }
 
-/// Writes numbered lines until it is told to stop or the process has ended.
+/// Feeds numbered lines to the publisher until `stop` is set or the process exits.
 fn feed(mut publisher: Process, stop: Arc<AtomicBool>) -> Arc<Mutex<Process>> {
     let mut stdin = publisher.take_input();
     let publisher = Arc::new(Mutex::new(publisher));
@@ -195,7 +195,7 @@ fn a_publisher_fails_when_a_subscriber_it_served_lacks_something() {
     let mut publisher = Process::start(command.stdin(Stdio::piped()));
     assert!(publisher.write("a line\n"));
     subscriber.wait_lines(1);
-    // It stands still, gets more than it has taken, and dies.
+    // Pause the subscriber, so that it dies with a line still unread.
     subscriber.signal("STOP");
     assert!(publisher.write("a line that it never takes\n"));
     publisher.close_input();

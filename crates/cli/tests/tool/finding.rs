@@ -1,4 +1,4 @@
-//! Nodes that do not find each other, and what the tool says about that.
+//! Tests the tool's diagnostics for nodes that fail to discover each other.
 
 use {
     crate::tool::Place,
@@ -12,7 +12,7 @@ use {
     testkit::seconds,
 };
 
-/// What `doctor` says in its last word, and the steps that it lists. It must end with this exit code.
+/// Runs `mosaik doctor`, asserts its exit code, and returns its conclusion and its stdout.
 async fn doctor(place: Place, args: Vec<String>, code: i32) -> (String, String) {
     let run = move || {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
@@ -30,7 +30,7 @@ fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
 
-/// A program in the network `weather` that finds nobody by itself, and how to name it as a peer.
+/// Starts an isolated node in the network `weather`, and returns it with its `id@address`.
 async fn program(discovery: ConfigBuilder) -> (Network, String) {
     let builder = Network::builder("weather").with_preset(Preset::Isolated);
     let network = builder.with_discovery(discovery).build().await;
@@ -48,7 +48,7 @@ async fn the_doctor_says_what_differs_between_two_names() {
     beacon.wait_lines(1);
     let shared = place.file("run");
     let at = |place: &Place| {
-        // Two commands share the place in which programs meet.
+        // Share the beacon's runtime directory, through which local processes discover each other.
         std::fs::remove_dir(place.file("run")).expect("it is empty");
         std::os::unix::fs::symlink(&shared, place.file("run")).expect("a link");
     };

@@ -1,4 +1,4 @@
-//! Functions between shells.
+//! Tests `mosaik serve` and `mosaik call`.
 
 use {
     crate::tool::Place,
@@ -20,7 +20,7 @@ fn a_command_answers_calls_from_other_shells() {
         place.run(&[&args, command].concat())
     };
     let call = |args: &[&str]| ended(place.run(&[&["call", "-n", "office"], args].concat()));
-    // Called before there is anybody.
+    // This call starts before any handler exists.
     let early = place.run(&["call", "-n", "office", "upper", "-hello"]);
     let mut upper = serve("upper", &["tr", "a-z", "A-Z"]);
     let (status, lines, _) = ended(early);

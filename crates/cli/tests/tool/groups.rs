@@ -1,5 +1,5 @@
-//! `mosaik group` on nodes that run, as processes of their own: this test program, started with
-//! [`ROLE`] in its environment.
+//! Tests `mosaik group` against running members. Each member is this test binary, started as a
+//! child process with [`ROLE`] set.
 
 use {
     crate::tool::Place,
@@ -18,12 +18,12 @@ use {
     testkit::{Process, piped, seconds, test_command},
 };
 
-/// The data directory of a member; set in its environment.
+/// Environment variable that holds a member's data directory.
 const ROLE: &str = "MOSAIK_TOOL_TEST_MEMBER";
 /// Set in the environment of the member that writes.
 const WRITES: &str = "MOSAIK_TOOL_TEST_WRITES";
 
-/// Keeps the numbers that it is told.
+/// A state machine that appends each command to a list.
 #[derive(Default)]
 struct Numbers(Vec<u64>);
 
@@ -55,7 +55,7 @@ impl StateMachine for Numbers {
     }
 }
 
-/// Where a process of this program is a member, it lives here; elsewhere this passes.
+/// Entry point of a member's child process. Does nothing unless [`ROLE`] is set.
 #[test]
 fn member() {
     let Some(directory) = std::env::var_os(ROLE) else {
@@ -67,7 +67,7 @@ fn member() {
     runtime.block_on(live(directory.into()));
 }
 
-/// Is a member until it is killed. One that writes says what the group holds, and what it has added.
+/// Runs a member until it is killed. The writer prints the group's state and each number it adds.
 async fn live(directory: PathBuf) {
     let network = Network::builder("operators")
         .with_preset(Preset::Local)
@@ -98,7 +98,7 @@ async fn live(directory: PathBuf) {
         println!("@ holds {}", serde_json::to_string(&held).expect("numbers"));
         for number in held.len() as u64.. {
             if group.execute(number).await.is_err() {
-                // It may have been executed: what there is tells how to go on.
+                // The outcome is unknown, so query the state again before continuing.
                 break;
             }
             println!("@ wrote {number}");
@@ -115,10 +115,10 @@ struct Members {
 }
 
 impl Members {
-    /// Starts them, and waits until the group can lose one.
+    /// Starts the members, and waits until the group can tolerate one failure.
     fn start() -> Self {
         let place = Place::new();
-        // Beyond what fits the name of a socket.
+        // This path exceeds the length limit for Unix socket addresses.
         let deep = format!("{}/{}", "d".repeat(100), "e".repeat(100));
         let directories = ["node 0", "node 1", &deep].map(|name| place.file(name));
         let mut members = Self {
@@ -149,8 +149,8 @@ impl Members {
         }
     }
 
-    /// Runs `mosaik group` where the members' directories are, and expects this exit code. Returns
-    /// what it wrote, errors last.
+    /// Runs `mosaik group` in the test's directory and asserts its exit code. Returns stdout
+    /// followed by stderr.
     fn group(&self, args: &[&str], code: i32) -> String {
         let mut command = self.place.command(&[&["group"], args].concat());
         let mut tool = Process::start(command.current_dir(self.place.file("")));
@@ -191,7 +191,7 @@ impl Members {
         }
     }
 
-    /// The last number that was acknowledged to the first member; waits for one after `before`.
+    /// Waits until the writer has committed a number above `before`, and returns the latest one.
     fn wrote(&self, before: Option<u64>) -> u64 {
         let last = |lines: &[String]| {
             let mut numbers = lines
@@ -219,7 +219,7 @@ impl Members {
 fn a_group_that_lost_all_its_data_goes_on_from_backups_taken_while_it_worked() {
     let mut members = Members::start();
     let acknowledged = members.wrote(None);
-    // As shells complete it, and from where the user is.
+    // Use a relative path with a trailing slash, as shell completion produces.
     members.group(&["backup", "node 0/", "backup 0"], 0);
     let meanwhile = members.wrote(Some(acknowledged));
     members.wrote(Some(meanwhile));
@@ -280,7 +280,7 @@ fn a_lost_majority_is_given_up_on_purpose_only() {
         let silent = voters.filter(|voter| voter["silent_seconds"].as_u64() >= Some(10));
         node["groups"][0]["leader"].is_null() && silent.count() == 2
     });
-    // There is no terminal to ask on.
+    // Without a terminal, the command cannot ask for confirmation.
     let said = members.group(&["recover", "node 0", id], 2);
     assert!(
         said.contains("silent for") && said.contains("--yes"),

@@ -1,11 +1,11 @@
-//! Machines of one local network, which are network namespaces here with a cable between them.
+//! Tests discovery on a LAN, simulated by two network namespaces joined by a veth pair.
 
 use {
     crate::tool::Place,
     testkit::{Namespace, Process, or_skip, piped},
 };
 
-/// Two machines, or why there are none.
+/// Creates two connected network namespaces.
 fn machines() -> Result<[Namespace; 2], String> {
     let first = Namespace::hub()?;
     let second = first.inner()?;
@@ -31,7 +31,7 @@ fn machines_of_one_local_network_find_each_other_by_name_alone() {
     let Some(machines) = or_skip("network namespaces", machines()) else {
         return;
     };
-    // Directories of their own: what processes of one machine share, these do not.
+    // Separate runtime directories rule out discovery through the file system.
     let places = [Place::new(), Place::new()];
     let start = |machine: usize, args: &[&str]| {
         let tool = places[machine].command(args);

@@ -1,4 +1,4 @@
-//! The command-line tool as its users meet it: real processes on loopback.
+//! End-to-end tests of the command-line tool, using real processes on loopback.
 #![cfg(unix)]
 
 mod demo;

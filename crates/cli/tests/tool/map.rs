@@ -1,4 +1,4 @@
-//! Maps that shell scripts share.
+//! Tests `mosaik map`.
 
 use {
     crate::tool::Place,
@@ -13,7 +13,7 @@ use {
     testkit::{Process, piped, seconds, test_command},
 };
 
-/// Runs command lines in a directory of its own. `MAP` stands for the network and the map.
+/// Runs command lines in a temporary directory. `MAP` expands to the network and map arguments.
 struct Shell(Place);
 
 impl Shell {
@@ -73,7 +73,7 @@ impl Shell {
         }
     }
 
-    /// `env`, which starts a program with SIGHUP not ignored, however the tests were started.
+    /// Returns an `env` command that resets SIGHUP to its default, in case the tests ignore it.
     fn env(&self) -> Command {
         let mut command = Command::new("env");
         piped(&mut command)
@@ -93,7 +93,7 @@ fn stop(mut tool: Process) {
     tool.succeed(seconds(30));
 }
 
-/// The arguments of the command that a stall message names.
+/// Waits for a stall message, and returns the arguments of the recovery command that it suggests.
 fn remedy(tool: &Process) -> String {
     let stall = says(tool, "the map is stalled");
     let command = stall
@@ -128,10 +128,10 @@ fn scripts_share_a_map_that_somebody_keeps() {
             assert_eq!(on("rm", &["pear"]).0, Some(1), "it is gone");
             assert_eq!(on("get", &["pear"]).0, Some(1), "it is gone");
             assert_eq!(on("set", &["fig", "7", "--ttl", "200ms"]), done(&[]));
-            // Nobody removes it.
+            // The entry expires without an explicit `rm`.
             assert_eq!(watcher.wait_lines(5)[3..], ["set\tfig\t7", "rm\tfig"]);
             assert_eq!(on("set", &["fig", "7", "--ttl", "0"]).0, Some(2));
-            // What comes back is what was given, or it is refused.
+            // A number either round-trips exactly or is rejected.
             let number = "94.52706955539223";
             assert_eq!(on("set", &["fig", number]), done(&[]));
             assert_eq!(on("get", &["fig"]), done(&[number]));
@@ -143,7 +143,7 @@ fn scripts_share_a_map_that_somebody_keeps() {
             assert_eq!(on("ls", &[]), done(&["apple\t45", "pear\t\"sold out\""]));
             assert_eq!(watcher.wait_lines(2)[0], "set\tapple\t45");
         }
-        // What it keeps on disk is there when it comes back.
+        // Stop the keeper. After a restart, it must restore the map from disk.
         keeper.terminate();
         keeper.succeed(seconds(30));
     }

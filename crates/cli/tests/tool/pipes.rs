@@ -1,4 +1,4 @@
-//! Input to output across processes.
+//! Tests piping data from `mosaik pub` to `mosaik sub`.
 
 use {
     crate::tool::{Place, assert_holds, create, noise, open, wait_id},
@@ -6,7 +6,7 @@ use {
     testkit::{Process, seconds},
 };
 
-/// Pipes a file through a publisher to three subscribers, who get what is expected.
+/// Publishes `bytes` and asserts that each of three subscribers outputs `expected`.
 fn pipe(bytes: &[u8], options: &[&str], expected: &[u8]) {
     let place = Place::new();
     let input = place.file("input");
@@ -61,7 +61,7 @@ fn who_subscribed_first_gets_all_that_any_publisher_sends_in_whole_lines() {
     let names = ["one", "two"];
     let texts = names.map(|name| {
         let lines: Vec<String> = (0..LINES).map(|n| format!("{name} {n}")).collect();
-        // The last line of each has no end.
+        // Neither input ends with a newline.
         lines.join("\n")
     });
     let mut publishers = names.map(|name| {
@@ -89,7 +89,7 @@ fn who_subscribed_first_gets_all_that_any_publisher_sends_in_whole_lines() {
     }
 }
 
-/// A text as Windows, its editors and spreadsheets save it.
+/// Returns `text` in the encodings that Windows editors and spreadsheets produce.
 fn saved(text: &str) -> [(&'static str, Vec<u8>); 4] {
     let windows = text.replace('\n', "\r\n");
     let units = |order: fn(u16) -> [u8; 2]| {
@@ -229,7 +229,7 @@ fn whoever_writes_ends_quietly_when_its_reader_leaves_though_nothing_more_comes(
         let (reader, writer) = std::io::pipe().expect("a pipe");
         let mut command = place.command(args);
         let mut tool = Process::start(command.stdout(writer));
-        // The command holds the writing end for further processes.
+        // `command` still holds a copy of the pipe's write end.
         drop(command);
         drop(reader);
         tool.succeed(seconds(10));

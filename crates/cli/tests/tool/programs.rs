@@ -1,4 +1,4 @@
-//! The tool among programs that use the library.
+//! Tests that the tool interoperates with programs that use the library.
 
 use {
     crate::tool::Place,
@@ -34,7 +34,7 @@ async fn program() -> (Network, [String; 5]) {
     (network, [n, name, preset, isolated, peer])
 }
 
-/// What `sub` writes of these items.
+/// Publishes `items` and returns the lines that `mosaik sub` prints.
 async fn shown<D: Datum>(items: Vec<D>, options: &[&str]) -> Vec<String> {
     let place = Place::new();
     let (network, join) = program().await;

@@ -1,4 +1,4 @@
-//! `mosaik relay`, and commands that reach each other through one. More is tested with the library.
+//! Tests `mosaik relay` and commands that connect through it. The library has further relay tests.
 
 use {
     crate::tool::Place,
@@ -12,7 +12,7 @@ use {
     testkit::{Process, piped, seconds},
 };
 
-/// The status that a relay answers a request with.
+/// Sends a GET request to the relay and returns the raw response.
 fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("it listens");
     write!(stream, "GET {path} HTTP/1.1\r\nhost: relay\r\n\r\n").expect("it reads");
@@ -33,7 +33,7 @@ fn a_relay_runs_until_it_is_told_to_end_and_says_what_is_wrong_with_its_files() 
         path(&place.file("office.key")),
     ]);
     made.succeed(seconds(10));
-    // As an editor on Windows saves it.
+    // Add a byte order mark and CRLF line endings, as a Windows editor would.
     let text = format!("\u{feff}{}\r\n", made.lines().join("\r\n"));
     fs::write(&keys, text).expect("a file");
     let listen = [
@@ -85,7 +85,7 @@ fn nodes_that_know_only_an_id_and_a_relay_reach_each_other() {
     let relay = place.run(&args);
     let url = relay.wait_lines(1).remove(0).replace("listening at ", "");
 
-    // Whose ids are known in advance.
+    // Fixed keys let the tickets be issued before the nodes start.
     let [reader, writer] = ["reader", "writer"].map(|name| {
         let secret = SecretKey::from_bytes(Digest::from(name).as_bytes());
         let id = secret.public().to_string();

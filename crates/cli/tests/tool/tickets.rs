@@ -1,4 +1,4 @@
-//! Tickets from a shell.
+//! Tests `mosaik ticket`.
 
 use {
     crate::tool::Place,
@@ -8,7 +8,7 @@ use {
 
 const PEER: &str = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
 
-/// Runs the tool to its end; answers whether it went well, and what it wrote or said.
+/// Runs the tool, and returns `(true, stdout)` on success or `(false, stderr)` on failure.
 fn run(place: &Place, args: &[&str]) -> (bool, String) {
     let mut tool = place.run(args);
     let is_ok = tool.wait(seconds(30)).success();
@@ -81,7 +81,7 @@ fn a_ticket_is_issued_shown_and_checked() {
         "token 7",
     );
 
-    // Neither file is mistaken for the other, and neither is shown.
+    // Mixing up the private key and the key set is an error, which must not reveal the secret.
     let secret = fs::read_to_string(&key).expect("a key");
     let secret = secret.split("\"d\":\"").nth(1).expect("it is secret")[..43].to_owned();
     refused(

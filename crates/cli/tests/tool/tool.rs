@@ -1,4 +1,4 @@
-//! Runs the tool as a process and waits for what it says.
+//! Helpers that run the tool as a child process and check its output.
 
 use {
     std::{
@@ -10,7 +10,7 @@ use {
     testkit::{Process, TempDir, piped},
 };
 
-/// A directory of its own, removed when dropped; processes of one test meet in it.
+/// A temporary directory with a test's files and the runtime directory that its processes share.
 pub(crate) struct Place(TempDir);
 
 impl Place {
@@ -26,7 +26,7 @@ impl Place {
         self.0.file(name)
     }
 
-    /// The tool with these arguments, in this place.
+    /// Builds a command that runs the tool with this test's runtime directory.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik"));
         command
@@ -38,7 +38,7 @@ impl Place {
         command
     }
 
-    /// Runs the tool to its end.
+    /// Starts the tool without waiting for it to exit.
     pub(crate) fn run(&self, args: &[&str]) -> Process {
         Process::start(&mut self.command(args))
     }
@@ -51,7 +51,7 @@ pub(crate) fn wait_id(tool: &Process) -> String {
     })
 }
 
-/// Bytes without pattern, the same each time: every value occurs, line feeds too.
+/// Returns deterministic pseudo-random bytes, including line feeds.
 pub(crate) fn noise(len: usize) -> Vec<u8> {
     let mut state = 0x2545_f491_4f6c_dd1du64;
     let mut bytes = Vec::with_capacity(len + 8);
@@ -65,7 +65,7 @@ pub(crate) fn noise(len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Whether a file holds exactly these bytes; says where it does not.
+/// Asserts that the file contains exactly `expected`, reporting the first difference.
 pub(crate) fn assert_holds(path: &Path, expected: &[u8]) {
     let bytes = fs::read(path).expect("readable");
     let differs = bytes.iter().zip(expected).position(|(a, b)| a != b);

@@ -1,4 +1,4 @@
-//! Collections that began twice, because their writers could not see each other.
+//! Tests merging collections that were bootstrapped twice by disconnected writers.
 
 use {
     crate::{
@@ -40,7 +40,7 @@ async fn two_maps_that_began_apart_become_one_with_the_entries_of_both() {
     within("there", two.insert(4, 'd'))
         .await
         .expect("it is written");
-    // One of the two starts over. Whoever watches it has to learn that.
+    // The merge resets the losing side, whose watchers must be notified.
     let mut changes = [one.changes(), two.changes()];
     second.discovery().dial(first.local().addr()).await;
     let all = BTreeMap::from([(1, 'a'), (2, 'b'), (3, 'c'), (4, 'd')]);
@@ -91,7 +91,7 @@ async fn ok<T, E: Debug>(write: impl Future<Output = Result<T, E>>) -> T {
     within("a write", write).await.expect("it is written")
 }
 
-/// Opens a collection on both nodes, and waits until each has founded it.
+/// Opens a collection on both nodes, and waits until each has bootstrapped its own fork.
 macro_rules! twice {
     ($kind:ty, $nodes:expr) => {{
         let both = $nodes
@@ -104,7 +104,7 @@ macro_rules! twice {
     }};
 }
 
-/// Commands that make a side the winner: more than any loser here commits.
+/// The number of commands that makes a fork win. Every losing fork in these tests commits fewer.
 const MORE: u8 = 40;
 
 // Guarantees: H1 to H4
@@ -120,7 +120,7 @@ async fn transactions_and_additions_carry_over_and_conflicts_are_reported() {
     ok(loser.insert('a', 10)).await;
     let transfer = loser.transaction().expect('a', Some(10));
     ok(transfer.insert('a', 7).insert('b', 3).commit()).await;
-    // It fails here, and must not succeed on the other side.
+    // A write that failed on the losing fork must not take effect in the merge.
     assert!(
         !ok(loser.compare_exchange('k', Some(1), Some(9)))
             .await
@@ -149,7 +149,7 @@ async fn a_restarted_loser_learns_its_conflicts_from_a_compacted_winner() {
         }
     })
     .await;
-    // Several batches, each of which depends on the one before.
+    // The merge needs several batches for these writes, each depending on the previous one.
     for turn in 0..10 {
         ok(loser.insert(1, large(turn))).await;
     }
@@ -204,7 +204,7 @@ async fn finished_jobs_stay_finished_and_claims_end() {
     const LEASE: Duration = Duration::from_hours(1);
     let nodes = strangers().await;
     let [winner, loser] = twice!(PriorityQueue<u8, char, u8>, nodes);
-    // The two claims are the same command number on their sides.
+    // Both claims get the same command number in their respective forks.
     ok(winner.insert(0, 'w', 0)).await;
     ok(loser.insert(0, 'l', 0)).await;
     let kept = ok(winner.claim_next(LEASE)).await;

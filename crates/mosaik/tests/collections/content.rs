@@ -1,4 +1,4 @@
-//! What is read of a collection: ranges of its keys, single ones, and by many at once.
+//! Tests reading collections: key ranges, single keys, and many concurrent readers.
 
 use {
     crate::{
@@ -38,7 +38,7 @@ async fn ranges_are_in_order_and_up_to_date_whatever_is_written() {
             within("a write", map.clear()).await.expect("it is written");
         }
         let (one, other) = (random(400) as i32 - 200, random(400) as i32 - 200);
-        // Nobody has asked for the order of the first entries.
+        // Skip the early rounds, so that the first range query runs on a populated map.
         if round < 10 {
             continue;
         }
@@ -138,7 +138,7 @@ async fn who_watches_some_keys_is_told_of_these_only() {
     }
 }
 
-/// `MOSAIK_READERS` sets how many nodes read: fifty take a debug build half a minute.
+/// `MOSAIK_READERS` sets the number of readers. Fifty take about 30 s in a debug build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_writer_serves_many_readers() {
     let readers = std::env::var("MOSAIK_READERS").map_or(16, |count| {
@@ -159,7 +159,7 @@ async fn one_writer_serves_many_readers() {
         .iter()
         .map(|node| Map::<u64, u64>::reader_with_config(node, "map", later()))
         .collect();
-    // Some come while others are served, and all while it is written.
+    // Keep writing while the readers join and catch up.
     let mut last = None;
     for key in 0..400 {
         let written = within("a write", writer.insert(key, key + 1)).await;

@@ -51,7 +51,7 @@ async fn what_was_acknowledged_is_there_after_all_nodes_were_down_and_logs_are_c
             );
             break;
         }
-        // The same few entries again and again: much to log, and little to keep.
+        // Overwrite a few keys repeatedly, so that the log grows while the state stays small.
         for turn in 0..400 {
             let value = vec![round as u8; 32 << 10];
             let written = maps[turn % 3].insert(turn as u64 % 10, value);

@@ -1,4 +1,4 @@
-//! Entries that stay for a while.
+//! Tests entries with a time to live (TTL).
 
 use {
     crate::{
@@ -34,7 +34,7 @@ async fn entries_end_everywhere_though_nobody_writes_and_watchers_are_told_why()
     for written in within("writes", futures::future::join_all(writes)).await {
         written.expect("it is written");
     }
-    // Another write says that it stays.
+    // Overwriting an entry with a plain insert clears its TTL.
     let stays = within("a write", sessions[0].insert(3, 'd')).await;
     let stays = stays.expect("it is written");
     within("the version", sessions[2].when().reaches(stays)).await;
@@ -77,7 +77,7 @@ async fn who_renews_a_value_in_time_keeps_it_and_nobody_else_can_add_it() {
         if renewed.expect("it is written").applied() {
             assert!(!again.applied(), "it is taken");
         } else {
-            // A machine that is slow enough loses it, and says so.
+            // On a slow machine, the reservation can expire before it is renewed.
             assert!(again.applied());
         }
     }
@@ -125,7 +125,7 @@ async fn what_ends_soon_does_not_wait_for_what_was_there_before() {
     ] {
         let written = within("a write", map.insert_with_ttl(key, 'a', ttl)).await;
         written.expect("it is written");
-        // Long enough for everybody to have settled on when to look next.
+        // Let the expiry timer be scheduled before the next write.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     until("the second is gone", || map.len() == 1).await;

@@ -1,4 +1,4 @@
-//! Several handles, on one node and on many.
+//! Tests multiple handles to a collection, on one node and across nodes.
 
 use {
     crate::{

@@ -1,5 +1,4 @@
-//! Each type of collection, on one node. What their states do is tested against the collections of the
-//! standard library elsewhere.
+//! Tests each collection type on one node. Unit tests compare the state machines with `std`.
 
 use {
     crate::{
@@ -10,7 +9,7 @@ use {
     std::{fmt::Debug, future::Future},
 };
 
-/// Whether a write had an effect.
+/// Awaits a write and returns whether it took effect.
 async fn applied<T>(write: impl Future<Output = Result<Version, Error<T>>>) -> bool {
     within("a write", write)
         .await

@@ -38,7 +38,7 @@ pub async fn stored_groups(node: Network, directory: &Directory) -> usize {
     status.expect("the directory opens").groups.len()
 }
 
-/// One durable voter for each directory, of a map with one entry.
+/// Starts one durable voter per directory, sharing a map with one entry.
 async fn keepers(directories: &[Directory]) -> (Vec<Network>, Vec<Letters>) {
     let network = network_id();
     let (mut nodes, mut maps) = (Vec::new(), Vec::new());

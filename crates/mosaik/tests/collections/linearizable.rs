@@ -1,9 +1,9 @@
-//! Clients of several processes that are killed, paused and cut off from each other: whatever comes,
-//! some order of all operations explains every answer, and equal versions have equal contents.
+//! Checks that collections stay linearizable while their processes are killed, paused and
+//! partitioned, and that equal versions have equal contents.
 //!
-//! As a part of the suite this is short. `MOSAIK_LINEARIZABLE_RUNS` says how many runs there are to be,
-//! and `MOSAIK_LINEARIZABLE_SEED` repeats what is done to the processes; what they make of it is
-//! theirs. Where the kernel permits no network namespaces, nobody is cut off.
+//! The default run is short. `MOSAIK_LINEARIZABLE_RUNS` sets the number of runs.
+//! `MOSAIK_LINEARIZABLE_SEED` reproduces the faults, but not the processes' timing. Partitions
+//! require network namespaces.
 
 use {
     crate::support::groups::Directory,
@@ -42,18 +42,18 @@ const MARK: &str = "@ ";
 
 const MEMBERS: usize = 3;
 const CLIENTS: usize = 8;
-/// Things that happen to the members in one run.
+/// The number of faults injected per run.
 const FAULTS: u64 = 3;
-/// Operations of a member that show that it is at work.
+/// The number of completed operations that shows that a member is making progress.
 const SOME: usize = 20;
 
-/// How long a lock stays with who is not heard of: the shortest time there is.
+/// The lock's lease, set to the minimum allowed.
 const LEASE: Duration = Duration::from_secs(1);
 
-/// Two of the keys that one transaction changes, or the one value of anything else.
+/// The values of a transaction's two keys. Other objects use only the first slot.
 type Values = [Option<u8>; 2];
 
-/// The same, and the latest token that a write has carried.
+/// The current values and the highest fencing token seen.
 type State = (Values, u64);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -73,7 +73,7 @@ impl Expected {
     }
 }
 
-/// What becomes of a value.
+/// The effect of a write on one value.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum New {
     Same,
@@ -89,18 +89,18 @@ impl New {
     }
 }
 
-/// What a client asks of one value or two.
+/// A client operation on [`Values`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Call {
     Read(usize),
-    /// Changes both, if all is as expected.
+    /// Updates both values if both expectations hold.
     Write([Expected; 2], [New; 2]),
-    /// Sets the only value, unless a later token was seen.
+    /// Sets the first value, unless a higher fencing token has been seen.
     Fenced(u64, u8),
 }
 
 impl Call {
-    /// Changes the only value.
+    /// Returns a write that affects only the first value.
     const fn one(expected: Expected, new: Option<u8>) -> Self {
         Self::Write([expected, Expected::Anything], [New::To(new), New::Same])
     }
@@ -157,7 +157,7 @@ fn explain(history: &[Span<Call, Answer>]) -> Result<(), String> {
     Err(format!("no valid order continues {last:#?} with {rest:#?}"))
 }
 
-/// The things whose histories are told apart.
+/// An object whose history is checked independently of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Thing {
     Key(u8),
@@ -165,25 +165,25 @@ enum Thing {
     Element(u8),
     Cell,
     Once,
-    /// A key that is written with tokens of the lock, and not otherwise.
+    /// A key that is written only with the lock's fencing tokens.
     Fenced,
 }
 
-/// Keys of the map that transactions change, and nothing else does.
+/// The map keys that only transactions write.
 const PAIR: [u8; 2] = [100, 101];
-/// The key that is written with tokens.
+/// The map key for fenced writes.
 const FENCED: u8 = 102;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Said {
     Asked(u64, u64, Thing, Call),
     Told(u64, u64, Answer),
-    /// It surely did not happen.
+    /// The operation with this id definitely did not take effect.
     Refused(u64),
-    /// The client has the lock with this token at this time.
+    /// The client held the lock: `(token, time)`.
     Holds(u64, u64),
     Stopped,
-    /// The version of each collection and what is in it.
+    /// The version and content hash of each collection.
     Content([(u64, u64); 4]),
 }
 
@@ -205,7 +205,7 @@ fn now() -> u64 {
     since.expect("after 1970").as_nanos() as u64
 }
 
-/// The next of a sequence that looks random (`SplitMix64`).
+/// Returns the next pseudo-random number (`SplitMix64`).
 const fn draw(random: &mut u64) -> u64 {
     *random = random.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *random;
@@ -234,13 +234,13 @@ fn config() -> CollectionConfig {
     CollectionConfig::default().with_consensus(consensus.expect("a configuration that works"))
 }
 
-/// Where this test program's process is a member, it lives here; elsewhere this passes.
+/// Entry point of a member's child process. Does nothing unless [`ROLE`] is set.
 #[test]
 fn member() {
     let Ok(role) = std::env::var(ROLE) else {
         return;
     };
-    // Paused or not, it ends with the test.
+    // Die with the parent test process, even while paused.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .expect("it is asked for");
     tracing_subscriber::fmt()
@@ -299,7 +299,7 @@ async fn live(identity: Identity) {
             })
         })
         .collect();
-    // Ends with the test, or when it is told to.
+    // Run the clients until the parent sends a line or closes stdin.
     let line = || std::io::stdin().lines().next();
     let told = tokio::task::spawn_blocking(line).await;
     is_over.store(true, Ordering::Relaxed);
@@ -308,7 +308,7 @@ async fn live(identity: Identity) {
     }
     say(&Said::Stopped);
     if told.expect("it only reads").is_some() {
-        // All of them have stopped when this comes.
+        // The parent sends the second line once the clients of all members have stopped.
         let told = tokio::task::spawn_blocking(line).await;
         if told.expect("it only reads").is_some() {
             say(&Said::Content(things.content().await));
@@ -327,11 +327,11 @@ struct Things {
     cell: Cell<u8>,
     once: Once<u8>,
     lock: Lock,
-    /// A token that a client had some time ago.
+    /// The fencing token from an earlier acquisition of the lock, which may be stale.
     late: Arc<Mutex<Option<Token>>>,
 }
 
-/// What became of a write.
+/// Returns the result of a write, or `None` on error. Reports definite failures to the parent.
 fn outcome<T>(id: u64, written: Result<Version, Error<T>>) -> Option<Answer> {
     match written {
         Ok(version) => Some(Answer::Applied(version.applied())),
@@ -467,13 +467,13 @@ impl Things {
         };
         match answer {
             Some(answer) => say(&Said::Told(id, now(), answer)),
-            // What is offline is not asked all the time.
+            // Back off while the collection is unavailable.
             None => tokio::time::sleep(Duration::from_millis(20)).await,
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 
-    /// Writes with the lock, or with a token of who had it some time ago.
+    /// Performs a fenced write, either holding the lock or using an earlier holder's token.
     async fn hold(&self, id: u64, action: u64, random: &mut u64) -> Option<Answer> {
         let late = *self.late.lock().expect("not poisoned");
         let guard = match late.filter(|_| action == 1) {
@@ -482,7 +482,7 @@ impl Things {
         };
         let token = guard.as_ref().map(Guard::token).or(late)?;
         let tell = || {
-            // Whoever has it afterwards had it at that time.
+            // Read the clock first: if the guard is still held afterwards, it was held at `at`.
             let at = now();
             if guard.as_ref().is_some_and(Guard::is_held) {
                 say(&Said::Holds(token.number(), at));
@@ -498,7 +498,7 @@ impl Things {
         tell();
         *self.late.lock().expect("not poisoned") = Some(token);
         if let Some(guard) = guard.filter(|_| action == 2) {
-            // If nobody can be told, the lease ends by itself.
+            // If the release fails, the lease expires instead.
             drop(guard.release().await);
         }
         answer
@@ -535,19 +535,19 @@ impl Things {
     }
 }
 
-/// What the processes of one run have said.
+/// The reports collected from the member processes during one run.
 #[derive(Default)]
 struct Heard {
     asked: BTreeMap<u64, (u64, Thing, Call)>,
     told: BTreeMap<u64, (u64, Answer)>,
     refused: BTreeSet<u64>,
-    /// From when to when each token's holder surely had the lock.
+    /// For each token, the interval in which its owner definitely held the lock.
     held: BTreeMap<u64, (u64, u64)>,
-    /// Answers of each member's present life.
+    /// The number of operations that each member has completed since it last started.
     answers: [usize; MEMBERS],
     stopped: [bool; MEMBERS],
     contents: BTreeMap<usize, [(u64, u64); 4]>,
-    /// What no process may say.
+    /// Error output from the members. Any entry fails the test.
     complaints: Vec<String>,
 }
 
@@ -559,7 +559,7 @@ impl Heard {
             }
             return;
         };
-        // A process that is killed may not have said all of its last word.
+        // A killed process may leave its last line truncated.
         let Ok(said) = serde_json::from_str(said) else {
             return;
         };
@@ -586,7 +586,6 @@ impl Heard {
     }
 }
 
-/// The members of one run.
 struct Members {
     network: Digest,
     /// Declared before `place`, so that the processes are killed before it is removed.
@@ -688,7 +687,7 @@ impl Members {
         });
     }
 
-    /// One more fault, from its beginning to its end.
+    /// Injects one random fault and then heals it.
     fn strike(&mut self, random: &mut u64) {
         let mut pass = |most_ms| {
             std::thread::sleep(Duration::from_millis(draw(random) % most_ms));
@@ -724,7 +723,7 @@ impl Members {
         }
     }
 
-    /// Ends the clients, and holds what they were told against what can be.
+    /// Stops the clients, and checks the final contents and the recorded histories.
     fn conclude(mut self) -> usize {
         self.tell();
         self.wait("clients end", |heard| heard.stopped == [true; MEMBERS]);
@@ -795,7 +794,7 @@ fn what_no_order_explains_is_found() {
         asked(call, Answer::Applied(true), at, answered)
     };
     let read = |value, at, answered| asked(Call::Read(0), Answer::Value(value), at, answered);
-    // Two writes at a time, and reads during and after them.
+    // Two concurrent writes, with reads that overlap them.
     let good = [
         write(1, 0, 10),
         write(2, 0, 10),

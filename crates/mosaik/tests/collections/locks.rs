@@ -1,4 +1,4 @@
-//! Locks, and claims of jobs.
+//! Tests locks and job claims.
 
 use {
     crate::{
@@ -28,8 +28,7 @@ async fn of_all_who_want_the_lock_one_has_it_at_a_time() {
     let nodes = nodes(network_id(), 3).await;
     let (inside, turns) = (Arc::<AtomicU32>::default(), Arc::<AtomicU32>::default());
     let workers = nodes.iter().map(|node| {
-        // Whoever drops a guard gives the lock back, whatever happens to the message: nobody waits for
-        // the lease to end.
+        // The long lease shows that dropping a guard always releases the lock before expiry.
         let lock = Lock::new_with_config(node, "lock", among(3)).with_lease(LEASE * 300);
         let (inside, turns) = (Arc::clone(&inside), Arc::clone(&turns));
         let id = node.local().id();
@@ -114,7 +113,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
             .expect("it is written")
             .applied()
     );
-    // What the first one has sent may arrive now.
+    // A delayed write from the previous holder is fenced off.
     let written = maps[1].fenced(late).insert(1, 'c');
     assert!(
         !within("a write", written)
@@ -133,7 +132,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
             .applied()
     );
     assert_eq!(maps[1].get(&1), Some('b'));
-    // Its release, too.
+    // A delayed release from the previous holder has no effect either.
     drop(first);
     within("up to date", maps[0].refreshed())
         .await
@@ -144,7 +143,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
-    // A quarter of it is between the two.
+    // The holder gives up the lock a quarter of the lease before another node can acquire it.
     const LEASE: Duration = Duration::from_secs(4);
     let nodes = nodes(network_id(), 3).await;
     let open = |node: &Network| {
@@ -164,7 +163,7 @@ async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
     });
     let next = locks[0].clone();
     let next = tokio::spawn(async move { (next.acquire().await, Instant::now()) });
-    // The others do not talk to it any more.
+    // Disconnect the holder by removing its ticket.
     nodes[2].discovery().remove_tickets_of(Clerks::CLASS.into());
     let (next, had) = within("the lock", next).await.expect("it ends");
     let next = next.expect("it is granted");
@@ -233,7 +232,7 @@ async fn a_job_whose_worker_is_too_slow_is_anothers_and_only_that_one_can_end_it
             .expect("it is committed")
             .applied()
     );
-    // Whoever gives up lets others go on at once.
+    // Dropping a claim makes the job available immediately.
     drop(steady);
     let next = within("it is free", queues[0].claim_next(LEASE)).await;
     assert_eq!(*next.expect("an answer").key(), 7);
@@ -270,7 +269,7 @@ async fn numbers_and_updates_of_many_at_once_all_count() {
         (maps[0].get(&1), maps[0].get(&2)),
         (Some(EACH * 6), Some(EACH * 3))
     );
-    // Of those who want the last ones, nobody gets more than there is.
+    // A subtraction that would underflow is not applied.
     let taken = within("a write", maps[0].add(2, -i64::from(EACH * 3 + 1))).await;
     assert!(!taken.expect("it is committed").applied());
     let removed = within("a write", maps[0].update(2, |_| None)).await;

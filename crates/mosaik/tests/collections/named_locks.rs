@@ -1,4 +1,4 @@
-//! Programs that need a lock for each of many names.
+//! Tests using many short-lived locks, one per name.
 
 use {
     crate::{
@@ -36,7 +36,7 @@ async fn dropped_locks_leave_no_stored_groups() {
 async fn tokens_of_an_erased_lock_keep_growing_when_the_clock_is_behind() {
     let (network, directory) = (network_id(), Directory::new());
     durable(network, &directory, None).await.close().await;
-    // What a clock that was centuries ahead leaves behind.
+    // Simulate a token floor saved while the clock was centuries ahead.
     let mut latest = 1u64 << 55;
     std::fs::write(directory.0.join("token-floor"), latest.to_string()).expect("it is written");
     for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! What writers are told of their writes.
+//! Tests the results and errors of writes.
 
 use {
     crate::{
@@ -130,7 +130,7 @@ async fn what_is_too_large_is_refused_where_it_is_written() {
     assert_eq!(map.get(&[][..]).expect("it is there").len(), large().len());
 }
 
-/// Refuses to be written.
+/// A value whose serialization fails.
 #[derive(Clone, Debug, PartialEq, serde::Deserialize)]
 struct Secret(u8);
 
@@ -173,7 +173,7 @@ async fn a_reader_that_came_when_the_log_was_cut_has_all_of_it() {
     let first = node(network).await;
     let writer = Map::<u64, Vec<u8>>::writer_with_config(&first, "map", alone());
     within("online", writer.when().online()).await;
-    // More than a log keeps that can be cut.
+    // Write enough to trigger log compaction.
     for round in 0..24u64 {
         let entries = (0..16).map(|nth| (round * 16 + nth, vec![nth as u8; 64 << 10]));
         within("a write", writer.extend(entries))

@@ -1,4 +1,4 @@
-//! Who may write.
+//! Tests write permissions (`require_writer_ticket`).
 
 use {
     crate::{
@@ -18,7 +18,7 @@ use {
     },
 };
 
-/// Accepts the tickets of clerks for ever, and those of others for as long as it likes.
+/// A validator that accepts clerk tickets forever, and other tickets until the `others` expiry.
 #[derive(Clone)]
 pub struct Clerks {
     others: Arc<Mutex<Expiration>>,
@@ -71,13 +71,13 @@ async fn a_declaration_says_who_may_write() {
     let config = CollectionConfig::default();
     let clerks = open(config.clone().require_writer_ticket(Clerks::only()));
     assert_eq!(declared.group_id(), clerks.group_id());
-    // Whoever leaves it out opens another collection.
+    // The writer requirement is part of the collection's id.
     assert_ne!(declared.group_id(), open(config.clone()).group_id());
     let all = open(config.require_ticket(Clerks::only()));
     assert_ne!(declared.group_id(), all.group_id());
 }
 
-/// For whoever joins a single writer, and does not wait long for it.
+/// Returns the configuration for a late joiner whose forwarded writes time out quickly.
 fn impatient() -> CollectionConfig {
     let forward_timeout = Duration::from_secs(1);
     crate::config(ConsensusConfig {
@@ -125,7 +125,8 @@ async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heed
     let written = within("a write", prices.insert(1, 'a')).await;
     written.expect("it is written");
 
-    // Its own program lets it write: nothing but the other node keeps it from that.
+    // The guest's own validator accepts the forged ticket, so only the leader can reject its
+    // writes.
     let second = node_knowing(network, &first).await;
     second.discovery().add_ticket(Clerks::ticket(b"forged"));
     let anybody = Clerks::and_others(Expiration::Never);
@@ -135,7 +136,7 @@ async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heed
     until("it reads", || guest.get(&1) == Some('a')).await;
     assert!(within("an answer", guest.insert(1, 'x')).await.is_err());
 
-    // From now on its ticket is good, and then no more.
+    // Make the guest's ticket valid for now. It is invalidated again below.
     let hour = chrono::Duration::hours(1);
     *clerks.others.lock().expect("nobody panics with it") =
         Expiration::At(chrono::Utc::now() + hour);

@@ -7,12 +7,12 @@ use {
     testkit::{Process, piped, test_command},
 };
 
-/// Set in the environment of a process that reads: the network and the address of the writer.
+/// Environment variable that passes the network id and the writer's address to a reader.
 const READER: &str = "MOSAIK_TEST_READER";
 const MARK: &str = "@ ";
 const LAST: u64 = 200;
 
-/// What a reader does: says what it has once it is complete, and ends when it is told to.
+/// Entry point of a reader process. Reports on the complete map, then waits to be stopped.
 #[test]
 fn reader() {
     let Ok(given) = std::env::var(READER) else {

@@ -1,4 +1,4 @@
-//! Several changes at once.
+//! Tests atomic multi-key transactions.
 
 use {
     crate::{

@@ -1,4 +1,4 @@
-//! Types of values that differ from program to program, and from version to version.
+//! Tests collections whose value type differs between programs or versions.
 
 use {
     crate::{
@@ -17,7 +17,7 @@ mod released {
     }
 }
 
-/// The same, under another name and with a field more.
+/// A later version of the value type, renamed and with an extra field.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Article {
     name: String,
@@ -55,7 +55,7 @@ async fn the_next_version_of_a_program_opens_the_collection_of_this_one() {
         (same.name.as_str(), same.stock, same.cents),
         ("apple", 0, 45)
     );
-    // What was read can be exchanged, though it was written as something else.
+    // `compare_exchange` matches the value even though it was written as the older type.
     let more = Article {
         stock: 9,
         ..same.clone()

@@ -71,7 +71,7 @@ async fn a_watcher_is_told_the_content_and_then_every_write_in_order() {
         rest,
         [vec![Change::Removed((1, 'b'))], vec![Change::Cleared]]
     );
-    // Whoever comes back goes on where it was.
+    // A watcher can resume from an earlier version.
     let mut again = map.changes_since(version);
     assert!(
         matches!(next(&mut again).await, Update::Changed { changes, .. } if changes == rest[0])
@@ -161,7 +161,7 @@ async fn a_watcher_that_is_too_slow_gets_the_content_again_and_knows_it() {
     let mut changes = map.changes();
     assert!(matches!(next(&mut changes).await, Update::Content { .. }));
     for round in 0..40 {
-        // More bytes than are kept for watchers.
+        // Overflow the change history that is retained for watchers.
         let written = map.insert(round % 10, vec![round as u8; 1 << 20]);
         within("a write", written).await.expect("it is written");
     }

@@ -24,7 +24,7 @@ use {
     },
 };
 
-/// What holds up a state that is being saved.
+/// Blocks a snapshot in the middle of saving, until the test opens the gate.
 struct Gate {
     reached: AtomicBool,
     is_open: Mutex<bool>,
@@ -40,7 +40,7 @@ impl Gate {
         }
     }
 
-    /// Blocks until it is opened.
+    /// Blocks until the gate is opened.
     fn pass(&self) {
         self.reached.store(true, SeqCst);
         let is_open = self.is_open.lock().unwrap();
@@ -102,7 +102,7 @@ async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
     for member in &members {
         member.is_cut().await;
     }
-    // Twice: what it has caught up with is on its disk.
+    // The second start checks that the state received during the first was persisted.
     for start in 0..2 {
         let back = on_disk(network, &directories[2].0, nodes.first()).await;
         let member = join_group_of(3, &back, true);
@@ -136,7 +136,7 @@ async fn a_late_joiner_puts_what_it_gets_on_its_disk() {
     second.close().await;
     let first = on_disk(network, &directories[0].0, None).await;
     let second = on_disk(network, &directories[1].0, Some(&first)).await;
-    // The group is the one that the first founded alone.
+    // Rejoin with the original configuration, in which one voter bootstraps the group.
     let members = [&first, &second].map(|node| join(node, true));
     for member in &members {
         within("online", member.group.when().online()).await;
@@ -208,7 +208,7 @@ async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
     assert_eq!(groups::sum(&other).await, (210, 20));
     GATE.open();
     for command in commands {
-        // Some waited longer than the group promises to.
+        // Some commands may have timed out while the save was blocked.
         drop(within("a command", command).await);
     }
     let answer = within("an answer", member.group.query((), Consistency::Weak)).await;
@@ -278,7 +278,7 @@ async fn a_panic_while_saving_stops_the_group_on_this_node() {
     })
     .await;
     for command in commands {
-        // They end, whatever became of them.
+        // Each command must complete, but its outcome does not matter.
         drop(within("a command", command).await);
     }
 }
@@ -331,13 +331,13 @@ async fn who_goes_on_alone_says_so_and_keeps_its_state() {
             .all(|lost| lost.group.status().voters().count() == 3)
     })
     .await;
-    // Durable voters keep their votes if there are three, so the group loses its majority.
+    // A group of three durable voters does not remove dead ones, so it loses its majority.
     drop(lost);
     tokio::join!(second.close(), third.close());
     let mut events = member.group.events();
     let (from, into) = within("it goes on", async {
         loop {
-            // A leader does not until it has noticed that it is alone.
+            // A leader ignores `recover` until it notices that it has lost its majority.
             member.group.recover();
             let next = tokio::time::timeout(core::time::Duration::from_millis(200), events.recv());
             if let Ok(Ok(Event::Continued { from, into })) = next.await {

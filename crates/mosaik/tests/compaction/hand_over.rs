@@ -1,5 +1,4 @@
-//! A state synchronisation that hands the whole state over in one message, so that logs can be
-//! cut.
+//! A `StateSync` that sends the whole state in one message, which allows log compaction.
 
 use {
     core::{
@@ -19,7 +18,7 @@ use {
     tokio::time::{Sleep, sleep},
 };
 
-/// A machine whose state can be handed over.
+/// A state machine whose entire state can be exported and replaced.
 pub trait Whole: StateMachine {
     type State: Clone + Serialize + DeserializeOwned + Send + Sync + 'static;
 
@@ -27,11 +26,10 @@ pub trait Whole: StateMachine {
 
     fn become_like(&mut self, state: Self::State);
 
-    /// A session begins, which will have the machine become like another.
+    /// Called when a sync session starts on this member.
     fn note_session(&self) {}
 }
 
-/// Hands the state over.
 pub struct HandOver<M>(PhantomData<fn() -> M>);
 
 impl<M> Default for HandOver<M> {
@@ -48,7 +46,7 @@ pub enum Say<S> {
 
 pub struct Giver<M>(PhantomData<fn() -> M>);
 
-/// Asks everyone until somebody has enough.
+/// A sync session that polls all peers until one sends a state that reaches `target`.
 pub struct Taker<M: Whole> {
     target: Cursor,
     got: Option<(Cursor, M::State)>,

@@ -1,7 +1,7 @@
-//! A process that is killed while it cuts its log.
+//! Kills a process during log compaction.
 //!
-//! The process is this test program, started with [`PLACE`] in its environment. It says what it
-//! was acknowledged, and when its state is being saved.
+//! The child is this test binary, started with [`PLACE`] set. It prints its acknowledged writes and
+//! the start of each snapshot.
 
 use {
     super::{
@@ -21,24 +21,24 @@ use {
     testkit::{ChildGuard, test_command},
 };
 
-/// Where a process keeps what it has; set in its environment only.
+/// Environment variable that holds the child's data directory.
 const PLACE: &str = "MOSAIK_TEST_LEDGER";
-/// The processes.
+/// The tests that serve as entry points of child processes.
 const PROCESS: &str = "kill::process";
 const PAIR: &str = "kill::pair";
-/// What begins the lines that are meant for the test.
+/// The prefix of the output lines that the parent parses.
 const MARK: &str = "@ ";
-/// Bytes of the state: several chunks.
+/// The state's size in bytes, large enough for several chunks.
 const STATE: usize = 3 << 20;
 
 fn say(what: &str) {
     let mut out = std::io::stdout().lock();
-    // In one piece, whatever else is written there; whoever listens may have gone.
+    // A single write avoids interleaving. Ignore errors, because the parent may have exited.
     let _ = out.write_all(format!("\n{MARK}{what}\n").as_bytes());
     let _ = out.flush();
 }
 
-/// What a process does until it is killed: enters numbers in their order, and says which are in.
+/// A child process that commits and reports consecutive numbers until it is killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process() {
     let Ok(place) = std::env::var(PLACE) else {
@@ -59,15 +59,15 @@ async fn process() {
     }
 }
 
-/// What another process does until it is killed: one node of it has a log that is cut, the other
-/// catches up with that and keeps what it gets on its disk.
+/// A child process with two nodes. The first has a compacted log, so the second must fetch and
+/// persist its state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pair() {
     let Ok(place) = std::env::var(PLACE) else {
         return;
     };
     let (network, place) = (Digest::from("ledger"), Path::new(&place));
-    // The second never counts, so that the first needs nobody.
+    // The second node never votes, so the first can commit alone.
     let consensus = ConsensusConfig {
         max_voters: 1,
         ..quick()
@@ -101,8 +101,8 @@ async fn pair() {
     core::future::pending::<()>().await;
 }
 
-/// Runs a process in `place` until `is_enough` says so of what it says; says how many entries
-/// it was acknowledged, if it said so.
+/// Runs a child in `place` until `is_enough` accepts one of its output lines. Returns the last
+/// count of acknowledged entries that the child reported, if any.
 fn live(process: &str, place: &Path, mut is_enough: impl FnMut(&str) -> bool) -> Option<u64> {
     let mut command = test_command(None, process);
     command
@@ -137,14 +137,14 @@ fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
     std::fs::create_dir_all(&directory.0).expect("a directory");
     let mut acknowledged = None;
     for life in 0..6u64 {
-        // In the middle of saving, at its begin, or right after it.
+        // Vary the kill point: at the start of a snapshot, during it, or just after it.
         let (mut saving, mut after) = (false, 0);
         let held = live(PROCESS, &directory.0, |said| {
             saving |= said == "saves";
             after += u64::from(saving);
             after > life % 3
         });
-        // A life that saves at once may end before it has entered anything.
+        // A child that takes a snapshot right away may be killed before it commits anything.
         assert!(held >= acknowledged, "{held:?} after {acknowledged:?}");
         acknowledged = held;
     }
@@ -166,7 +166,7 @@ fn a_member_that_is_killed_while_it_catches_up_comes_to_the_same_state() {
         live(PAIR, &directory.0, |said| {
             let saves = said == "saves";
             if saves {
-                // Any moment of it will do; another one each time.
+                // Kill at a different point of the snapshot in each round.
                 std::thread::sleep(Duration::from_millis(4 * life));
             }
             saves

@@ -1,4 +1,4 @@
-//! A machine whose state is handed over, so that logs can be cut; and how tests join groups of it.
+//! A state machine that supports log compaction, and helpers for joining its group.
 
 use {
     super::{
@@ -20,12 +20,12 @@ use {
     },
 };
 
-/// Bytes of padding in a command: so many fill a log quickly.
+/// Bytes of padding per command, to fill the log quickly.
 pub const PADDING: usize = 128 << 10;
-/// Commands after which a log has been cut, with a margin.
+/// A number of commands that is more than enough to trigger compaction.
 pub const MANY: u64 = 48;
 
-/// What the machine of a node was asked to do.
+/// Counts the calls made to a member's state machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Trace {
     pub applied: u64,
@@ -36,7 +36,7 @@ pub struct Trace {
 
 pub type Traced = Arc<Mutex<Trace>>;
 
-/// The state: what it adds up to, and what came in which order.
+/// The replicated state: the sum, count and order-dependent hash of the applied values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     pub sum: u64,
@@ -45,7 +45,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// After these, in this order.
+    /// Returns the ledger that results from applying `values` in order.
     pub fn of(values: impl IntoIterator<Item = u64>) -> Self {
         let mut ledger = Self::default();
         values.into_iter().for_each(|value| ledger.enter(value));
@@ -59,17 +59,17 @@ impl Ledger {
     }
 }
 
-/// Keeps a ledger.
+/// The state machine that maintains a [`Ledger`].
 #[derive(Clone)]
 pub struct Bookkeeper {
     pub ledger: Ledger,
-    /// Whether it saves its state.
+    /// Whether the machine supports snapshots.
     pub saves: bool,
-    /// Bytes that its state has besides.
+    /// Bytes of padding added to each snapshot.
     pub filler: usize,
-    /// Called when it saves its state, not counting the one before the first command.
+    /// Called for each snapshot, except the one taken before the first command.
     pub on_save: fn() -> io::Result<()>,
-    /// Whether it does not restore what it saved.
+    /// If set, the machine does not restore its snapshots.
     pub forgets: bool,
     pub trace: Traced,
 }
@@ -93,7 +93,7 @@ impl Bookkeeper {
     }
 }
 
-/// A value, and something that takes room.
+/// A value and its padding.
 pub type Command = (u64, Vec<u8>);
 
 impl StateMachine for Bookkeeper {
@@ -171,7 +171,6 @@ impl Whole for Bookkeeper {
     }
 }
 
-/// A member, and what its machine was asked to do.
 pub struct Member {
     pub group: Group<Bookkeeper>,
     pub trace: Traced,
@@ -182,13 +181,13 @@ impl Member {
         *self.trace.lock().expect("not poisoned")
     }
 
-    /// The ledger as of everything that was committed anywhere.
+    /// Reads the ledger with a strong query.
     pub async fn ledger(&self) -> Ledger {
         let answer = within("an answer", self.group.query((), Consistency::Strong)).await;
         answer.expect("an answer").into()
     }
 
-    /// Enters these values, each with its padding.
+    /// Executes one padded command per value.
     pub async fn enter(&self, values: impl IntoIterator<Item = u64>) {
         for value in values {
             let entered = within("a command", self.group.execute((value, vec![7; PADDING])));
@@ -196,7 +195,7 @@ impl Member {
         }
     }
 
-    /// Waits until the log is cut.
+    /// Waits until the log has been compacted.
     pub async fn is_cut(&self) {
         until("the log is cut", || {
             let status = self.group.status();
@@ -206,12 +205,12 @@ impl Member {
     }
 }
 
-/// Joins the group; `saves` says whether the machine saves its state.
+/// Joins the group, with snapshots enabled if `saves` is set.
 pub fn join(node: &Network, saves: bool) -> Member {
     join_group_of(1, node, saves)
 }
 
-/// Joins the group that takes so many voters to be founded, as one of them or later.
+/// Joins a group that needs `voters` members to bootstrap.
 pub fn join_group_of(voters: usize, node: &Network, saves: bool) -> Member {
     let machine = Bookkeeper {
         saves,
@@ -220,7 +219,7 @@ pub fn join_group_of(voters: usize, node: &Network, saves: bool) -> Member {
     join_as(node, machine, together(voters))
 }
 
-/// Joins a group that is there, with a machine that saves its state, and takes commands.
+/// Joins an existing group with snapshots enabled, and waits until the member is online.
 pub async fn join_late(node: &Network) -> Member {
     let machine = Bookkeeper {
         saves: true,
@@ -231,7 +230,7 @@ pub async fn join_late(node: &Network) -> Member {
     member
 }
 
-/// Joins the group with a state of so many bytes, to be told when it is saved.
+/// Joins the group with `filler` bytes of snapshot padding and a callback for each snapshot.
 pub fn join_saving(node: &Network, filler: usize, on_save: fn() -> io::Result<()>) -> Member {
     let machine = Bookkeeper {
         saves: true,
@@ -242,12 +241,10 @@ pub fn join_saving(node: &Network, filler: usize, on_save: fn() -> io::Result<()
     join_with(node, machine)
 }
 
-/// Joins the group with this machine.
 pub fn join_with(node: &Network, machine: Bookkeeper) -> Member {
     join_as(node, machine, quick())
 }
 
-/// Joins the group with this machine and configuration.
 pub fn join_as(node: &Network, machine: Bookkeeper, consensus: ConsensusConfig) -> Member {
     let trace = Arc::clone(&machine.trace);
     let group = node
@@ -259,7 +256,7 @@ pub fn join_as(node: &Network, machine: Bookkeeper, consensus: ConsensusConfig) 
     Member { group, trace }
 }
 
-/// Members on these nodes that take commands. They found the group all together.
+/// Bootstraps a group on all `nodes`, and waits until every member is online.
 pub async fn formed(nodes: &[Network], saves: bool) -> Vec<Member> {
     let join = |node| join_group_of(nodes.len(), node, saves);
     let members: Vec<_> = nodes.iter().map(join).collect();

@@ -59,7 +59,7 @@ async fn the_log_is_bounded_however_much_is_written() {
     }
 }
 
-/// A store of commands that a test can look into.
+/// A shared log store that the test can inspect.
 #[derive(Clone, Default)]
 struct Window(Arc<Mutex<InMemoryLogStore<Command>>>);
 
@@ -139,7 +139,7 @@ async fn the_side_that_has_cut_its_log_is_given_way_to() {
     );
     one.enter(0..MANY).await;
     one.is_cut().await;
-    // More commands than on the other side, which nevertheless stays.
+    // This fork commits more commands, but the compacted fork must still win the merge.
     let values = 1_000..1_000 + 2 * MANY;
     let small = values.clone().map(|value| (value, Vec::new()));
     within("commands", two.group.execute_many(small))

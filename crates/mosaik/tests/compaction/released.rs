@@ -1,8 +1,8 @@
-//! Data directories that released versions wrote: they open whole, for ever.
+//! Checks that data directories written by released versions still open without data loss.
 //!
-//! `fixtures/format-1.tgz` is the directory of one node, written by commit `07a21ce`. The node has
-//! three groups. The ledger's log was cut. The counter's node ended without closing anything. The
-//! third group holds a command that could be encoded and not be decoded.
+//! `fixtures/format-1.tgz` is one node's directory, written by commit `07a21ce`. It has three
+//! groups: a ledger with a compacted log, a counter that was not shut down cleanly, and a group
+//! with a command that the old version could encode but not decode.
 
 use {
     super::{
@@ -21,7 +21,7 @@ use {
     std::{path::Path, process::Command},
 };
 
-/// Commands that the version which wrote the directory could encode and not decode.
+/// A command type that the fixture's version could encode but not decode.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "lowercase")]
 enum Change {
@@ -66,7 +66,7 @@ fn lock_fixture() -> std::fs::File {
     file
 }
 
-/// A copy of the directory that a version wrote.
+/// Unpacks a fixture into a temporary directory.
 fn unpacked(name: &str) -> Directory {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     let directory = Directory::new();
@@ -86,7 +86,7 @@ fn unpacked(name: &str) -> Directory {
 async fn directories_of_released_versions_open_whole() {
     let _lock = lock_fixture();
     let directory = unpacked("format-1.tgz");
-    // Twice: what this version makes of it must open as well.
+    // The second start checks that the directory still opens after this version has written to it.
     for start in 0..2 {
         let node = on_disk(Digest::from("format-1"), &directory.0, None).await;
         let ledger = join(&node, true);
@@ -125,7 +125,7 @@ async fn directories_of_released_versions_open_whole() {
     }
 }
 
-/// These versions did not note where a group was written.
+/// The fixture's version did not record a group's location, which is how copies are detected.
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_from_a_backup_of_a_released_directory_is_a_new_incarnation() {

@@ -1,4 +1,4 @@
-//! Groups whose members catch up by [`LogReplaySync`], as those of most programs do.
+//! Tests compaction in groups whose members catch up with [`LogReplaySync`].
 
 use {
     super::{
@@ -21,7 +21,7 @@ use {
     },
 };
 
-/// Keeps a ledger; its state has parts.
+/// A [`Bookkeeper`] that catches up with [`LogReplaySync`].
 struct Replayed(Bookkeeper);
 
 impl StateMachine for Replayed {
@@ -108,7 +108,7 @@ impl Member {
     }
 }
 
-/// Members of a group that was founded by all of them.
+/// Bootstraps a group on all `nodes`, and waits until every member is online.
 async fn formed(nodes: &[Network], saves: bool) -> Vec<Member> {
     let join = |node| Member::join(node, saves, together(nodes.len()));
     let members: Vec<_> = nodes.iter().map(join).collect();
@@ -129,7 +129,7 @@ async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_sam
         member.is_cut().await;
     }
     let directory = Directory::new();
-    // Of the same group, which none of them founds.
+    // The joiners use the same `min_voters` as the group, but do not bootstrap it.
     let late = || ConsensusConfig {
         min_voters: 2,
         ..late()
@@ -157,7 +157,7 @@ async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_sam
         assert!(trace.restored >= 1 && trace.applied < MANY, "{trace:?}");
     }
 
-    // What it got is on its disk.
+    // Restart the durable joiner to check that it persisted the state that it received.
     drop(two);
     durable.close().await;
     members[0].enter([7]).await;

@@ -1,4 +1,4 @@
-//! Collections and `collection!`, in every form.
+//! Pins the public API of collections and every form of `collection!`.
 
 #![allow(
     clippy::wildcard_imports,
@@ -26,7 +26,7 @@ const STOCK: StoreId = id!("contract.stock");
 collection!(Prices = Map<String, u64>, "contract.prices");
 collection!(pub(crate) Stock = Vec<u32>, STOCK,);
 collection! {
-    /// Kept, as are other attributes.
+    /// The macro preserves doc comments and other attributes.
     #[derive(Debug, Clone, Copy)]
     pub Members = Set<String>,
     "contract.members",
@@ -75,7 +75,7 @@ impl tickets::TicketValidator for Anyone {
     }
 }
 
-/// Takes a write that returns what it has to.
+/// Checks a write's future and output types at compile time.
 fn write<T>(_: impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static) {}
 
 fn maps(map: &Map<String, u64>, reader: &MapReader<String, u64>) {

@@ -1,5 +1,4 @@
-//! What can be sent: data that are no serde types, with an encoding that a program wrote itself, and
-//! serde types of every kind, in versions that differ.
+//! Tests `Datum` with custom encodings, and with serde types that differ between the two sides.
 
 use {
     crate::support::{groups::together, network_id, node, node_knowing, until, within},
@@ -86,7 +85,7 @@ async fn a_datum_with_an_encoding_of_its_own_travels_through_a_stream() {
             Some(Price(cents))
         );
     }
-    // The bytes counted are those that the program's own encoding made.
+    // The statistics count the bytes of the custom encoding.
     let written: usize = (1..=100u32).map(|n| format!("{n} cents").len()).sum();
     assert_eq!(consumer.stats().bytes(), written);
 
@@ -125,7 +124,7 @@ async fn criteria_do_not_see_into_an_encoding_of_a_program_s_own() {
     for cents in [1, 3, 5, 7, 9] {
         assert_eq!(within("received", sampled.recv()).await, Some(Price(cents)));
     }
-    // At the end of the stream it is certain that nothing else comes.
+    // End the stream to prove that no further items arrive.
     a.close().await;
     until("all have ended", || {
         [&tested, &negated]
@@ -139,7 +138,7 @@ async fn criteria_do_not_see_into_an_encoding_of_a_program_s_own() {
     b.close().await;
 }
 
-/// Keeps the highest price; commands, questions and answers are written by the program.
+/// A state machine that tracks the highest price. All its messages use a custom encoding.
 struct Highest(Price);
 
 impl StateMachine for Highest {
@@ -180,7 +179,7 @@ async fn a_datum_with_an_encoding_of_its_own_is_a_command() {
     for group in &groups {
         within("online", group.when().online()).await;
     }
-    // One of the two is a follower, whose command and question travel.
+    // One member is a follower, so its command and query cross the network.
     for (cents, group) in (5..).zip(&groups) {
         within("executed", group.execute(Price(cents)))
             .await
@@ -222,7 +221,7 @@ enum Tagged {
     Door { open: bool },
 }
 
-/// What a consumer of one type gets of a producer of another.
+/// Sends `items` as type `P`, and returns them as received by a consumer of type `C`.
 async fn sent<P, C>(items: &[P]) -> Vec<C>
 where
     P: Serialize + DeserializeOwned + Clone + Send + 'static,
@@ -296,8 +295,7 @@ async fn a_consumer_whose_type_is_another_is_told_what_differs_and_never_online(
          field \"place\" is missing: the producer does not send it"
     );
     assert!(!other.is_online() && !producer.is_online());
-    // It stays the only thing that is told of it, however often it is tried again, and keeps nobody
-    // else from being served.
+    // The mismatch is reported once despite retries, and does not affect compatible consumers.
     let mut same = b
         .streams()
         .consumer::<Reading>()

@@ -1,4 +1,4 @@
-//! The macros, in every form of their grammars, and what `use mosaik::*` brings.
+//! Pins the syntax of the declaration macros and the names that `use mosaik::*` imports.
 
 #![allow(
     clippy::wildcard_imports,
@@ -12,7 +12,7 @@ use {
     std::future::Future,
 };
 
-/// The macros by their paths, where no glob brings their names.
+/// Invokes the macros by path, without a glob import.
 mod paths {
     mosaik::declare::stream!(pub ByPath = u8, "contract.by.path");
     pub const ID: mosaik::UniqueId = mosaik::id!("contract.by.path");
@@ -25,7 +25,7 @@ stream!(Plain = u64);
 stream!(Named = u64, "contract.orders");
 stream!(pub(crate) ByConst = u64, ORDERS,);
 stream! {
-    /// Kept, as are other attributes.
+    /// The macro preserves doc comments and other attributes.
     #[derive(Debug, Clone, Copy)]
     pub Whole = (u64, String),
     "contract.whole",
@@ -99,7 +99,7 @@ fn declarations_have_the_documented_shapes() {
     fn consumer<S: StreamConsumer<Consumer = streams::Consumer<u8>>>() {}
     producer::<Produced>();
     consumer::<Consumed>();
-    // Without parameters there is nothing in it.
+    // A non-generic definition is a unit struct.
     let _: (Plain, Whole) = (Plain, Whole);
     assert_eq!(format!("{Whole:?}"), "Whole");
 }
@@ -113,7 +113,7 @@ async fn declarations_open_what_they_say() {
     assert_eq!(*whole.stream_id(), id!("contract.whole"));
     assert_eq!((config.max_consumers, config.buffer_size), (5, 6));
     assert!(!config.disconnect_lagging && !whole.is_online());
-    // Those for consumers and those for both.
+    // One validator is declared for consumers, and one for both sides.
     assert_eq!(config.ticket_validators.len(), 2);
     let consumer: ConsumerOf<Whole> = Whole::consumer(&network);
     assert_eq!(consumer.config().ticket_validators.len(), 2);
@@ -132,7 +132,6 @@ async fn declarations_open_what_they_say() {
     network.close().await;
 }
 
-/// Names that the glob brings, each used as what it is.
 #[test]
 fn a_glob_brings_the_documented_names() {
     fn named<T: ?Sized>() {}

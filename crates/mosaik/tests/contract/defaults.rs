@@ -1,5 +1,4 @@
-//! Defaults of groups that programs rely on without setting them. Those of discovery and of streams
-//! are with their builders.
+//! Pins the default settings of groups. Discovery and stream defaults are tested with the builders.
 
 use {
     mosaik::groups::{Config, LeadershipPreference, LogReplaySync, NoOp, StateMachine},
@@ -18,7 +17,7 @@ fn replays_are_in_batches_of_two_thousand_for_25_seconds() {
         .with_batch_size(NonZero::new(2_000).expect("not zero"))
         .with_fetch_timeout(Duration::from_secs(25));
     let default = LogReplaySync::<NoOp>::default();
-    // What it is set to cannot be asked for, only shown.
+    // The settings have no getters, so compare the `Debug` output.
     assert_eq!(format!("{default:?}"), format!("{said:?}"));
     let other = LogReplaySync::<NoOp>::default().with_fetch_timeout(Duration::from_secs(5));
     assert_ne!(format!("{default:?}"), format!("{other:?}"));

@@ -104,7 +104,7 @@ fn defaults_are_the_documented_ones() {
     assert_eq!(config, expected);
 }
 
-/// What is waited for can be kept anywhere.
+/// Checks at compile time that the future is `Send + Sync + 'static`.
 fn kept<F: Future + Send + Sync + 'static>(future: F) -> F {
     future
 }
@@ -215,7 +215,7 @@ async fn entries_are_put_in_and_taken_out_by_hand() {
     a.close().await;
 }
 
-/// Everything that can happen is told by these.
+/// Matches exhaustively, so that changing the event variants breaks the build.
 #[expect(dead_code, reason = "compiling is the test")]
 fn told(event: Event, announced: AnnounceEvent) -> PeerId {
     let _: PeerId = match event {

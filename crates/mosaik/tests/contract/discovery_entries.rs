@@ -36,7 +36,7 @@ fn entries_have_the_traits_that_programs_use() {
     implements!(PeerInfo: Send + Sync + 'static);
 }
 
-/// An entry: they are made by starting a node.
+/// Starts a node to obtain its entry, because `PeerEntry` has no public constructor.
 async fn entry(secret: &SecretKey) -> PeerEntry {
     let network = crate::support::isolated(network_id())
         .with_secret_key(secret.clone())
@@ -48,7 +48,7 @@ async fn entry(secret: &SecretKey) -> PeerEntry {
     entry
 }
 
-/// What can be asked of an entry in a constant expression.
+/// Checks that these getters are `const`.
 const fn parts(entry: &PeerEntry) -> (&PeerId, &NetworkId, &Version, &EndpointAddr) {
     (
         entry.id(),
@@ -137,7 +137,7 @@ async fn an_entry_is_read_changed_and_signed() {
     assert_eq!(PeerEntry::from(&new), signed.into_unsigned());
 }
 
-/// Accepts what it is made of.
+/// A validator that accepts only tickets whose data equals its string.
 struct Exactly(&'static str);
 
 impl TicketValidator for Exactly {
@@ -210,7 +210,7 @@ async fn what_discovery_tells_is_shown_short() {
     let entry = entry(&secret).await;
     let id = secret.public().short().to_string();
     let signed = entry.clone().sign(&secret).expect("its own key");
-    // By value and by reference, as whoever logs has it.
+    // `Short` accepts both values and references.
     let shown = [
         Short(&entry).to_string(),
         entry.short().to_string(),

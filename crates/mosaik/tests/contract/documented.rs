@@ -1,4 +1,4 @@
-//! What the documentation shows, compiled and run.
+//! Compiles and runs examples from the documentation.
 
 use crate::support::{network_id, node, within};
 

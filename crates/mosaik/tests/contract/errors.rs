@@ -1,4 +1,4 @@
-//! The words of errors that programs match on, and the variants that they name.
+//! Pins the error variants and messages that programs may depend on.
 
 use {
     crate::support::{isolated, network_id, node},
@@ -26,7 +26,7 @@ fn invalid_address() -> InvalidSocketAddr {
         .expect_err("not an address")
 }
 
-/// Every variant that programs name. Others may be added.
+/// Returns the expected message for each stable variant. The enum may gain others.
 fn network_error(error: &NetworkError) -> Option<String> {
     Some(match error {
         NetworkError::MissingNetworkId => "Missing network ID".to_owned(),
@@ -82,7 +82,7 @@ fn configurations_say_what_is_missing_or_wrong() {
     assert_eq!(wrong.to_string(), "why");
 }
 
-/// Every variant that programs name. Others may be added.
+/// Returns the expected message for each stable variant. The enum may gain others.
 fn discovery_error(error: &discovery::Error) -> Option<String> {
     Some(match error {
         discovery::Error::InvalidSecretKey(expected, got) => {
@@ -108,7 +108,7 @@ fn discovery_error(error: &discovery::Error) -> Option<String> {
     })
 }
 
-/// What the gossip layer answers once it is shut down.
+/// Obtains an `ApiError` by subscribing after gossip has shut down.
 async fn gossip_error() -> iroh_gossip::api::ApiError {
     let network = node(network_id()).await;
     let gossip = iroh_gossip::net::Gossip::builder().spawn(network.local().endpoint().clone());

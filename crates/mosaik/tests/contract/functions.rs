@@ -54,7 +54,7 @@ function!(pub Named = u32 -> u32, "contract.square");
 function!(pub(crate) ByConst = u32 -> u32, SQUARE_ID,);
 function!(Fallible = String -> Result<u64, String>);
 function! {
-    /// Kept, as are other attributes.
+    /// The macro preserves doc comments and other attributes.
     #[derive(Debug, Clone, Copy)]
     pub Whole = (u32, u32) -> Result<Vec<u32>, ()>,
     "contract.whole",
@@ -137,7 +137,7 @@ async fn declarations_open_what_they_say() {
     );
 }
 
-/// A function that a program wrote without the macro.
+/// A function definition written without the macro.
 struct Shout;
 
 impl Function for Shout {

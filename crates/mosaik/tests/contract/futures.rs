@@ -1,4 +1,4 @@
-//! Futures that borrow nothing: they may outlive what they were asked of, and be spawned.
+//! Checks that futures are `'static`, so that they can be spawned and outlive their handles.
 
 #![allow(
     clippy::needless_pass_by_value,
@@ -22,7 +22,7 @@ fn free<T>(future: impl Future<Output = T> + Send + Sync + 'static) -> Free {
     Box::pin(async move { drop(future.await) })
 }
 
-/// Each is made of something that is dropped here.
+/// Returns futures that outlive the handles that created them.
 fn of_a_group(group: Group<NoOp>, local: PeerId) -> Vec<Free> {
     let when = group.when().clone();
     let (log, committed) = (when.log(), when.committed());

@@ -1,4 +1,4 @@
-//! `Groups`, `GroupBuilder` and `Group` as programs use them, on a node that is alone.
+//! Pins the public API of `Groups`, `GroupBuilder` and `Group`, using a single node.
 
 use {
     mosaik::{
@@ -103,7 +103,7 @@ async fn a_group_is_set_up_and_used() {
     let leader: Option<PeerId> = group.leader();
     assert_eq!(leader, Some(network.local().id()));
 
-    // Futures outlive the handle they came from, and go anywhere.
+    // The futures outlive the handle that created them.
     let other = group.clone();
     let one = kept(other.execute(1));
     let many = kept(other.execute_many([2, 3]));

@@ -1,5 +1,5 @@
-//! What programs implement of `mosaik::groups`: machines, stores, contexts, state
-//! synchronisation. Written with what is required and nothing else.
+//! Implements each trait of `mosaik::groups` with only its required methods, so that adding a
+//! required method breaks the build.
 
 use {
     mosaik::{
@@ -32,7 +32,7 @@ enum Change {
     Reset,
 }
 
-/// A machine that knows nothing of committed times, with the provided synchronisation.
+/// A minimal state machine that ignores commit times and uses the built-in state sync.
 #[derive(Default)]
 struct Counter {
     value: i64,
@@ -68,7 +68,7 @@ impl StateMachine for Counter {
     }
 }
 
-/// A context of a program's own tests.
+/// A mock context, such as a user would write to unit-test a state machine.
 struct Fake {
     id: UniqueId,
 }
@@ -187,7 +187,7 @@ fn a_store_of_a_program_s_own_starts_over_where_it_can() {
     assert_eq!(store.last(), Cursor::zero());
 }
 
-/// A machine with a synchronisation of its own: the whole state in one message.
+/// A state machine with a custom state sync that sends the whole state in one message.
 struct Whole(u64);
 
 struct WholeSync;
@@ -366,7 +366,7 @@ fn a_synchronisation_of_a_program_s_own_is_part_of_the_id() {
     assert_eq!(id(&Whole(1)), id(&Whole(2)));
 }
 
-/// What a program can ask of its bonds.
+/// Pins the methods of `Bonds` and `Bond`.
 #[expect(dead_code, reason = "compiling is the test")]
 async fn bonds(bonds: &Bonds<Counter>, reason: impl CloseReason, peer: PeerId) {
     let (_, _, _): (usize, bool, bool) =

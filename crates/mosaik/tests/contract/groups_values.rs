@@ -188,7 +188,7 @@ fn answers_carry_their_place() {
     assert_eq!(RELUCTANT, LeadershipPreference::Reluctant { factor: 3 });
 }
 
-/// What [`When`] gives can be kept anywhere.
+/// Checks that the futures returned by [`When`] are `Send + Sync + 'static`.
 #[expect(dead_code, reason = "compiling is the test")]
 fn conditions(when: &When, peer: PeerId) {
     fn future<T>(_: impl Future<Output = T> + Send + Sync + 'static) {}

@@ -61,7 +61,7 @@ fn keys_are_values_that_sign_or_check() {
     assert_eq!(CLASS, id!("mosaik.tickets.jwt.v1"));
 }
 
-/// An algorithm of a program's own.
+/// A user-defined signature algorithm.
 struct Reversed;
 
 impl SigningAlgorithm for Reversed {

@@ -1,4 +1,4 @@
-//! `mosaik::network`: starting a node, and what it says of itself.
+//! Pins the public API of `mosaik::network`.
 
 use {
     crate::support::within,
@@ -24,7 +24,7 @@ use {
     },
 };
 
-/// Names that programs import, from wherever they may.
+/// Pins the public import paths.
 mod paths {
     #![expect(unused_imports, reason = "compiling is the test")]
     use mosaik::{
@@ -38,7 +38,7 @@ mod paths {
     };
 }
 
-/// The builder's setters, every one of them.
+/// Calls the builder's setters to pin their signatures.
 fn set_up(key: SecretKey) -> NetworkBuilder {
     let address: SocketAddr = (Ipv4Addr::LOCALHOST, 0).into();
     let builder: NetworkBuilder = NetworkBuilder::default();
@@ -80,7 +80,7 @@ async fn a_network_is_built_and_says_who_it_is() {
     let (same, discovery, _) = handles(&network);
     assert_eq!((same.id(), discovery.me().id()), (peer, &peer));
     let _: &groups::Groups = groups_of(&network);
-    // Dropping it is enough to leave.
+    // Dropping the network without calling `close` is allowed.
     drop(network);
 }
 
@@ -110,12 +110,12 @@ fn types_have_the_traits_that_programs_use() {
     implements!(NetworkError: From<discovery::ConfigBuilderError>);
     implements!(NetworkError: From<streams::ConfigBuilderError>);
     implements!(NetworkError: From<groups::ConfigBuilderError>);
-    // One type under its names.
+    // All three paths name the same type.
     fn same<T>(_: fn(T), _: fn(T)) {}
     same::<network::Error>(|_: NetworkError| {}, |_: network::error::Error| {});
 }
 
-/// What can be asked for in a constant expression.
+/// Checks that these getters are `const`.
 const fn handles(network: &Network) -> (&LocalNode, &discovery::Discovery, &streams::Streams) {
     (network.local(), network.discovery(), network.streams())
 }
@@ -124,7 +124,7 @@ const fn groups_of(network: &Network) -> &groups::Groups {
     network.groups()
 }
 
-/// `Network::new` is what programs begin with; nothing is started here.
+/// Checks at compile time that the futures are `Send`. No node is started.
 #[test]
 fn futures_of_a_network_go_anywhere() {
     fn starts<F: Future<Output = Result<Network, NetworkError>> + Send>(_: impl FnOnce() -> F) {}
@@ -136,7 +136,7 @@ fn futures_of_a_network_go_anywhere() {
     waits(|network| network.local().online());
 }
 
-/// Fields that a program can read of a configuration.
+/// Pins the public fields of `NetworkConfig`.
 #[expect(dead_code, reason = "compiling is the test")]
 fn fields(config: NetworkConfig) {
     let _: (NetworkId, BTreeSet<SocketAddr>) = (config.network_id, config.addresses);
@@ -146,7 +146,7 @@ fn fields(config: NetworkConfig) {
     let _: Option<SocketAddr> = config.prometheus_addr;
 }
 
-/// A reason for closing that a program made.
+/// A user-defined close reason.
 #[derive(Clone, Debug)]
 struct Bored;
 

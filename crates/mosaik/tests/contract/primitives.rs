@@ -1,4 +1,4 @@
-//! `mosaik::primitives`: identifiers, data, encodings and how they are shown.
+//! Pins the public API of `mosaik::primitives`: identifiers, encodings and formatting.
 
 use {
     mosaik::{
@@ -26,7 +26,7 @@ use {
     },
 };
 
-/// Names that programs import, from wherever they may.
+/// Pins the public import paths.
 mod paths {
     #![expect(unused_imports, reason = "compiling is the test")]
     use mosaik::{
@@ -105,7 +105,7 @@ fn digests_are_made_in_every_documented_way() {
         Digest::from_i128(1),
         Digest::from_isize(1),
     ];
-    // Little-endian at the end: the place of the one depends on the width.
+    // Integers fill the last bytes in little-endian order, so the offset depends on their width.
     assert_eq!(numbers[0].as_bytes()[30..], [1, 0]);
     assert_eq!(numbers[3].as_bytes()[16], 1);
     let hasher: blake3::Hasher = blake3::Hasher::new();
@@ -134,7 +134,7 @@ fn digests_have_the_traits_that_programs_use() {
     assert_eq!(tag, id);
     let hash: blake3::Hash = *tag;
     assert_eq!(Digest::from(hash), tag);
-    // Text of 64 hexadecimal digits is the digest itself, all else is hashed.
+    // A string of 64 hex digits is parsed as a digest. Any other input is hashed.
     assert_eq!(Digest::from(tag.to_string().as_str()), tag);
     assert_eq!(format!("{tag:?}"), tag.to_string());
     assert_eq!(tag, Digest::hash(b"a"));
@@ -202,7 +202,7 @@ fn one_or_many_are_taken() {
     let _: Option<Variant> = None;
 }
 
-/// A backoff of a program's own: as long each time.
+/// A user-defined backoff with a constant delay.
 #[derive(Clone)]
 struct Steady(Duration);
 

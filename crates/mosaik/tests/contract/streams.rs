@@ -1,4 +1,4 @@
-//! `mosaik::streams`: producers, consumers, and what is known of the channels between them.
+//! Pins the public API of `mosaik::streams`: producers, consumers and channel information.
 
 use {
     crate::support::{network_id, node, node_knowing, until, within},
@@ -24,7 +24,7 @@ use {
     tokio::sync::{mpsc::error::TryRecvError, watch},
 };
 
-/// Names that programs import, from wherever they may.
+/// Pins the public import paths.
 mod paths {
     #![expect(unused_imports, reason = "compiling is the test")]
     use mosaik::{
@@ -39,7 +39,7 @@ mod paths {
     };
 }
 
-/// May be sent to other threads, but not shared between them.
+/// A type that is `Send` but not `Sync`.
 type OnlySend = Cell<u8>;
 
 #[test]
@@ -72,12 +72,12 @@ fn types_have_the_traits_that_programs_use() {
     assert!(map.is_empty() && State::Connecting != State::Connected);
 }
 
-/// What is waited for can be kept anywhere.
+/// Checks at compile time that the future is `Send + Sync + 'static`.
 fn kept<F: Future + Send + Sync + 'static>(future: F) -> F {
     future
 }
 
-/// What can be asked of a channel in a constant expression.
+/// Checks that these getters are `const`.
 const fn ends(channel: &ChannelInfo) -> (&StreamId, &PeerId, &PeerId, &watch::Receiver<State>) {
     (
         channel.stream_id(),
@@ -153,7 +153,7 @@ async fn a_producer_and_a_consumer_are_used() {
     assert!(matches!(closed, Err(producer::Error::Closed(_))));
 }
 
-/// What a producer's only channel says.
+/// Checks the `ChannelInfo` of the producer's only consumer.
 fn look_at(producer: &Producer<u64>, from: PeerId, to: PeerId) {
     let channel: ChannelInfo = producer.consumers().next().expect("it is connected");
     let (stream, producing, consuming, state) = ends(&channel);
@@ -226,7 +226,7 @@ async fn conditions_are_refined_compared_and_awaited() {
     a.close().await;
 }
 
-/// Every way in which sending fails, and what comes back.
+/// Matches every send error and extracts the unsent item.
 fn given_back(error: producer::Error<u64>) -> Option<u64> {
     match error {
         producer::Error::Closed(item) => item,

@@ -44,7 +44,7 @@ impl TicketValidator for Anyone {
     }
 }
 
-/// What can be set in a constant expression.
+/// Checks that these setters are `const`.
 const fn bounded(builder: producer::Builder<'_, u64>) -> producer::Builder<'_, u64> {
     builder
         .disconnect_lagging(false)
@@ -134,7 +134,7 @@ async fn defaults_of_builders_are_the_documented_ones() {
     let consumer = network.streams().consume::<u64>();
     assert!(consumer.config().ticket_validators.is_empty());
     assert!(consumer.config().criteria.matches(&0u64));
-    // One consumer makes a producer online; a consumer needs no producer for it.
+    // By default, a producer is online once it has a consumer, and a consumer is always online.
     assert!(!producer.is_online() && consumer.is_online());
     assert!(producer.when().online().now_or_never().is_none());
     assert!(consumer.when().online().now_or_never().is_some());
@@ -144,7 +144,7 @@ async fn defaults_of_builders_are_the_documented_ones() {
     network.close().await;
 }
 
-/// Remembers how it was asked.
+/// A user-defined backoff with a constant delay.
 #[derive(Clone)]
 struct Steady(Duration);
 
@@ -178,7 +178,7 @@ async fn the_configured_backoff_is_what_consumers_get() {
         .with_backoff(Steady(wait * 2));
     assert_eq!(first_wait(&own.build().config().backoff), Some(wait * 2));
     network.close().await;
-    // The default gives up in the end, and not at once.
+    // The default backoff retries, starting with a delay of less than five minutes.
     let default = Config::builder().build().expect("the default works");
     let Config { backoff } = default.clone();
     assert!(first_wait(&Config { backoff }.backoff).is_some());
@@ -226,7 +226,7 @@ async fn definitions_open_what_they_name() {
     network.close().await;
 }
 
-/// A definition that a program wrote without the macro.
+/// A stream definition written without the macro.
 struct ByHand;
 
 impl StreamProducer for ByHand {

@@ -1,4 +1,4 @@
-//! `mosaik::tickets`, and what becomes of a node whose program's code panics at a peer's ticket.
+//! Pins the public API of `mosaik::tickets`, and tests validators and predicates that panic.
 
 use {
     crate::support::{
@@ -27,7 +27,7 @@ use {
 
 const CLASS: TicketClass = UniqueId::from_u8(9);
 
-/// Accepts one ticket, and panics at every other.
+/// A validator that accepts one ticket and panics on any other.
 #[derive(Clone)]
 struct Touchy(&'static str);
 
@@ -107,7 +107,7 @@ fn join(network: &Network, voters: usize) -> Group<Counter> {
         .join()
 }
 
-/// Whoever carries a ticket can make a validator panic, or a predicate by its tags.
+/// Peers choose their own tickets and tags, so they can trigger panics in user callbacks.
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_of_what_decides_about_a_peer_refuses_that_peer_and_ends_nothing() {
@@ -122,7 +122,7 @@ async fn a_panic_of_what_decides_about_a_peer_refuses_that_peer_and_ends_nothing
     members(&here, &bad, &good).await;
 }
 
-/// Who subscribes is asked for a ticket, or has to meet a predicate; and is counted.
+/// Tests producers whose validator or predicate panics on a consumer.
 async fn subscribers(here: &Network, bad: &Network, good: &Network) {
     let mut guarded = here
         .streams()
@@ -174,7 +174,7 @@ async fn subscribers(here: &Network, bad: &Network, good: &Network) {
     assert!(!met.is_condition_met());
 }
 
-/// Who produces is asked for a ticket.
+/// Tests a consumer whose validator panics on a producer's ticket.
 async fn producers(here: &Network, bad: &Network, good: &Network) {
     let _refused = bad.streams().produce::<u8>();
     let mut producer = good.streams().produce::<u8>();
@@ -189,7 +189,7 @@ async fn producers(here: &Network, bad: &Network, good: &Network) {
     assert_eq!(within("received", consumer.recv()).await, Some(2));
 }
 
-/// Who wants to be a member is asked for a ticket, by a driver that all groups of a node share.
+/// Tests a group whose validator panics. The driver that all groups share must survive.
 async fn members(here: &Network, bad: &Network, good: &Network) {
     let outside = join(bad, 2);
     let members = [join(here, 2), join(good, 2)];
@@ -202,7 +202,7 @@ async fn members(here: &Network, bad: &Network, good: &Network) {
     assert_eq!(sum(&members[0]).await, (6, 2));
     assert!(members[0].bonds().get(&bad.local().id()).is_none());
     assert!(outside.leader().is_none());
-    // The groups' driver goes on with others.
+    // The driver still serves other groups.
     let alone = here
         .groups()
         .with_key("alone")

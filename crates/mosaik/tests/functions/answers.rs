@@ -1,4 +1,4 @@
-//! Functions that answer with streams.
+//! Tests functions with streaming responses.
 
 use {
     crate::support::{network_id, nodes, until, within},
@@ -42,7 +42,7 @@ async fn answers_arrive_in_order_with_their_end_and_no_faster_than_they_are_take
     let mut answers = within("it begins", caller.call_stream(300)).await.unwrap();
     let first = within("the first", answers.next()).await.unwrap().unwrap();
     assert_eq!(first, vec![0; BYTES]);
-    // The transport takes some ahead. What it takes has come when nothing moves any more.
+    // QUIC buffers some responses. Wait until backpressure stops the handler.
     let mut ahead = 0;
     loop {
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -59,12 +59,12 @@ async fn answers_arrive_in_order_with_their_end_and_no_faster_than_they_are_take
     assert!(within("the end", answers.next()).await.is_none());
     until("it has ended", || handler.stats().served() == 1).await;
 
-    // Whoever drops the answers cancels the handler.
+    // Dropping the response stream cancels the handler.
     drop(within("it begins", caller.call_stream(900)).await.unwrap());
     until("it is cancelled", || handler.stats().failed() == 1).await;
     assert_eq!(handler.stats().inflight(), 0);
 
-    // A function's error is the last thing that it says.
+    // An application error ends the stream.
     let answers = within("it begins", caller.call_stream(2_000))
         .await
         .unwrap();
@@ -73,7 +73,7 @@ async fn answers_arrive_in_order_with_their_end_and_no_faster_than_they_are_take
     let last = all.last().expect("there are many");
     assert!(matches!(last, Err(CallError::Application(text)) if text.starts_with("a thousand")));
 
-    // One that wants one answer is not given a part of a stream.
+    // A streaming handler rejects unary calls.
     let one = within("an error", caller.call(1)).await;
     assert!(matches!(one, Err(CallError::Rejected(_))), "{one:?}");
 }
@@ -98,7 +98,7 @@ async fn a_stream_that_is_cut_does_not_look_whole() {
     assert!(matches!(cut, Some(Err(CallError::Unknown(_)))), "{cut:?}");
     assert!(answers.next().await.is_none());
 
-    // One that answers once gives a stream of one.
+    // A streaming call to a unary handler yields one item.
     let once = nodes[0].functions().handler::<u8, u8, ()>();
     let _once = once.serve(|request, _| async move { Ok(request) }).unwrap();
     let caller: Caller<u8, u8> = nodes[1].functions().caller().build();

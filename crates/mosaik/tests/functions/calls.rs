@@ -1,4 +1,4 @@
-//! A request gets its answer, and whoever waits for it no longer is known.
+//! Tests function calls: responses, cancellation, idempotency keys and limits.
 
 use {
     crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
@@ -26,7 +26,7 @@ const ECHO: FunctionDef<Vec<u8>, Vec<u8>> = FunctionDef::with_function_id(mosaik
 async fn every_request_gets_its_own_answer_whatever_its_length() {
     let nodes = nodes(network_id(), 3).await;
     let caller = nodes[0].functions().caller_of(ECHO).build();
-    // It was called before there was anybody to answer.
+    // This call starts before any handler exists.
     let early = caller.call(vec![1, 2, 3]);
     let late = async {
         let serve = |mut request: Vec<u8>, _| async move {
@@ -59,7 +59,7 @@ async fn every_request_gets_its_own_answer_whatever_its_length() {
     assert_eq!(served, 301);
 }
 
-/// Counts requests, and answers when it is told to.
+/// A handler that counts requests and responds only when `go` is notified.
 struct Slow {
     begun: AtomicUsize,
     go: Notify,
@@ -77,7 +77,7 @@ impl Slow {
         (Arc::new(slow), cancellations)
     }
 
-    /// Tells of calls that nobody waits for any more, from outside of them.
+    /// Handles a call. A separate task reports cancellation, because this future may be dropped.
     async fn answer(self: Arc<Self>, context: CallContext) -> Result<u32, ()> {
         let (cancelled, left) = (context.cancelled(), context.remaining());
         let told = self.cancelled.clone();
@@ -154,7 +154,7 @@ async fn what_runs_to_completion_does_though_nobody_waits() {
     slow.go.notify_one();
     until("it came to its end", || handler.stats().served() == 1).await;
 
-    // Draining waits for calls, up to a point.
+    // `drain` waits for in-flight calls only until its timeout.
     let last = caller.call(2);
     let drained = async {
         until("it began", || slow.begun.load(Ordering::SeqCst) == 2).await;
@@ -219,7 +219,7 @@ async fn a_request_with_a_key_is_carried_out_once_and_its_answer_repeated() {
     let handler = handler.unwrap();
     let [caller, other] =
         [1, 2].map(|at| -> Caller<u32, u32> { nodes[at].functions().caller().build() });
-    // The caller gives up, and comes back while the first is still being carried out.
+    // The caller times out and retries while the first attempt is still executing.
     let first = caller
         .request(1)
         .key("order 1")
@@ -240,7 +240,7 @@ async fn a_request_with_a_key_is_carried_out_once_and_its_answer_repeated() {
         panic!("{reused:?}");
     };
     assert_eq!(&reason.reason[..], b"KeyReused");
-    // Another node's keys are its own.
+    // Idempotency keys are scoped to the calling node.
     slow.go.notify_one();
     assert_eq!(other.request(2).key("order 1").await.unwrap(), 7);
     assert_eq!(slow.begun.load(Ordering::SeqCst), 2);
@@ -301,7 +301,7 @@ async fn types_that_grew_are_understood_and_others_refused_before_anything_runs(
     assert_eq!(new.stats().served() + new.stats().failed(), 2);
 }
 
-/// Holds what it needs to answer.
+/// A handler with its own state.
 struct Discount {
     percent: u32,
 }
@@ -376,7 +376,7 @@ async fn a_node_that_closes_ends_its_calls_and_says_so() {
     assert_eq!(closed.unwrap_err().has_run(), Some(false));
 }
 
-/// Two nodes with little room.
+/// Starts two nodes, the first of which uses `limits`.
 async fn small(limits: Limits) -> (Network, Network) {
     let id = network_id();
     let first = isolated(id).with_limits(limits).build().await.unwrap();
@@ -395,7 +395,7 @@ async fn requests_that_need_more_room_than_there_is_wait_for_it() {
         Ok(request)
     });
     let caller = second.functions().caller_of(ECHO).build();
-    // Two have room at a time.
+    // Only two of these requests fit within the limit at a time.
     let calls = (0..16).map(|_| caller.call(vec![7; 500_000]));
     for answer in within("all are answered", join_all(calls)).await {
         assert_eq!(answer.unwrap().len(), 500_000);

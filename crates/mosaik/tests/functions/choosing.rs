@@ -1,4 +1,4 @@
-//! Which handler gets a call.
+//! Tests how a caller selects a handler.
 
 use {
     crate::support::{network_id, nodes, until, within},
@@ -14,7 +14,7 @@ use {
     tokio::sync::Semaphore,
 };
 
-/// Says which node answered.
+/// A function that returns the index of the node that handled the call.
 const WHO: FunctionDef<u64, usize> = FunctionDef::with_function_id(mosaik::id!("who"));
 
 async fn stage(handlers: usize) -> (Vec<Network>, Vec<Handler<u64, usize>>, Caller<u64, usize>) {
@@ -120,12 +120,12 @@ async fn whoever_is_busy_with_others_calls_gets_fewer() {
     let load = join_all((0..20).map(|_| other.call(1)));
     let spread = async {
         until("it is busy", || handlers[0].stats().inflight() == 20).await;
-        // It tells with its first answer.
+        // The caller learns a handler's load from its first response.
         let mut count = [0; 2];
         for _ in 0..20 {
             count[within("an answer", caller.call(0)).await.unwrap()] += 1;
         }
-        // Own calls count before anybody tells.
+        // The caller counts its own in-flight calls before any handler reports them.
         let own = join_all((0..8).map(|_| caller.call(1)));
         let go = async {
             until("all wait", || {

@@ -1,5 +1,4 @@
-//! Every error that a call can end with, each provoked, and what it says of whether the request was
-//! carried out.
+//! Triggers each `CallError`, and checks whether it reports the request as executed.
 
 use {
     crate::support::{isolated, network_id, nodes, until, within},
@@ -19,7 +18,7 @@ use {
     },
 };
 
-/// Asserts how a call ended, and what its error says.
+/// Asserts that a call failed with the given `has_run` value and message prefix.
 fn ended<Res: Debug, E: Debug>(
     ended: Result<Res, CallError<E>>,
     has_run: Option<bool>,
@@ -132,7 +131,7 @@ async fn a_refused_call_whose_time_runs_out_is_known_not_to_have_run() {
         .unwrap();
     let caller: Caller<u8, u8> = nodes[1].functions().caller().build();
     within("it is there", caller.when().online()).await;
-    // The handler may not know the latest entry of this node, and is asked again.
+    // Update the caller's entry. A handler with a stale copy of it causes retries.
     nodes[1].discovery().add_tags("news");
     let calls = (10..=60).map(|step| {
         let timeout = Duration::from_millis(25 * step);
@@ -148,20 +147,20 @@ async fn a_refused_call_whose_time_runs_out_is_known_not_to_have_run() {
 async fn a_handler_that_cannot_be_reached_is_a_transport_failure() {
     let id = network_id();
     let node = isolated(id).build().await.unwrap();
-    // Takes packets, and says nothing.
+    // A socket that receives packets but never replies.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let peer = SecretKey::generate().public();
     let address = EndpointAddr::new(peer).with_ip_addr(silent.local_addr().unwrap());
     let function = FunctionId::from("silent");
     let entry: PeerEntry = node.discovery().me().into_unsigned();
-    // An entry like any other but for its owner.
+    // Copy this node's entry, substituting the unreachable peer's id and address.
     let mut text = serde_json::to_value(&entry).unwrap();
     text["address"] = serde_json::to_value(&address).unwrap();
     let entry: PeerEntry = serde_json::from_value(text).unwrap();
     assert!(node.discovery().insert(entry.add_functions(function)));
     let caller: Caller<u8, u8> = node.functions().caller().with_function_id(function).build();
     within("it is there", caller.when().online()).await;
-    // Before and after an attempt is given up.
+    // One timeout is shorter than a connection attempt, and the other is longer.
     for millis in [150, 3_000] {
         let (timeout, begun) = (Duration::from_millis(millis), Instant::now());
         let unreached = caller.call_with_timeout(1, timeout).await;
@@ -170,7 +169,7 @@ async fn a_handler_that_cannot_be_reached_is_a_transport_failure() {
     }
 }
 
-/// Neither encodes what is odd nor decodes what is a multiple of four.
+/// A datum that fails to encode odd numbers and fails to decode multiples of four.
 #[derive(Debug, PartialEq)]
 struct Picky(u8);
 
@@ -202,10 +201,10 @@ async fn what_cannot_be_encoded_or_decoded_is_told_apart() {
     let caller: Caller<Picky, Picky> = nodes[1].functions().caller().build();
     let call = async |number| within("an end", caller.call(Picky(number))).await;
     ended(call(1).await, Some(false), "request encoding failed: ");
-    // The handler cannot read it.
+    // The handler cannot decode the request.
     ended(call(4).await, Some(false), "call rejected by handler: ");
     assert_eq!(handler.stats().served(), 0);
-    // The caller cannot read its answer.
+    // The caller cannot decode the response.
     ended(call(2).await, Some(true), "response decoding failed: ");
     assert_eq!(handler.stats().served(), 1);
 }

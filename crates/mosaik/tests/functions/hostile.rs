@@ -1,4 +1,4 @@
-//! What a node gets that sends no proper calls, while others go on calling.
+//! Checks that malformed calls are refused without affecting other callers.
 
 use {
     crate::support::{network_id, nodes, until, within},
@@ -28,7 +28,7 @@ async fn stranger(to: &Network) -> (Endpoint, Connection) {
     (endpoint, link)
 }
 
-/// The code with which a call is refused.
+/// Opens a call with a raw handshake and returns the refusal code.
 async fn refusal(link: &Connection, network: Digest, function: Digest, greeting: &[u8]) -> u32 {
     let mut body = b"mk\x01".to_vec();
     body.push(FUNCTION);
@@ -78,7 +78,7 @@ async fn whatever_is_no_call_gets_a_reason_and_disturbs_nobody() {
         assert_eq!(refusal(&link, id, function, junk).await, 400, "{junk:?}");
         assert_eq!(within("an answer", caller.call(7)).await.unwrap(), 7);
     }
-    // Version 1 │ no deadline │ a request of 4 GiB │ types │ not described │ no key, no trace, one answer.
+    // Fields: version 1, no deadline, 4 GiB request, types, no shapes, no key, no trace, unary.
     let mut huge = vec![0u8, 0, 1, 0, 0];
     huge.extend_from_slice(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
     huge.extend_from_slice(&[0; 5]);

@@ -1,5 +1,5 @@
-//! Handlers that die with calls: what surely did not run goes elsewhere, and what may have run only if it
-//! may run twice.
+//! Tests handlers that crash during calls. A call is retried on another handler only if it
+//! definitely did not run, or if it is idempotent.
 
 use {
     crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
@@ -26,7 +26,7 @@ use {
 const WORK: FunctionDef<u32, u32> = FunctionDef::with_function_id(mosaik::id!("work"));
 const CALLS: usize = 200;
 
-/// A handler in a runtime of its own that keeps every call, and dies without a word when told to.
+/// Starts a handler that never responds. Returns its call count and a sender that crashes it.
 fn doomed(id: Digest, to: EndpointAddr) -> (Arc<AtomicUsize>, mpsc::Sender<()>) {
     let begun = Arc::new(AtomicUsize::new(0));
     let (die, told) = mpsc::channel::<()>();
@@ -46,7 +46,7 @@ fn doomed(id: Digest, to: EndpointAddr) -> (Arc<AtomicUsize>, mpsc::Sender<()>) 
             });
             (node, handler.unwrap())
         });
-        // Ends as well where the test has failed.
+        // An error means that the test dropped the sender, so shut down in either case.
         let _ = told.recv();
         std::mem::forget(held);
         runtime.shutdown_background();
@@ -121,11 +121,11 @@ async fn calls_of_a_handler_that_dies_are_unknown_if_they_may_not_run_twice() {
         (begun.load(Ordering::SeqCst), handler.stats().served()),
         (CALLS, 0)
     );
-    // The next one goes where somebody is.
+    // The next call goes to the surviving handler.
     assert_eq!(within("the next", caller.call(1)).await.unwrap(), 2);
 }
 
-/// A claim is all that others know of a handler that died.
+/// After a handler dies, only its claim on the key stops others from executing the request again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_their_keys() {
     let nodes = nodes(network_id(), 4).await;
@@ -167,7 +167,7 @@ async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_the
     }
     assert_eq!(runs.load(Ordering::SeqCst), 1);
 
-    // The one that has it ends, and the others do not begin again.
+    // Stop the handler that is executing the request. The others must not execute it again.
     let lost = caller.request(0).key("lost").timeout(seconds(3));
     let end = async {
         until("it began", || runs.load(Ordering::SeqCst) == 2).await;

@@ -1,4 +1,4 @@
-//! Functions for those with tickets only, on either side.
+//! Tests functions that require tickets from callers and handlers.
 
 use {
     crate::support::{network_id, nodes, until, within},
@@ -22,7 +22,7 @@ fn ticket(issuer: &str, of: &Network) -> Ticket {
     builder.build(&of.local().id())
 }
 
-/// Answers at once, but for ever to a zero.
+/// Starts a handler that echoes each request, except that it never responds to zero.
 fn vault(on: &Network) -> Handler<u8, u8> {
     let handler = on
         .functions()
@@ -56,7 +56,7 @@ async fn callers_and_handlers_without_their_tickets_have_nothing_to_do_with_each
         entry.is_some_and(|entry| entry.functions().contains(caller.function_id()))
     };
     until("both are known", || knows(bank) && knows(thief)).await;
-    // A guest's ticket does not make a bank.
+    // A caller's ticket does not qualify a node as a handler.
     thief.discovery().add_ticket(ticket("guests", thief));
     let nobody = caller
         .call_with_timeout(1, std::time::Duration::from_millis(300))
@@ -74,7 +74,7 @@ async fn callers_and_handlers_without_their_tickets_have_nothing_to_do_with_each
     guest.discovery().add_ticket(pass.clone());
     assert_eq!(within("an answer", caller.call(1)).await.unwrap(), 1);
 
-    // What is being answered ends with the ticket.
+    // Removing the ticket aborts the call in flight.
     let long = async {
         until("it began", || real.stats().inflight() == 1).await;
         guest.discovery().remove_ticket(pass.id());

@@ -1,4 +1,4 @@
-//! Sides of a group that formed apart, with state machines that do not implement `start_over`.
+//! Tests merging forks whose state machines do not implement `start_over`.
 
 use {
     crate::support::{groups::quick, network_id, node, within},
@@ -9,7 +9,7 @@ use {
     std::io::{self, Read, Write},
 };
 
-/// A list of numbers that only grows, with no more than every machine has to have.
+/// An append-only list that implements only the required `StateMachine` methods.
 #[derive(Default)]
 struct List(Vec<u8>);
 
@@ -36,7 +36,7 @@ impl StateMachine for List {
     }
 }
 
-/// The same, and it can be saved.
+/// A [`List`] that also supports snapshots.
 #[derive(Default)]
 struct Saved(List);
 
@@ -74,7 +74,7 @@ impl StateMachine for Saved {
     }
 }
 
-/// Has two members form the group apart and meet. The one that gives way must go on like any other.
+/// Bootstraps two forks, merges them, and checks that the losing member keeps working.
 async fn gives_way_and_goes_on<M>(join: impl Fn(GroupBuilder<'_>) -> Group<M>)
 where
     M: StateMachine<Command = u8, Query = (), QueryResult = Vec<u8>>,

@@ -1,4 +1,4 @@
-//! Bonds as programs see them, and what is told of a group beside what it shows.
+//! Tests the bond API, and the ordering of group events relative to the group's state.
 
 use {
     crate::support::{
@@ -15,7 +15,7 @@ use {
     tokio::sync::broadcast::error::RecvError,
 };
 
-/// A reason that is none of mosaik's own.
+/// A user-defined close reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Maintenance;
 
@@ -46,7 +46,7 @@ impl PartialEq<ApplicationClose> for Maintenance {
 
 impl CloseReason for Maintenance {}
 
-/// The only bond of a group of two.
+/// Waits for the only bond of a two-member group.
 async fn bond(group: &Group<Counter>) -> Bond<Counter> {
     let bonds = group.bonds();
     loop {
@@ -57,7 +57,7 @@ async fn bond(group: &Group<Counter>) -> Bond<Counter> {
     }
 }
 
-/// Reasons that mosaik does not know were told as `UnexpectedClose`.
+/// Regression test: user-defined reasons were reported as `UnexpectedClose`.
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_program_s_own_reason_reaches_both_ends_of_a_bond_and_the_bond_is_made_anew() {
@@ -77,7 +77,7 @@ async fn a_program_s_own_reason_reaches_both_ends_of_a_bond_and_the_bond_is_made
     assert!(Maintenance == here, "told {here:?}");
     assert!(Maintenance == there, "told {there:?}");
 
-    // Lost bonds are made anew, and the group works.
+    // The bond is re-established, and the group still commits.
     for group in &groups {
         bond(group).await;
         within("a command", group.execute(1))
@@ -90,7 +90,7 @@ async fn a_program_s_own_reason_reaches_both_ends_of_a_bond_and_the_bond_is_made
     }
 }
 
-/// What changed between a look and the wait that followed it went by unseen.
+/// Regression test: a change between reading the bonds and awaiting `changed` was missed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_looks_at_bonds_and_then_waits_misses_none() {
     let network = network_id();
@@ -101,7 +101,7 @@ async fn whoever_looks_at_bonds_and_then_waits_misses_none() {
     let changed = bonds.changed();
     let second = node_knowing(network, &first).await;
     let other = join(&second);
-    // The bond is there before anybody waits for it.
+    // Let the bond form before `changed` is first polled.
     within("online", other.when().online()).await;
     within("bonded", async {
         while other.bonds().is_empty() || group.bonds().is_empty() {
@@ -118,7 +118,7 @@ async fn whoever_looks_at_bonds_and_then_waits_misses_none() {
     assert!(bonds.is_empty());
 }
 
-/// Events were told before what they tell of was to be seen.
+/// Regression test: events were emitted before the state change was visible.
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_told_of_a_group_can_be_seen_by_then() {
@@ -159,7 +159,7 @@ async fn what_is_told_of_a_group_can_be_seen_by_then() {
     }
 }
 
-/// Handles of a group that was left kept everybody from joining it again.
+/// Regression test: remaining handles prevented rejoining a group after `leave`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_that_was_left_can_be_joined_again_while_old_handles_live() {
     let node = node(network_id()).await;

@@ -1,5 +1,4 @@
-//! Groups that end, cannot start, or are asked for something in the middle of that: nobody who
-//! waits is left waiting.
+//! Checks that all pending operations complete when a group stops or fails to start.
 
 use {
     crate::support::{
@@ -64,7 +63,7 @@ fn nobody_waits_for_a_network_that_was_dropped_outside_its_runtime() {
     });
 }
 
-/// A number whose decoding panics at [`POISON`], but for where it is proposed.
+/// A number that panics when decoded as [`POISON`], except on the proposing thread.
 #[derive(Clone, Debug, Serialize)]
 struct Touchy(i64);
 
@@ -121,7 +120,7 @@ async fn a_panic_while_a_command_is_decoded_stops_its_group_and_says_why() {
     within("online", group.when().online()).await;
     let done = within("a command", group.execute(Touchy(1))).await;
     done.expect("executed");
-    // Where it cannot be read to begin with, it is not taken.
+    // A command that the proposer itself cannot decode is rejected up front.
     let refused = within("an outcome", group.execute(Touchy(POISON))).await;
     assert!(refused.is_err_and(|error| error.is_surely_not_done()));
     PROPOSES.set(true);
@@ -147,7 +146,7 @@ async fn commands_for_a_group_that_has_halted_are_handed_back_with_the_reason() 
     let node = node(network_id()).await;
     let group = join(&node);
     within("online", group.when().online()).await;
-    // Whether it was applied anywhere is not known.
+    // The outcome of the command that halts the group is unknown.
     drop(within("an outcome", group.execute(POISON)).await);
     within("the group ends", group.ended()).await;
     let failed = within("an outcome", group.execute(5)).await;
@@ -163,7 +162,7 @@ async fn durable(directory: &Directory) -> Network {
     builder.build().await.expect("a node")
 }
 
-/// On one thread the driver sees nothing before all has been asked for.
+/// With a single-threaded runtime, all requests are queued before the driver first runs.
 // Guarantees: G1
 #[tokio::test(flavor = "current_thread")]
 async fn a_group_that_is_left_while_much_is_asked_of_it_and_it_is_starting_is_left() {
@@ -185,7 +184,7 @@ async fn a_group_that_is_left_while_much_is_asked_of_it_and_it_is_starting_is_le
     within("online", again.when().online()).await;
 }
 
-/// Goes by the name of [`Counter`].
+/// A different state machine type with the same signature as [`Counter`].
 #[derive(Default)]
 struct Impostor;
 
@@ -293,7 +292,7 @@ async fn what_waits_for_more_to_come_is_proposed_before_its_group_is_left() {
         let group = join_with(&node, alone.clone());
         within("online", group.when().online()).await;
         assert_eq!(sum(&group).await, (asked, asked as u64));
-        // Some find others under way, which makes them wait for more.
+        // Commands submitted while others are in flight linger to form a batch.
         for _ in 0..6 {
             drop(group.execute(1));
             asked += 1;

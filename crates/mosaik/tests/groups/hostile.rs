@@ -1,4 +1,4 @@
-//! What bad input gets on the lanes of groups: the lane is cut, and the group goes on.
+//! Checks that invalid input closes the offending lane while the group keeps working.
 
 use {
     crate::support::{
@@ -18,14 +18,14 @@ use {
 
 const ALPN: &[u8] = b"/mosaik/1";
 const GROUPS: u8 = 3;
-/// A greeting for the lane of all groups, in its first version.
+/// The version 1 handshake for the main lane.
 const MAIN_LANE: &[u8] = &[1, 0, 0];
 
 const CORE: u8 = 0;
 const HELLO: u8 = 1;
 const BYE: u8 = 3;
 
-/// A node of nobody that is linked to the first of two members.
+/// A raw endpoint connected to the first of two group members.
 struct Stranger {
     endpoint: Endpoint,
     connection: Connection,
@@ -63,7 +63,7 @@ impl Stranger {
         }
     }
 
-    /// Opens a sub-stream for groups with a greeting; its answer comes first.
+    /// Opens a group sub-stream with the given handshake, without reading the reply.
     async fn open(&self, greeting: &[u8]) -> (SendStream, RecvStream) {
         let (mut send, recv) = self.connection.open_bi().await.expect("a sub-stream");
         let mut body = b"mk\x01".to_vec();
@@ -84,7 +84,7 @@ impl Stranger {
         send
     }
 
-    /// The code with which the node stops reading what is written to a new lane.
+    /// Writes `bytes` to a new lane, and returns the code with which the node stops the lane.
     async fn cut_for(&self, bytes: &[u8]) -> Option<u64> {
         let mut lane = self.lane().await;
         lane.write_all(bytes).await.expect("written");
@@ -92,7 +92,7 @@ impl Stranger {
         stopped.expect("the link lives").map(VarInt::into_inner)
     }
 
-    /// What the node says on the first lane that it opens itself.
+    /// Reads the first lane that the node opens to its end.
     async fn told(&self) -> Vec<u8> {
         loop {
             let accepted = within("a sub-stream", self.connection.accept_bi()).await;
@@ -101,7 +101,7 @@ impl Stranger {
             within("its header", theirs.read_exact(&mut head))
                 .await
                 .expect("a header");
-            // Discovery would like to know the stranger, too.
+            // Skip the sub-streams that discovery opens.
             if head[7] == GROUPS {
                 answer.write_all(&[0, 0, 0, 1, 0]).await.expect("written");
                 let all = within("what it says", theirs.read_to_end(4_096)).await;
@@ -110,12 +110,12 @@ impl Stranger {
         }
     }
 
-    /// Becomes a member of the group, as far as the first node can tell: it has the key, and is known.
-    /// Gives the lanes to and from the node, and the node's name for the group.
+    /// Bonds with the first node, using the group key and a valid entry. Returns the lanes to and
+    /// from the node, and the node's slot number for the group.
     async fn is_bonded(&self) -> (SendStream, RecvStream, u32) {
         let group = &self.groups[0];
         let secret = self.endpoint.secret_key();
-        // Entries are made by nodes: another one lends it its own.
+        // Only a node can create an entry, so start a temporary one with the same key.
         let lender = isolated(self.network).with_secret_key(secret.clone());
         let lender = lender.build().await.expect("a node");
         let entry = lender.discovery().me().into_unsigned();
@@ -154,7 +154,7 @@ impl Stranger {
         (lane, from, slot)
     }
 
-    /// The lane that the node opens, and the name for a group and the nonce in its hello.
+    /// Accepts the node's lane, and returns it with the slot and nonce of the hello for `group`.
     async fn hello_of(&self, group: &Digest) -> (RecvStream, u32, u64) {
         loop {
             let accepted = within("a sub-stream", self.connection.accept_bi()).await;
@@ -227,7 +227,6 @@ fn hello_with(group: &Digest, nonce: u64, heard: u64, proof: &Digest) -> Vec<u8>
     frame(HELLO, &body)
 }
 
-/// Whoever has the key and sends nonsense is cut off, and programs are told.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_sends_nonsense_is_cut_off_and_reported() {
     let stranger = Stranger::meets_a_group().await;
@@ -276,7 +275,7 @@ async fn lanes_with_nonsense_are_cut_and_the_group_goes_on() {
     for (what, bytes) in cases {
         assert_eq!(stranger.cut_for(&bytes).await, Some(400), "{what}");
     }
-    // A message for a real group, without a bond: it may have been under way when one ended.
+    // A message without a bond is tolerated: it may have been in flight when a bond ended.
     let mut lane = stranger.lane().await;
     let unbonded = frame(CORE, &[&0u32.to_be_bytes()[..], b"nonsense"].concat());
     lane.write_all(&unbonded).await.expect("written");
@@ -328,12 +327,12 @@ async fn a_flood_of_hellos_costs_nobody_else_anything() {
     let mut lane = stranger.lane().await;
     let id = *stranger.groups[0].id();
     let flood: Vec<u8> = (1..2_000).flat_map(|nonce| hello(&id, nonce)).collect();
-    // It reads nothing of what it is answered.
+    // The stranger never reads the replies.
     lane.write_all(&flood).await.expect("written");
     stranger.group_goes_on(0).await;
 }
 
-/// A lane on which nothing was said was kept, and its link in use, for ever.
+/// Regression test: a silent lane stayed open forever and kept its link in use.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lane_on_which_nobody_proves_anything_is_closed() {
@@ -343,7 +342,7 @@ async fn a_lane_on_which_nobody_proves_anything_is_closed() {
     let stranger = Stranger::meets(network, vec![node.expect("a node")]).await;
     let (mut silent, mut talking) = (stranger.lane().await, None);
     for lane in [&mut silent, talking.insert(stranger.lane().await)] {
-        // Whether it is closed for its silence or in favour of the next one.
+        // The lane either times out or is replaced by the next one.
         let stopped = within("the end of a silent lane", lane.stopped()).await;
         assert!(stopped.expect("the link lives").is_some());
     }

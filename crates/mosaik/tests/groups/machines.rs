@@ -1,4 +1,4 @@
-//! What machines and their users are promised about commands, answers and places.
+//! Tests the guarantees for state machines about commands, queries and log positions.
 
 use {
     crate::support::{
@@ -19,10 +19,10 @@ use {
     testkit::seconds,
 };
 
-/// What a machine saw while it applied a command.
+/// An applied command, with its log position and commit time.
 type Seen = (Vec<u8>, Cursor, SystemTime);
 
-/// Notes what it sees.
+/// A state machine that records every command that it applies.
 #[derive(Default)]
 struct Witness {
     seen: Vec<Seen>,
@@ -133,7 +133,7 @@ async fn every_member_sees_the_same_place_and_time_of_every_command() {
         assert_eq!(seen.1.index(), index, "a command knows its own index");
     }
     assert!(first.is_sorted_by_key(|seen| (seen.1, seen.2)));
-    // Clocks of one machine; the driver reads them now and then.
+    // Allow some slack, because the driver samples the system clock only periodically.
     let slack = Duration::from_mins(1);
     let range = started - slack..SystemTime::now() + slack;
     assert!(first.iter().all(|seen| range.contains(&seen.2)));
@@ -233,7 +233,7 @@ async fn without_a_leader_commands_come_back_in_time() {
     assert!(alone.query((), Weak).await.is_ok());
 }
 
-/// Takes tickets that say so.
+/// A validator that accepts tickets whose data is `stamp`.
 struct Stamped;
 
 const CLASS: &str = "stamped";
@@ -280,7 +280,7 @@ async fn only_members_with_a_ticket_meet() {
         .await
         .expect("executed");
     within("there too", groups[1].when().committed().reaches(1)).await;
-    // Nobody lets the third in, and it is told so.
+    // The third node is not admitted, and learns of the refusal.
     let by = within("refused", groups[2].when().refused()).await;
     assert!(ids[..2].contains(&by));
     let refused = within("an answer", groups[2].execute(vec![2])).await;
@@ -311,7 +311,7 @@ async fn a_bond_ends_when_the_ticket_that_admitted_it_is_withdrawn() {
     let ended = tokio::time::timeout(seconds(5), bond.terminated()).await;
     let reason = ended.expect("within the time that is promised");
     assert!(reason.to_string().contains("NotAllowed"), "{reason}");
-    // It comes back with its ticket.
+    // Restoring the ticket restores the bond.
     let ticket = Ticket::new(TicketClass::from(CLASS), b"stamp".as_slice().into());
     nodes[1].discovery().add_ticket(ticket);
     until("bonded again", || groups[0].bonds().contains_peer(&peer)).await;
@@ -352,7 +352,7 @@ async fn different_keys_machines_and_timing_are_different_groups() {
     assert!(one.is_leader() && one.bonds().is_empty());
 }
 
-/// Counts, and is wrong on one of the nodes from the tenth command on.
+/// A counter that diverges from the tenth command on if `is_faulty` is set.
 struct Faulty {
     count: u64,
     is_faulty: bool,

@@ -1,4 +1,4 @@
-//! Who is let into a group, what those are told who are not, and sides that had formed apart.
+//! Tests admission to groups, refusal events, and merging forks.
 
 use {
     crate::support::{
@@ -40,11 +40,11 @@ async fn holders_of_a_key_that_run_it_differently_are_told_what_differs() {
     assert!(one.bonds().is_empty() && two.bonds().is_empty());
 }
 
-/// When guests have to leave.
+/// The expiry time of guest tickets.
 static GUEST: LazyLock<mosaik::tickets::Expiration> =
     LazyLock::new(|| mosaik::tickets::Expiration::after(chrono::TimeDelta::seconds(4)));
 
-/// Accepts the tickets of a class whose data is the right one.
+/// A validator that treats a ticket's data as a password.
 #[derive(Clone)]
 struct Password;
 
@@ -87,7 +87,7 @@ async fn a_peer_without_a_ticket_is_refused_and_both_sides_say_why() {
     let one = join(&nodes[0]);
     let two = join(&nodes[1]);
     let (mut of_one, mut of_two) = (one.events(), two.events());
-    // The one with a ticket may be refused as well at first, by whom does not know it yet.
+    // Filter by side: the ticket holder may also be refused until its ticket has propagated.
     let refused = |side| {
         move |event| match event {
             Event::Refused { reason, by, .. } if by == side => Some(reason.to_string()),
@@ -99,7 +99,7 @@ async fn a_peer_without_a_ticket_is_refused_and_both_sides_say_why() {
     let reason = event(&mut of_two, refused(Side::Peer)).await;
     assert!(reason.contains("NotAllowed"), "{reason}");
 
-    // A ticket that expires lets it in, and out again.
+    // A guest ticket admits the second node until the ticket expires.
     nodes[1].discovery().add_ticket(ticket(b"guest"));
     let bonded = |event| matches!(event, Event::Bonded(_)).then_some(());
     event(&mut of_two, bonded).await;
@@ -111,8 +111,7 @@ async fn a_peer_without_a_ticket_is_refused_and_both_sides_say_why() {
     assert!(reason.contains("NotAllowed"), "{reason}");
 }
 
-/// A peer may be met before its entry has come. That was told as a refusal, as if there were
-/// something to mend.
+/// Regression test: connecting before the peer's entry had arrived was reported as a refusal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_is_not_known_yet_is_no_refusal() {
     let network = network_id();
@@ -122,7 +121,7 @@ async fn a_peer_that_is_not_known_yet_is_no_refusal() {
     within("online", one.when().online()).await;
     let two = join(&stranger);
     let mut of_two = two.events();
-    // The one that is known knows nobody.
+    // Only `stranger` learns the other node's entry.
     assert!(stranger.discovery().feed(known.discovery().me()));
     let first = |event| match event {
         Event::Bonded(_) => Some(true),

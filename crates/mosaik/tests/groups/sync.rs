@@ -1,4 +1,4 @@
-//! What programs are promised that bring their own store of commands or state synchronisation.
+//! Tests the guarantees for user-defined log stores and `StateSync` implementations.
 
 use {
     crate::support::{network_id, nodes, until, within},
@@ -22,28 +22,27 @@ use {
     },
 };
 
-/// What the synchronisation of a node did.
+/// Records the activity of a node's state sync.
 #[derive(Debug, Default)]
 struct Trace {
     committed: Vec<Cursor>,
-    /// The hellos that came, by sender and number.
+    /// The received hellos, as `(sender, sequence number)`.
     heard: BTreeSet<(PeerId, u64)>,
     polled: u64,
 }
 
 impl Trace {
-    /// Who has said hello.
     fn heard_of(&self) -> BTreeSet<PeerId> {
         self.heard.iter().map(|(peer, _)| *peer).collect()
     }
 }
 
-/// What the leader's synchronisation proposes.
+/// The command that the leader's state sync proposes.
 const FED: u64 = 1_000_000;
 
 type Shared<T> = Arc<Mutex<T>>;
 
-/// Adds up, with a synchronisation that says hello.
+/// A state machine that sums its commands, and whose state sync sends hellos to its peers.
 struct Sum {
     total: u64,
     trace: Shared<Trace>,
@@ -55,15 +54,15 @@ struct Greeting {
 
 #[derive(Clone, Serialize, Deserialize)]
 enum Hello {
-    /// With its sender's number for it, and something to carry.
+    /// A sequence number and a payload.
     Hello(u64, Vec<u8>),
-    /// For sessions, of which there are none.
+    /// A message for a sync session. These tests never start one.
     Session,
 }
 
 struct Host {
     trace: Shared<Trace>,
-    /// The bonds on which hello was said.
+    /// The bonds on which a hello has been sent.
     greeted: BTreeMap<PeerId, Bond<Sum>>,
     hellos: u64,
     fed: bool,
@@ -144,7 +143,7 @@ impl StateSyncProvider for Host {
             return Err(message);
         };
         assert_eq!(carried.len(), 100_000);
-        // From another member. The bond that it came on may have ended by now.
+        // Do not check for a bond with the sender, because it may have ended by now.
         assert_ne!(sender, cx.local_id());
         let mut trace = self.trace.lock().expect("not poisoned");
         let is_new = trace.heard.insert((sender, number));
@@ -158,7 +157,7 @@ impl StateSyncProvider for Host {
         self.trace.lock().expect("not poisoned").committed.push(at);
         for bond in cx.bonds().iter() {
             let peer = *bond.peer().id();
-            // What was said on a bond that has ended may be lost.
+            // Resend after a bond has ended, because its messages may have been lost.
             if self.greeted.get(&peer).is_none_or(Bond::is_terminated) {
                 self.greeted.insert(peer, bond);
                 self.hellos += 1;
@@ -191,7 +190,7 @@ impl StateSyncSession for NoSession {
     }
 }
 
-/// A store that a program can look into.
+/// A shared log store that the test can inspect.
 #[derive(Clone, Default)]
 struct Window(Shared<InMemoryLogStore<u64>>);
 
@@ -237,7 +236,7 @@ struct Member {
     store: Window,
 }
 
-/// Joins the group that takes so many voters to be founded.
+/// Joins a group that needs `voters` members to bootstrap.
 fn join(node: &Network, voters: usize) -> Member {
     let millis = Duration::from_millis;
     let consensus = ConsensusConfig::builder()
@@ -246,7 +245,7 @@ fn join(node: &Network, voters: usize) -> Member {
         .with_election_timeout(millis(400))
         .with_bootstrap_delay(millis(500))
         .with_forward_timeout(Duration::from_secs(10))
-        // The machine cannot start over, as a side of a group that formed twice would have to.
+        // Prevent forks, because this machine cannot start over after losing a merge.
         .with_min_voters(voters as u32)
         .build()
         .expect("a configuration that works");
@@ -296,7 +295,7 @@ async fn a_store_of_the_program_holds_what_is_committed_on_every_member() {
         within("applied", member.group.when().committed().reaches(last)).await;
         let (ours, first) = (&member.store, &members[0].store);
         assert_eq!(ours.get_range(&all), first.get_range(&all));
-        // All but what the leaders' synchronisation has fed.
+        // Ignore the commands that the state sync proposed.
         let held = ours.get_range(&all).into_iter().map(|held| held.2);
         let executed = held.filter(|command| *command != FED);
         assert!(executed.eq(0..60));
@@ -316,7 +315,7 @@ async fn providers_follow_the_group_and_talk_to_each_other() {
             others.copied().collect::<BTreeSet<_>>() == heard
         })
     };
-    // Bonds may be made after some commands: hellos come with later ones.
+    // Hellos are sent on commit, so keep committing until all bonds have carried one.
     within("everyone has heard everyone", async {
         while !met() {
             let member = &members[n as usize % 3];

@@ -1,4 +1,4 @@
-//! Groups as programs use them: nodes of one process, on loopback.
+//! Tests ordinary use of groups, with several nodes in one process.
 
 use {
     crate::support::{
@@ -89,7 +89,6 @@ async fn a_late_joiner_catches_up() {
     assert_eq!(sum(&one).await.1, 1_001);
 }
 
-/// A node that keeps what it has in a directory.
 async fn durable_node(network: Digest, directory: &Directory, peer: Option<&Network>) -> Network {
     let mut discovery = mosaik::discovery::Config::builder();
     if let Some(peer) = peer {
@@ -180,7 +179,7 @@ async fn joining_twice_gives_the_same_group_and_the_last_handle_leaves() {
     drop(one);
     within("a command", two.execute(1)).await.expect("executed");
     drop(two);
-    // Joined again before the old member has left: a new member of a new group.
+    // Rejoining while the old member is still leaving starts a new, empty group.
     let three = join(&node);
     within("the old one has ended", ended).await;
     within("online", three.when().online()).await;
@@ -298,7 +297,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
     let consensus = ConsensusConfig {
         forward_timeout: Duration::from_secs(1),
         query_timeout: Duration::from_secs(1),
-        // Nobody is replaced during the test.
+        // Keep the leader from removing dead voters during the test.
         max_missed_heartbeats: 10_000,
         ..together(3)
     };
@@ -321,7 +320,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
     let (leader, _) = roles(&groups);
     nodes.swap(0, leader);
     groups.swap(0, leader);
-    // Two die without a word: their sockets are gone, and nobody says goodbye.
+    // Simulate a crash of both followers: close their endpoints without leaving the group.
     for node in nodes.drain(1..) {
         node.local().endpoint().close().await;
         std::mem::forget(node);

@@ -1,4 +1,4 @@
-//! Much traffic between members, and all of them dialling at once.
+//! Tests groups under heavy traffic, and members that dial each other simultaneously.
 
 use {
     crate::support::{
@@ -18,7 +18,7 @@ use {
     tokio::sync::Barrier,
 };
 
-/// Counts the bytes it is given.
+/// A state machine that counts the bytes of its commands.
 #[derive(Default)]
 struct Scale(u64);
 
@@ -50,8 +50,7 @@ impl StateMachine for Scale {
     }
 }
 
-/// For so many members that start together. Much is under way on a machine that may have much
-/// else to do.
+/// Returns a configuration for `members` initial voters, with timeouts that tolerate heavy load.
 fn patient(members: usize) -> ConsensusConfig {
     ConsensusConfig {
         forward_timeout: seconds(60),
@@ -68,7 +67,7 @@ fn scale(node: &Network, key: &str, members: usize) -> Group<Scale> {
         .join()
 }
 
-/// Large commands.
+/// The size of a large command in bytes.
 const LARGE: usize = 3 << 20;
 const COUNT: usize = 5;
 
@@ -89,7 +88,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
         within("online", light[node].when().online()).await;
     }
     let is_over = Arc::new(AtomicBool::new(false));
-    // A small group between the same two goes on all the while, from both sides.
+    // Meanwhile, both nodes keep committing small commands in a second group.
     let beside = light.iter().map(|group| {
         let (group, is_over) = (group.clone(), Arc::clone(&is_over));
         tokio::spawn(async move {
@@ -104,7 +103,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
         })
     });
     let beside: Vec<_> = beside.collect();
-    // The follower forwards as much as the leader sends it.
+    // Submit on both nodes, so that large commands flow in both directions.
     let sides = heavy.iter().map(|group| {
         let commands = (0..COUNT).map(|_| group.execute(vec![7; LARGE]));
         within("large commands", join_all(commands))

@@ -1,4 +1,4 @@
-//! Commands, questions and answers of every kind that serde can serialise, and those it cannot.
+//! Tests commands and queries that use serde's self-describing features, or fail to round-trip.
 
 use {
     crate::support::{
@@ -13,7 +13,7 @@ use {
     serde_json::{Value, json},
 };
 
-/// As people write it who think in JSON.
+/// An internally tagged enum, as is common in JSON APIs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "lowercase")]
 enum Op {
@@ -22,7 +22,7 @@ enum Op {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         value: Option<Value>,
     },
-    /// Cannot be read back: what an untagged type reads, serde keeps in 64 bits.
+    /// Fails to decode, because serde buffers the integers of untagged types in 64 bits.
     Wide { number: Wide },
 }
 
@@ -92,7 +92,7 @@ async fn commands_of_any_serde_type_are_applied_everywhere() {
     for group in &groups {
         within("online", group.when().online()).await;
     }
-    // One of the two is a follower, whose command travels.
+    // One member is a follower, so its command crosses the network.
     let values = [json!({"deep": [1, 2.5, null]}), json!("text")];
     for (group, value) in groups.iter().zip(&values) {
         let key = value.to_string();

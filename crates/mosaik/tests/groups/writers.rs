@@ -17,7 +17,7 @@ use {
     },
 };
 
-/// Adds up.
+/// A state machine that sums its commands.
 struct Tally {
     sum: i64,
     preference: LeadershipPreference,
@@ -52,7 +52,7 @@ impl StateMachine for Tally {
 
 const CLASS: &str = "writer";
 
-/// Lets those in that have a ticket, or everybody.
+/// A validator that accepts ticket holders, or every peer if `are_all` is set.
 struct Writers {
     are_all: bool,
 }
@@ -91,7 +91,7 @@ async fn a_member_without_a_ticket_to_write_gets_neither_a_command_nor_a_vote_in
         let builder = nodes[node].groups().with_key("the key");
         let builder = builder.with_consensus_config(consensus);
         let machine = Tally { sum: 0, preference };
-        // Two of the nodes let themselves in. That is not for them to say.
+        // Two nodes use a permissive validator, which must not give them write access.
         let writers = Writers { are_all: node > 0 };
         let builder = builder.with_state_machine(machine);
         builder.require_writer_ticket(writers).join()

@@ -1,4 +1,4 @@
-//! Who may take part in a stream, and for how long.
+//! Tests admission to streams, including tickets that expire or are removed.
 
 use {
     crate::support::{network_id, node, node_knowing, until, within},
@@ -21,7 +21,7 @@ use {
     },
 };
 
-/// Accepts a ticket whose content is its word, for a time that the test decides.
+/// A validator that accepts tickets whose data is `word`, until `expiration`.
 struct Word {
     word: &'static [u8],
     expiration: Expiration,
@@ -58,7 +58,7 @@ fn ticket(content: &'static [u8]) -> Ticket {
     Ticket::new(CLASS, Bytes::from_static(content))
 }
 
-/// The reason of the next event that says that there is no subscription.
+/// Waits for the next refusal or disconnection, and returns its reason.
 pub async fn ended(events: &mut Events) -> String {
     within("an end", async {
         loop {
@@ -95,7 +95,7 @@ async fn all_validators_must_accept_one_ticket_each() {
     b.discovery().add_ticket(ticket(b"two"));
     within("send", producer.send(1)).await.unwrap();
     assert_eq!(within("recv", consumer.recv()).await, Some(1));
-    // A ticket that is taken back ends what it admitted.
+    // Removing a required ticket ends the subscription.
     b.discovery().remove_ticket(ticket(b"one").id());
     assert_eq!(ended(&mut events).await, "NotAllowed");
 }

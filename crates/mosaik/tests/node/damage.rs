@@ -1,4 +1,4 @@
-//! Data directories whose files are damaged: never used, never reset unasked, never removed.
+//! Checks that a corrupt data directory is never used, silently reset or deleted.
 
 use {
     crate::support::{
@@ -18,10 +18,10 @@ use {
 
 const TABLES: &str = "groups.redb";
 const FILES: [&str; 4] = [TABLES, "journal-0", "journal-1", "identity"];
-/// What commands begin with, to be found in a file.
+/// A unique command prefix, used to locate commands in the store's files.
 const WORD: &str = "a word that stands in no other place ";
 
-/// Keeps what it is told.
+/// A state machine that appends each command to a list.
 #[derive(Default)]
 struct Words(Vec<String>);
 
@@ -91,7 +91,7 @@ async fn count(group: &Group<Words>) -> usize {
     words.len()
 }
 
-/// A directory of one node that has left ten commands in it.
+/// Returns the data directory of a node that committed ten commands and shut down.
 async fn used(network: Digest) -> Directory {
     let directory = Directory::new();
     let node = start(network, &directory.0, DamagedData::Refuse, None).await;
@@ -110,7 +110,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Changes a bit of each place of a word in these files.
+/// Flips a bit in every stored copy of command 3 in `files`.
 fn spoil(directory: &Path, files: &[&str]) {
     let word = format!("{WORD}3");
     let mut places = 0;
@@ -127,7 +127,7 @@ fn spoil(directory: &Path, files: &[&str]) {
     assert_ne!(places, 0, "it is stored somewhere");
 }
 
-/// What is stored. The first page of the tables says who has them open.
+/// Reads the store's files, skipping the database's first page, which changes when it is opened.
 fn contents(directory: &Path) -> Vec<Option<Vec<u8>>> {
     let read = |name: &&str| {
         let mut bytes = fs::read(directory.join(name)).ok()?;
@@ -180,7 +180,7 @@ async fn damaged_data_is_refused_by_name_and_left_as_it_is() {
             assert!(before == contents(&bad.0), "nothing is changed");
         }
     }
-    // What is not damaged is not set aside.
+    // An intact directory is not set aside.
     let node = start(network, &good.0, DamagedData::SetAside, None).await;
     let node = node.expect("a node starts");
     assert_eq!(node.set_aside(), None);
@@ -251,11 +251,11 @@ async fn damage_below_what_a_crash_cut_short_is_refused_and_can_be_set_aside() {
     let node = start(network, &alive.0, DamagedData::Refuse, None).await;
     let node = node.expect("a node starts");
     let group = join(&node);
-    // More than the last commit, which may be taken for one that the crash cut short.
+    // Commit separately: corruption in the last commit could be mistaken for a torn write.
     for number in 0..10 {
         write(&group, number..number + 1).await;
     }
-    // What is on disk while it runs is what a crash would leave.
+    // Simulate a crash by copying the directory of the running node.
     copy(&alive.0, &crashed.0);
     drop(group);
     within("closed", node.close()).await;

@@ -1,4 +1,4 @@
-//! What the declaration macros promise, through the facade.
+//! Tests the declaration macros against the real library.
 
 use {
     crate::support::{network_id, node, node_knowing, within},
@@ -11,7 +11,7 @@ const RAW: UniqueId = id!("02020202020202020202020202020202020202020202020202020
 const HASHED: UniqueId = unique_id!("declared.by.const");
 
 stream!(
-    /// Has an id of its own.
+    /// A stream with an explicit id.
     pub Literal = u64,
     "declared.literal"
 );
@@ -90,7 +90,7 @@ async fn what_the_consumer_must_satisfy_is_enforced_by_the_producer() {
     // `Open` is the same stream without the requirement, so only the producer can refuse.
     stream!(consumer Open = u64, "declared.narrow");
     let mut consumer = Open::consumer(&b);
-    // Another stream between the two shows that they have met.
+    // A second stream proves that the nodes are connected.
     let (other, _consumer) = (Literal::producer(&a), Literal::consumer(&b));
     within("the nodes have met", other.when().online()).await;
     let admitted = tokio::time::timeout(Duration::from_millis(300), producer.when().online());

@@ -1,4 +1,4 @@
-//! Programs that send and return: what they sent arrives, though they never close anything.
+//! Checks that sent items are delivered when a program exits without calling `close`.
 
 use {
     crate::support::{isolated, network_id, node, until, within},
@@ -7,18 +7,18 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// How a program lets go of its runtime and its network.
+/// The order in which a program drops its runtime and its network.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
-    /// `#[tokio::main]`: the network goes while the runtime runs `main`.
+    /// The network is dropped inside the runtime, as with `#[tokio::main]`.
     Returns,
-    /// The network goes after `block_on` has returned, on a thread without a runtime.
+    /// The network is dropped outside the runtime, after `block_on` has returned.
     Outlives,
-    /// The network goes in `main` while a task still has the producer.
+    /// The network is dropped in `main` while a task still holds the producer.
     LeavesTask,
 }
 
-/// A program of its own in all but the process: its runtime ends with it.
+/// Simulates a program that starts its own runtime, sends `items` items and exits.
 fn program(network: Digest, peer: EndpointAddr, items: u64, ending: Ending) {
     let runtime = Runtime::new().expect("a runtime");
     let network = runtime.block_on(async {
@@ -75,7 +75,7 @@ async fn a_program_that_sends_and_returns_has_sent() {
         let ended = || program.is_finished();
         until("the program ends", ended).await;
         program.join().expect("it ends well");
-        // It said farewell: nobody has to find out by its silence.
+        // The program's leave message removes it from the catalog.
         until("it has left", || {
             here.discovery().catalog().peers_count() == 0
         })

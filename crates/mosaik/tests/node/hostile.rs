@@ -1,4 +1,4 @@
-//! What bad input gets: a typed reason, and nothing else is disturbed.
+//! Checks that invalid input is refused with a typed reason and does not affect other traffic.
 
 use {
     crate::support::{isolated, network_id, node, node_knowing, within},
@@ -18,7 +18,7 @@ const ALPN: &[u8] = b"/mosaik/1";
 const DISCOVERY: u8 = 1;
 const STREAM: u8 = 2;
 
-/// An endpoint that speaks QUIC and whatever bytes a test wants.
+/// Creates a raw QUIC endpoint for sending arbitrary bytes.
 async fn stranger() -> Endpoint {
     Endpoint::builder(presets::Minimal)
         .relay_mode(RelayMode::Disabled)
@@ -36,7 +36,7 @@ async fn connect(stranger: &Endpoint, addr: EndpointAddr) -> Connection {
         .expect("a connection")
 }
 
-/// A header as the links write it.
+/// Encodes a sub-stream header.
 fn header(protocol: u8, network: Digest, resource: Digest, greeting: &[u8]) -> Vec<u8> {
     let mut body = b"mk\x01".to_vec();
     body.push(protocol);
@@ -48,7 +48,7 @@ fn header(protocol: u8, network: Digest, resource: Digest, greeting: &[u8]) -> V
     bytes
 }
 
-/// The code with which a sub-stream's opener was refused.
+/// Reads a refusal from a sub-stream and returns its code.
 async fn refusal(mut answer: RecvStream) -> u32 {
     let answer = within("an answer", answer.read_to_end(64))
         .await
@@ -64,7 +64,7 @@ async fn say(connection: &Connection, bytes: &[u8]) -> RecvStream {
     recv
 }
 
-/// Two nodes between which a stream goes on flowing whatever a stranger does to the first.
+/// Two nodes with a stream that must keep flowing while the first receives invalid input.
 struct Pair {
     first: Network,
     second: Network,
@@ -147,10 +147,10 @@ async fn malformed_headers_are_refused_by_reason() {
     let stream = *pair.producer.stream_id();
     let answer = say(&connection, &header(STREAM, network, stream, b"junk")).await;
     assert_eq!(refusal(answer).await, 400, "a greeting that is none");
-    // Whatever discovery makes of junk, it ends.
+    // Discovery must end a sub-stream that carries junk.
     for junk in [&b""[..], b"\x00", &[0xff; 512]] {
         let mut answer = say(&connection, &header(DISCOVERY, network, network, junk)).await;
-        // An answer or the stream's end; both are fine, silence is not.
+        // A reply and a reset are both acceptable. Only a hang fails the test.
         let _ = within("discovery ends it", answer.read_to_end(1 << 20)).await;
     }
     pair.still_flows().await;
@@ -166,7 +166,7 @@ async fn a_stranger_without_an_entry_cannot_subscribe() {
     let mut pair = Pair::new(network).await;
     let stranger = stranger().await;
     let connection = connect(&stranger, pair.first.local().addr()).await;
-    // A well-formed greeting: version 3, criteria that want everything, no resumption, no type.
+    // A valid handshake: version 3, default criteria, no resume offset, no type shape.
     let criteria = mosaik::Criteria::default().to_wire();
     let greeting = [&[3, 0, criteria.len() as u8][..], &criteria, &[0, 0]].concat();
     let stream = *pair.producer.stream_id();
@@ -197,7 +197,7 @@ async fn a_peer_that_says_nothing_is_closed_after_the_handshake_timeout() {
     drop(send);
 }
 
-/// As [`refusal`], where the connection may be closed first, with the same reason.
+/// Like [`refusal`], but returns 408 if the connection closes before the refusal arrives.
 async fn refusal_or_closed(mut answer: RecvStream) -> u32 {
     match within("an answer", answer.read_to_end(64)).await {
         Ok(answer) => u32::from_be_bytes(answer[5..9].try_into().expect("a code")),
@@ -230,8 +230,8 @@ async fn one_peer_holds_no_more_connections_than_its_limit() {
     let mut held = Vec::new();
     for _ in 0..=Limits::DEFAULT.connections_per_peer {
         let connection = connect(&stranger, first.local().addr()).await;
-        // In use, so that it is not closed as a second connection that nobody needs. The one
-        // that is over the limit may be closed already.
+        // Use the connection, so that it is not closed as an idle duplicate. This can fail for the
+        // connection that exceeds the limit.
         let substream = connection.open_bi().await;
         if let Ok((mut send, recv)) = substream {
             let _ = send.write_all(b"\x00").await;
@@ -240,7 +240,7 @@ async fn one_peer_holds_no_more_connections_than_its_limit() {
             held.push((connection, None));
         }
     }
-    // Which of them is the surplus is the accepting side's to say.
+    // The accepting node chooses which connection to close.
     let closed = futures::future::select_all(held.iter().map(|(one, _)| Box::pin(one.closed())));
     let (closed, _, _) = within("the surplus is closed", closed).await;
     let ConnectionError::ApplicationClosed(close) = closed else {

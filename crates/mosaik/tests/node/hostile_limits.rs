@@ -1,5 +1,5 @@
-//! What strangers can make a node hold, and that whatever is refused is counted. Alone in its
-//! process: a recorder of metrics is the process'.
+//! Tests the resource limits for untrusted peers, and the metrics that count refusals. These tests
+//! install the process-wide metrics recorder.
 
 use {
     crate::support::{header, isolated, network_id, node, node_knowing, until, within},
@@ -28,7 +28,7 @@ const MOSAIK: &[u8] = b"/mosaik/1";
 const GOSSIP: &[u8] = b"/iroh-gossip/1";
 const DISCOVERY: u8 = 1;
 
-/// Counters by name and labels, those of every test of this process.
+/// A metrics recorder that holds the counters of all tests in this process.
 #[derive(Clone, Default)]
 struct Counted(Arc<Mutex<HashMap<Key, Arc<AtomicU64>>>>);
 
@@ -52,27 +52,27 @@ impl Recorder for Counted {
     }
 }
 
-/// The process' recorder, installed by the first test that makes a network.
+/// The global recorder, installed on first use.
 static COUNTED: LazyLock<Counted> = LazyLock::new(|| {
     let counted = Counted::default();
     assert!(metrics::set_global_recorder(counted.clone()).is_ok());
-    // Nothing is counted before there is a recorder, so that it works is worth knowing.
+    // Exercise the recorder once, since metrics are silently dropped without one.
     metrics::counter!("test").increment(1);
     counted
 });
 
-/// A network whose refusals are counted.
+/// Installs the recorder and returns a new network id.
 fn counted_network() -> Digest {
     LazyLock::force(&COUNTED);
     network_id()
 }
 
-/// Connections that `network` has taken so far.
+/// Returns the number of connections opened in `network`.
 fn opened(network: Digest) -> u64 {
     count(network, "mosaik.network.connections.opened", None)
 }
 
-/// How often `network` has refused something for `reason`, by the given counter.
+/// Returns the value of the refusal counter `name` for `network` and `reason`.
 fn refused(network: Digest, name: &str, reason: &str) -> u64 {
     count(network, name, Some(reason))
 }
@@ -115,12 +115,12 @@ async fn connect(stranger: &Endpoint, addr: EndpointAddr, alpn: &[u8]) -> Connec
         .expect("a connection")
 }
 
-/// A stranger that has said something on a new gossip connection. The connection may be closed
-/// already, for being one too many.
+/// Opens a gossip connection and sends one byte. The returned connection may already be closed for
+/// exceeding a limit.
 async fn gossiping(stranger: &Endpoint, addr: EndpointAddr) -> Connection {
     let connection = connect(stranger, addr, GOSSIP).await;
     if let Ok(mut send) = connection.open_uni().await {
-        // A frame that is begun and never ends; fails where the connection has been closed.
+        // Start a frame and never finish it. The write fails if the connection was closed.
         let _ = send.write_all(&[0]).await;
         connection_keeps(&connection, send);
     }
@@ -143,7 +143,7 @@ fn open(connections: &[Connection]) -> usize {
         .count()
 }
 
-/// The text of the reason with which the other side closed each connection that it closed.
+/// Returns the close reason of each closed connection.
 fn reasons(connections: &[Connection]) -> Vec<String> {
     let closed = connections.iter().filter_map(Connection::close_reason);
     closed
@@ -156,7 +156,7 @@ fn reasons(connections: &[Connection]) -> Vec<String> {
         .collect()
 }
 
-/// Two nodes know each other and a stream goes on flowing from one to the other.
+/// Asserts that `first` can still stream items to `second`.
 async fn still_flows(first: &Network, second: &Network) {
     let mut producer = first.streams().produce::<u64>();
     let mut consumer = second.streams().consume::<u64>();
@@ -184,10 +184,10 @@ async fn one_peer_holds_no_more_gossip_connections_than_its_limit() {
         refused(id, CONNECTIONS, "too-many-connections") == surplus as u64
     })
     .await;
-    // Nobody else is disturbed, by gossip least of all.
+    // Other peers can still connect and stream.
     let second = node_knowing(id, &first).await;
     still_flows(&first, &second).await;
-    // A place is free again when a connection has ended.
+    // Closing a connection frees its permit.
     let gone = held
         .iter()
         .find(|one| one.close_reason().is_none())
@@ -227,7 +227,7 @@ async fn all_strangers_together_hold_no_more_connections_than_the_limit() {
     }
     until("the surplus is closed", || open(&held) == 6).await;
     assert_eq!(reasons(&held), vec!["TooManyConnections"; 4]);
-    // Links count among the same.
+    // Links count towards the same limit as gossip connections.
     let link = connect(&strangers[0], small.local().addr(), MOSAIK).await;
     within("no room for a link", link.closed()).await;
     assert_eq!(reasons(&[link]), ["TooManyConnections"]);
@@ -282,10 +282,10 @@ async fn whatever_is_refused_is_counted_by_its_reason() {
     })
     .await;
 
-    // A greeting that is none, and a message longer than any.
+    // An invalid handshake, then an oversized message.
     say(header(DISCOVERY, id, b"\xff")).await;
     say(header(DISCOVERY, id, b"\x01\xff\xff\xff\xff")).await;
-    // A message that does not decode, and a datagram that is neither probe nor answer.
+    // An undecodable message, then a datagram that is neither a probe nor a reply.
     say(header(DISCOVERY, id, b"\x00junk")).await;
     connection
         .send_datagram(b"\x01junk".as_slice().into())
@@ -308,7 +308,6 @@ async fn whatever_is_refused_is_counted_by_its_reason() {
     assert!(COUNTED.0.lock().unwrap().contains_key(&Key::from("test")));
 }
 
-/// Bounds that hold nothing are found when a network starts, and not by whoever goes beyond them.
 // Guarantees: N1
 #[tokio::test]
 async fn a_network_does_not_start_with_bounds_that_cannot_hold() {

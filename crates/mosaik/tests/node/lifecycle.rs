@@ -16,7 +16,7 @@ use {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn starting_waits_for_nothing_outside() {
-    // The first start of a process pays for what all share.
+    // Warm up, so that one-time initialization is not measured.
     node(network_id()).await.close().await;
     let mut fastest = Duration::MAX;
     for _ in 0..10 {

@@ -1,5 +1,5 @@
-//! The default preset without an internet: in network namespaces, whose processes are this test's
-//! own binary, started again to run one node.
+//! Tests the default preset without internet access. Each node is this test binary, started as a
+//! child process in a network namespace.
 
 use {
     mosaik::Network,
@@ -13,10 +13,10 @@ use {
 };
 
 const NETWORK: &str = "MOSAIK_TEST_OFFLINE_NODE";
-/// What a node logs at `warn` or above, at most, in the seconds that the test takes.
+/// The maximum number of warnings and errors that a node may log during the test.
 const FEW_LINES: usize = 5;
 
-/// One node that says whom it knows until its standard input ends; nothing unless asked for.
+/// Entry point of a child node, which reports its peers until stdin closes. Needs [`NETWORK`] set.
 #[test]
 fn node() {
     let Ok(network) = std::env::var(NETWORK) else {
@@ -66,8 +66,7 @@ fn wait_knows(node: &Process, others: usize, deadline: Instant) {
     assert!(found.is_some(), "no {expected:?}; log: {:#?}", node.said());
 }
 
-/// A machine whose card leads nowhere, and two with a cable between them, on which they look for
-/// everybody else in vain.
+/// Creates three namespaces without internet access: one isolated, and two joined by a veth pair.
 fn machines() -> Result<[Namespace; 3], String> {
     let alone = Namespace::hub()?;
     let pair = [alone.inner()?, alone.inner()?];
@@ -113,7 +112,7 @@ fn the_default_preset_finds_who_is_near_without_an_internet_and_logs_no_storm() 
         wait_knows(node, 2, limit);
     }
     println!("those of one cable after {:?}", started.elapsed());
-    // What fails all the time without a network fails several times by then.
+    // Run long enough for periodic internet requests to fail several times.
     std::thread::sleep(Duration::from_secs(8).saturating_sub(started.elapsed()));
     for mut node in of_one_machine.into_iter().chain(of_one_cable) {
         node.close_input();

@@ -1,4 +1,4 @@
-//! What sub-streams can make a node hold, before it has accepted them and after.
+//! Tests the limits on resources that sub-streams use, before and after they are accepted.
 
 use {
     crate::support::{header, isolated, network_id, node, node_knowing, until, within},
@@ -44,7 +44,7 @@ async fn stranger(transport: QuicTransportConfig) -> Endpoint {
         .expect("an endpoint")
 }
 
-/// A stranger that takes in no answer.
+/// Creates an endpoint with a zero receive window, so that replies to it block.
 async fn deaf() -> Endpoint {
     let transport = QuicTransportConfig::builder().stream_receive_window(0u32.into());
     stranger(transport.build()).await
@@ -56,7 +56,7 @@ async fn connect(stranger: &Endpoint, addr: EndpointAddr, alpn: &[u8]) -> Connec
         .expect("a connection")
 }
 
-fn with_patience(network: Digest, handshake: Duration) -> NetworkBuilder {
+fn with_handshake_timeout(network: Digest, handshake: Duration) -> NetworkBuilder {
     let mut limits = Limits::default();
     limits.handshake_timeout = handshake;
     isolated(network).with_limits(limits)
@@ -68,7 +68,7 @@ async fn answer(mut answer: RecvStream) -> Vec<u8> {
         .expect("an answer")
 }
 
-/// Nobody reads streams that go one way only, so a link has none.
+/// Links do not use unidirectional QUIC streams, so their data would never be read.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
@@ -88,7 +88,7 @@ async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_take() {
     let id = network_id();
-    let quick = with_patience(id, Duration::from_secs(2)).build();
+    let quick = with_handshake_timeout(id, Duration::from_secs(2)).build();
     let quick = quick.await.unwrap();
     let stranger = deaf().await;
     let link = connect(&stranger, quick.local().addr(), MOSAIK).await;
@@ -98,7 +98,7 @@ async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_t
         let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
         let begin = header(protocol, id, WHO_ARE_YOU);
         send.write_all(&begin).await.expect("written");
-        // May be stopped at once, where it is refused.
+        // The write fails if the sub-stream has already been refused.
         let _ = send.write_all(&junk).await;
         held.push((send, recv));
     }
@@ -128,13 +128,13 @@ async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() 
     within("all are answered", join_all((0..500).map(|_| ask()))).await;
 }
 
-/// To admit a subscription a node may have to ask who the subscriber is. Did subscriptions take
-/// the places of such questions, two nodes with many consumers each would wait for each other.
+/// Admitting a subscriber may need a discovery sub-stream. If both protocols shared their permits,
+/// two nodes with many consumers could deadlock.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn substreams_of_one_protocol_take_no_places_of_another() {
     let id = network_id();
-    let first = with_patience(id, seconds(300)).build().await.unwrap();
+    let first = with_handshake_timeout(id, seconds(300)).build().await.unwrap();
     let stranger = deaf().await;
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
     let mut held = Vec::new();
@@ -170,7 +170,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
         connect(&stranger, addr.clone(), MOSAIK).await,
         connect(&stranger, addr, MOSAIK).await,
     ];
-    // Answered, so that the connection is known to be served.
+    // A successful probe shows that the node is serving each connection.
     let probe = header(DISCOVERY, id, PROBE);
     for link in &links {
         assert_eq!(answer(ask(link, &probe).await.1).await, [0, 0, 0, 1, 0]);
@@ -179,7 +179,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
     for _ in 0..3 {
         held.push(ask(&links[0], &probe[..8]).await);
     }
-    // Which of them arrives last is not known, so they are asked for until all have arrived.
+    // The three incomplete headers may still be in flight, so probe until one is refused.
     let refused = [0, 0, 0, 5, 1, 0, 0, 1, 173];
     within("one too many is refused", async {
         while answer(ask(&links[1], &probe).await.1).await != refused {}
@@ -196,7 +196,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_together() {
-    /// What a connection takes, and what the stranger has on its own side.
+    /// The connection's receive window plus the sender's send window.
     const BOUND: usize = (4 << 20) + (64 << 10);
     let id = network_id();
     let first = node(id).await;
@@ -216,7 +216,7 @@ async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_toget
     }
     let written = || written.load(Ordering::Relaxed);
     until("the bound is reached", || written() >= BOUND - (128 << 10)).await;
-    // Whatever would go beyond it has the time for it.
+    // Stream between other nodes for a while, giving the writers time to exceed the bound.
     let second = node_knowing(id, &first).await;
     let mut producer = first.streams().produce::<u64>();
     let mut consumer = second.streams().consume::<u64>();
@@ -229,7 +229,7 @@ async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_toget
     writers.shutdown().await;
 }
 
-/// Together they hold more unread than a connection takes from strangers.
+/// Their combined unread data exceeds the receive window that an unadmitted peer gets.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_stalled_subscriptions_slow_nothing_else_between_the_two_peers() {

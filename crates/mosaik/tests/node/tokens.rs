@@ -1,4 +1,4 @@
-//! JSON Web Tokens let peers into streams and groups, for as long as they are good.
+//! Checks that JSON Web Tokens admit peers to streams and groups only while they are valid.
 
 use {
     crate::{
@@ -67,7 +67,7 @@ async fn a_producer_serves_the_holder_of_a_token_and_nobody_who_copies_it() {
     assert_eq!(within("received", inside.recv()).await, Some(1));
     assert_eq!(producer.consumers().count(), 1);
 
-    // One that ends soon takes the other's place, and is renewed before its end.
+    // Replace the token with a short-lived one, and renew that before it expires.
     let mut events = inside.events();
     let (soon, next) = (issuer.ticket(&alice, 4), issuer.ticket(&alice, 3600));
     alice.discovery().add_ticket(soon.clone());

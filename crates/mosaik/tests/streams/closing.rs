@@ -1,4 +1,4 @@
-//! What others get of a network that closes while a reader stands still, and how they see it.
+//! Tests delivery and departure when a network closes while a consumer is stalled.
 
 use {
     crate::support::{network_id, node, node_knowing, reading_little, until, within},
@@ -12,7 +12,7 @@ use {
     testkit::seconds,
 };
 
-/// Sends until nothing more is taken; answers how many were.
+/// Sends until the producer blocks, and returns the number of items accepted.
 async fn fill(producer: &mut Producer<Vec<u8>>) -> usize {
     let mut sent = 0;
     loop {
@@ -64,7 +64,7 @@ async fn a_stalled_reader_does_not_keep_a_closing_node_from_being_missed() {
     println!("it departed after {:?}", started.elapsed());
     assert!(!closing.is_finished(), "its reader has not got everything");
 
-    // Whatever changes in it now does not bring it back, nor cuts off who is owed items.
+    // Changing the closing node's entry must not re-announce it or disconnect pending consumers.
     drop(stalled);
     for _ in 0..sent {
         assert!(within("an item", reader.recv()).await.is_some());
@@ -77,10 +77,10 @@ async fn a_stalled_reader_does_not_keep_a_closing_node_from_being_missed() {
     }
 }
 
-/// Accepts more than the transport holds, lets the producer go, and then the network.
+/// Sends more than QUIC buffers, drops the producer, and then closes or drops the network.
 async fn send_and_leave(network: Network, mut producer: Producer<Vec<u8>>, closes: bool) -> u64 {
-    // A drop waits for 5 s. A reader that has room for one at a time takes so many in one, and a busy
-    // machine takes longer.
+    // Dropping a network flushes for 5 s. The slow reader needs about 1 s for this many items,
+    // which leaves a margin for a busy machine.
     const ITEMS: u64 = 24;
     within("online", producer.when().online()).await;
     for number in 0..ITEMS {
@@ -96,7 +96,7 @@ async fn send_and_leave(network: Network, mut producer: Producer<Vec<u8>>, close
     ITEMS
 }
 
-/// Reads to the end of its only subscription; answers how many items came, and why it ended.
+/// Reads until the only subscription ends, and returns the item count and the close reason.
 async fn read_all(consumer: &mut Consumer<Vec<u8>>) -> (u64, String) {
     let mut events = consumer.events();
     let mut got = 0u64;
@@ -120,7 +120,7 @@ async fn read_all(consumer: &mut Consumer<Vec<u8>>) -> (u64, String) {
     (got, reason)
 }
 
-/// Closing looked after the producers that were still held, and after no other.
+/// Regression test: closing a network flushed only the producers that still had a handle.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_producer_accepted_arrives_though_it_is_dropped_before_its_network() {

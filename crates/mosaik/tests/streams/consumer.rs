@@ -1,4 +1,4 @@
-//! What a consumer's handle promises.
+//! Tests the `Consumer` API and its buffer limits.
 
 use {
     crate::support::{isolated, network_id, node, node_knowing, until, within},
@@ -14,7 +14,7 @@ use {
     tokio::sync::mpsc::error::TryRecvError,
 };
 
-/// May be given to another thread, but not shared between threads.
+/// A datum that is `Send` but not `Sync`.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Unshared(Cell<u32>);
 
@@ -61,7 +61,7 @@ async fn try_recv_tells_nothing_yet_and_nothing_any_more_apart() {
         !taken.is_empty()
     })
     .await;
-    // What has arrived is there after the end, and the end only after it.
+    // Buffered items remain readable after `close`. `Disconnected` follows the last one.
     within("close", b.close()).await;
     loop {
         match consumer.try_recv() {
@@ -77,11 +77,11 @@ async fn try_recv_tells_nothing_yet_and_nothing_any_more_apart() {
     assert_eq!(within("recv", consumer.recv()).await, None);
 }
 
-/// How many decoded items there are, and how many there were at most.
+/// The current and peak numbers of decoded items in memory.
 static DECODED: AtomicUsize = AtomicUsize::new(0);
 static DECODED_MAX: AtomicUsize = AtomicUsize::new(0);
 
-/// Counted where it is decoded.
+/// A one-byte datum whose decoded instances are counted in [`DECODED`].
 #[derive(Serialize)]
 struct Tiny(u8, #[serde(skip)] bool);
 
@@ -100,7 +100,7 @@ impl Drop for Tiny {
     }
 }
 
-/// A node of the given bounds that is introduced to `peer`.
+/// Starts a node with the given consumer buffer limits, bootstrapped from `peer`.
 async fn bounded(id: Digest, peer: &Network, items: usize, bytes: usize) -> Network {
     let mut limits = Limits::default();
     limits.consumer_items = items;
@@ -110,7 +110,7 @@ async fn bounded(id: Digest, peer: &Network, items: usize, bytes: usize) -> Netw
     builder.build().await.expect("a node starts on loopback")
 }
 
-/// Whole reads were decoded, whatever the bounds: tens of thousands of the smallest items.
+/// Regression test: each network read was decoded in full, regardless of the item limit.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_items_are_decoded_when_there_is_room_for_them() {
@@ -129,17 +129,17 @@ async fn small_items_are_decoded_when_there_is_room_for_them() {
     }
     let channel = producer.consumers().next().unwrap();
     drop(producer);
-    // All is there to be decoded.
+    // Wait until the producer has sent everything.
     within("handed over", channel.disconnected()).await;
     for n in 0..ITEMS {
         assert_eq!(within("item", consumer.recv()).await.unwrap().0, n as u8);
     }
     let most = DECODED_MAX.load(Ordering::Relaxed);
-    // The queue's, the program's, and what its worker is about to put in.
+    // Besides the queue, the application and the receiving task each hold some items.
     assert!(most <= LIMIT + LIMIT / 2, "{most} were decoded at one time");
 }
 
-/// What an ended subscription had left was nobody's to count, and the next began anew.
+/// Regression test: unread items of an ended subscription did not count towards the limit.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_that_ends_and_comes_back_fills_no_more_than_its_share() {

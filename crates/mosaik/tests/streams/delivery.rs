@@ -1,5 +1,5 @@
-//! Nothing that a producer accepted is lost on the way: not the first items, not the last, not those
-//! of a slow consumer, and not those that were under way when a connection broke.
+//! Checks that accepted items are delivered at startup, at shutdown, to slow consumers, and across
+//! reconnections.
 
 use {
     crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
@@ -15,7 +15,7 @@ use {
     std::{thread, time::Duration},
 };
 
-/// Takes everything until its producers have ended.
+/// Collects items until all producers have finished.
 async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
     let mut got = Vec::new();
     while let Some(item) = within("an item or the end", consumer.recv_until_end()).await {
@@ -24,7 +24,7 @@ async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
     (got, consumer)
 }
 
-/// The subscribers' connections come one after the other, and the first of them made a producer begin.
+/// Regression test: the producer started with the first subscriber, so the others missed items.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last() {
@@ -44,7 +44,7 @@ async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last
         let publisher = publisher.disconnect_lagging(lossy).build().unwrap();
         let sending = async {
             let mut publisher = publisher;
-            // Who keeps up is not cut off; here all do, by turns.
+            // In lossy mode, send few enough items that no consumer is disconnected for lagging.
             let turn = if lossy { 500 } else { ITEMS };
             for number in 0..turn {
                 within("send", publisher.send(number)).await.unwrap();
@@ -67,7 +67,7 @@ async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last
     }
 }
 
-/// Its last handle and its network go at once, and one who was there has not come yet.
+/// The producer and its network shut down while an existing consumer is still connecting.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_program_sent_before_it_ends_arrives_at_all_who_were_there() {
@@ -90,7 +90,7 @@ async fn what_a_program_sent_before_it_ends_arrives_at_all_who_were_there() {
     within("closed", closing).await.unwrap();
 }
 
-/// A program that takes hundreds of items over at once was taken for one that stands still.
+/// Regression test: a consumer that was working through a large batch was treated as stalled.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_consumer_that_keeps_taking_is_served_to_the_end() {
@@ -116,7 +116,7 @@ async fn a_slow_consumer_that_keeps_taking_is_served_to_the_end() {
     for number in 0..ITEMS {
         let item = within("an item", consumer.recv()).await.unwrap();
         assert_eq!(item[..8], number.to_le_bytes());
-        // The first items that it takes over at once last longer than anybody is waited for.
+        // Spend longer on the first batch than the stall timeout.
         if number < 20 {
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
@@ -132,7 +132,7 @@ async fn a_slow_consumer_that_keeps_taking_is_served_to_the_end() {
     assert_eq!(&reason.reason[..], b"Success");
 }
 
-/// Runs a node's part in a runtime of its own, which can stand still or die as a process does.
+/// Runs a future in its own runtime, so that a node can freeze or crash like a separate process.
 fn apart<T: Send + 'static>(
     run: impl Future<Output = T> + Send + 'static,
 ) -> tokio::sync::oneshot::Receiver<T> {
@@ -142,9 +142,9 @@ fn apart<T: Send + 'static>(
             .enable_all()
             .build()
             .unwrap();
-        // Nobody waits any more where the test has failed.
+        // The receiver is gone if the test has failed.
         let _ = done.send(runtime.block_on(run));
-        // What still runs dies with the runtime, and says no farewell.
+        // Abort the remaining tasks, so that no leave message is sent.
         runtime.shutdown_background();
     });
     ended
@@ -156,7 +156,7 @@ async fn introduced(id: Digest, to: mosaik::iroh::EndpointAddr) -> Network {
     node.expect("a node starts on loopback")
 }
 
-/// What was under way when the connection broke was gone, and nobody was told.
+/// Regression test: items in flight were silently lost when the connection broke.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where_it_was() {
@@ -175,7 +175,7 @@ async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where
             while let Some(item) = within("an item or the end", consumer.recv_until_end()).await {
                 got.push(item);
                 if got.len() == 5_000 {
-                    // Every task of the node stands still with it.
+                    // Blocking the runtime's only thread freezes the whole node.
                     thread::sleep(Duration::from_secs(3));
                 }
             }
@@ -202,7 +202,7 @@ async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where
     }
 }
 
-/// A producer that died was as quiet as one that had ended.
+/// Regression test: a crashed producer was indistinguishable from one that had finished.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_that_ended_is_told_from_one_that_died() {
@@ -221,7 +221,7 @@ async fn a_producer_that_ended_is_told_from_one_that_died() {
             }
             let publisher = node.local().id();
             if dies {
-                // So that it is the end that is missing.
+                // Flush all items before crashing, so that only the end marker is missing.
                 within("confirmed", producer.close()).await.unwrap();
                 std::mem::forget((producer, node));
             } else {
@@ -283,7 +283,7 @@ async fn what_is_given_up_is_counted() {
     let undelivered = within("given up", producer.finish()).await;
     let undelivered = undelivered.expect_err("nobody read");
     assert_eq!(undelivered.consumers, 1);
-    // It is told when it reads what it has, which may be more than it had confirmed.
+    // The consumer sees the gap after its buffered items, some of which may be unacknowledged.
     let (mut got, mut missed) = (0, 0);
     let told = async {
         loop {
@@ -307,7 +307,7 @@ async fn what_is_given_up_is_counted() {
     );
 }
 
-/// They were never answered, and said that they were online.
+/// Regression test: subscriptions over the limit hung while reporting that they were online.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_beyond_the_limit_fail_with_its_name() {

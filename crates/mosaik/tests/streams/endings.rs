@@ -1,4 +1,4 @@
-//! How subscriptions end, and what is told of it.
+//! Tests how subscriptions end, and the events that report it.
 
 use {
     crate::support::{network_id, node, node_knowing, reading_little, within},
@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// The next event that is about a subscription's beginning or end.
+/// Waits for the next `Connected` or `Disconnected` event.
 async fn turn(events: &mut Events) -> ConsumerEvent {
     within("an event", async {
         loop {
@@ -26,7 +26,7 @@ async fn turn(events: &mut Events) -> ConsumerEvent {
     .await
 }
 
-/// Gives the only consumer more than it takes, and lets the producer go.
+/// Sends more than the only consumer can buffer, and then drops the producer.
 async fn drop_with_a_backlog(mut producer: Producer<Vec<u8>>) -> ChannelInfo {
     for _ in 0..64 {
         within("send", producer.send(vec![0; 64 << 10]))
@@ -161,7 +161,7 @@ async fn a_consumer_is_a_newcomer_to_the_next_producer_of_the_same_node() {
     within("subscribed", first.when().subscribed()).await;
     first.try_send(1).unwrap();
     assert_eq!(within("item", consumer.recv()).await, Some(1));
-    // At once: the consumer is to come back, not to begin anew.
+    // Replace the producer immediately, so that the consumer tries to resume its subscription.
     drop(first);
     let second = build().unwrap();
     for number in 10..13 {
@@ -183,13 +183,13 @@ async fn building_a_producer_while_its_closed_twin_is_dropped_does_not_deadlock(
             let streams = streams.clone();
             let runtime = tokio::runtime::Handle::current();
             let (done, ended) = tokio::sync::oneshot::channel();
-            // Not a task of the runtime, which would wait for it.
+            // Use a plain thread: a deadlocked task would block the runtime's shutdown.
             std::thread::spawn(move || {
                 let _runtime = runtime.enter();
                 for _ in 0..20_000 {
                     drop(streams.producer::<u64>().build());
                 }
-                // Nobody waits any more where that took too long.
+                // The receiver is gone if the test has timed out.
                 let _ = done.send(());
             });
             ended
@@ -208,8 +208,7 @@ async fn a_buffer_of_no_items_is_refused_and_not_taken_for_another() {
     drop(builder.build());
 }
 
-/// Where a consumer had stopped was forgotten with the subscription, and what it missed went by
-/// in silence.
+/// Regression test: the resume offset was dropped with the subscription, hiding missed items.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missed_of_a_producer_that_is_not_wanted_for_a_while_is_told() {

@@ -1,4 +1,4 @@
-//! The promises of streams, between nodes on loopback.
+//! Tests ordering, backpressure and other stream guarantees between nodes on loopback.
 
 use {
     crate::support::{network_id, node, node_knowing, nodes, until, within},
@@ -66,7 +66,7 @@ async fn items_arrive_in_order_and_nothing_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn producers_and_consumers_connect_in_any_order() {
     let id = network_id();
-    // Consumer first, on a node that knows nobody; the producer's node is introduced later.
+    // Create the consumer first, before its node knows any peer.
     let b = node(id).await;
     let mut early = b
         .streams()
@@ -150,14 +150,14 @@ async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
         .unwrap();
     let mut consumer = b.streams().consume::<Vec<u8>>();
     within("online", producer.when().online()).await;
-    // Far more than all buffers on the way hold.
+    // Send far more than all intermediate buffers can hold.
     let item = |n: u32| [&n.to_le_bytes()[..], &vec![0; 200_000]].concat();
     let sending = tokio::spawn(async move {
         for n in 0..300u32 {
             producer.send(item(n)).await.unwrap();
         }
     });
-    // Not reading: the producer comes to a halt, bounded, and does not fail.
+    // While the consumer does not read, the producer must block without failing.
     let mut last = 0;
     until("the producer waits", || {
         let now = a
@@ -198,12 +198,12 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
     within("online", producer.when().online()).await;
     let item = |n: u64| [&n.to_le_bytes()[..], &vec![0; 100_000]].concat();
     let number = |item: &[u8]| u64::from_le_bytes(item[..8].try_into().unwrap());
-    // The consumer does not read until it is cut, which the producer notices first.
+    // Do not read until the producer has disconnected the consumer for lagging.
     let mut sent = 0u64;
     let cut = producer.when().offline();
     let send = async {
         loop {
-            // Waits for ever once the only consumer is gone.
+            // This blocks forever once the only consumer is disconnected.
             producer.send(item(sent)).await.unwrap();
             sent += 1;
         }
@@ -231,7 +231,7 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
         }
     };
     assert_eq!(&reason.reason[..], b"TooSlow");
-    // It comes back, is told, and gets what is sent from then on.
+    // The consumer reconnects, learns of the gap, and receives later items.
     within("back", producer.when().subscribed()).await;
     let marker = sent + 1_000_000;
     within("send", producer.send(item(marker))).await.unwrap();
@@ -243,7 +243,7 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
         assert_eq!(next, got, "in order, without a hole before the cut");
         got += 1;
     }
-    // Announced in band, so it is known before the item that follows it.
+    // Gaps are reported in band, so the count is updated before the next item arrives.
     assert_eq!(consumer.stats().missed() as u64 + got, sent);
 }
 
@@ -261,7 +261,7 @@ async fn a_consumer_that_does_not_read_costs_the_others_nothing_but_a_moment() {
     let unread = nodes[1].streams().consume::<Vec<u8>>();
     let mut read = nodes[2].streams().consume::<Vec<u8>>();
     within("both", producer.when().subscribed().minimum_of(2)).await;
-    // Who reads keeps up by construction: no more than a few items are ahead of it.
+    // Stay at most `AHEAD` items ahead of the active reader, so that it never lags.
     let ahead = std::sync::Arc::new(tokio::sync::Semaphore::new(AHEAD));
     let behind = std::sync::Arc::clone(&ahead);
     let reading = tokio::spawn(async move {
@@ -309,7 +309,7 @@ async fn small_items_one_by_one_to_a_consumer_that_does_not_read_cost_no_link() 
     let mut unread = b.streams().consumer_of(trickle).build();
     let mut read = b.streams().consumer_of(lively).build();
     within("online", dripping.when().online()).await;
-    // Each goes out in a packet of its own: the other stream's answer says that it has gone.
+    // Waiting for delivery on the other stream forces each item into a separate packet.
     for n in 0..6_000u64 {
         within("drip", dripping.send(vec![n as u8; 200]))
             .await
@@ -568,7 +568,7 @@ async fn a_producer_dropped_right_after_its_last_item_does_not_cut_its_readers()
     let mut consumer = b.streams().consume::<Vec<u8>>();
     let mut events = consumer.events();
     within("online", producer.when().online()).await;
-    // More than the consumer takes before its program reads.
+    // Send more than the consumer can buffer.
     for n in 0..100u8 {
         producer.send(vec![n; 100_000]).await.unwrap();
     }

@@ -1,5 +1,4 @@
-//! Who is cut off for being slow, and who is not: seen by consumers that speak to the transport
-//! themselves.
+//! Tests which slow consumers are disconnected, using raw QUIC streams to control the read rate.
 
 use {
     crate::support::{isolated, network_id, node, within},
@@ -16,10 +15,10 @@ use {
 };
 
 const STREAM: u8 = 2;
-/// What is read at a time, and an eighth of the window: as much as its news say at a time.
+/// Bytes per read. This is an eighth of the receive window, the granularity of window updates.
 const STEP_BYTES: usize = 4 << 10;
 
-/// A consumer that takes from the transport exactly what a test wants it to.
+/// A consumer that reads directly from a QUIC stream, without buffering.
 struct Bare {
     recv: RecvStream,
     _send: SendStream,
@@ -28,11 +27,11 @@ struct Bare {
 }
 
 impl Bare {
-    /// Subscribes to everything of a stream.
+    /// Subscribes to `stream` with the default criteria.
     async fn subscribe(network: &Network, stream: Digest) -> Self {
         let key = SecretKey::from_bytes(Digest::random().as_bytes());
         let id = *network.network_id();
-        // A node of that key says who it is.
+        // Start a temporary node with the same key to obtain a signed entry.
         let known = isolated(id).with_secret_key(key.clone()).build().await;
         let known = known.expect("a node starts on loopback");
         assert!(network.discovery().insert(known.discovery().me()));
@@ -60,7 +59,7 @@ impl Bare {
             stream.as_bytes(),
             &[3, 0, criteria.len() as u8],
             &criteria,
-            // It continues no subscription, and does not say what its type is made of.
+            // No resume offset and no type shape.
             &[0, 0],
         ]
         .concat();
@@ -80,7 +79,7 @@ impl Bare {
         }
     }
 
-    /// Reads this much, a little at a time.
+    /// Reads `bytes` bytes in small steps, sleeping for `pause` after each.
     async fn read(&mut self, bytes: usize, pause: Duration) {
         let mut step = vec![0; STEP_BYTES];
         let mut left = bytes;
@@ -94,7 +93,7 @@ impl Bare {
     }
 }
 
-/// A producer that holds one item, and its only consumer.
+/// Creates a producer with a one-item buffer, and its only consumer.
 async fn pair(network: &Network) -> (Producer<Vec<u8>>, Bare) {
     let builder = network.streams().producer().with_buffer_size(1);
     let producer = builder.build().unwrap();
@@ -103,7 +102,7 @@ async fn pair(network: &Network) -> (Producer<Vec<u8>>, Bare) {
     (producer, consumer)
 }
 
-/// Sends an item that is read with these pauses, and another that waits for the first.
+/// Sends two items, reads the first slowly, and asserts that the consumer stays connected.
 async fn send_and_read(item_bytes: usize, pause: Duration) {
     let network = node(network_id()).await;
     let (mut producer, mut consumer) = pair(&network).await;
@@ -117,16 +116,16 @@ async fn send_and_read(item_bytes: usize, pause: Duration) {
     assert_eq!(producer.consumers().count(), 1);
 }
 
-/// Only whole items counted, and one that takes the transport a while was never whole: nothing
-/// arrived, however often the consumer came back.
+/// Regression test: only complete items counted as progress, so a large item on a slow connection
+/// was never delivered.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_takes_a_large_item_slowly_but_steadily_is_not_cut_off() {
-    // At this pace it takes five seconds.
+    // Reading the item takes five seconds at this rate.
     send_and_read(2 << 20, Duration::from_millis(10)).await;
 }
 
-/// The transport makes room in steps, which are far apart where the path is long or narrow.
+/// QUIC window updates can be far apart on paths with high latency or low bandwidth.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_makes_room_in_steps_is_not_cut_off_between_two() {

@@ -1,4 +1,4 @@
-//! Who is refused a stream, and when it is asked for again.
+//! Tests refused subscriptions and when consumers retry them.
 
 use {
     crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
@@ -23,7 +23,7 @@ use {
     testkit::seconds,
 };
 
-/// A few short waits, then as the test says, until it is reset; counts the latter.
+/// A backoff that returns a few short delays and then `after`. `reached` counts the latter.
 #[derive(Clone)]
 struct Then {
     after: Option<Duration>,
@@ -31,9 +31,9 @@ struct Then {
     reached: Arc<AtomicUsize>,
 }
 
-/// Enough for an entry to arrive where it is asked for.
+/// The number of short delays, enough for a peer's entry to propagate.
 const SHORT: u32 = 20;
-/// No test waits for this.
+/// A delay that outlasts every test.
 const HOUR: Duration = Duration::from_hours(1);
 
 impl Then {
@@ -45,7 +45,7 @@ impl Then {
         }
     }
 
-    /// Resolves when the short waits are over.
+    /// Waits until the short delays are used up.
     async fn reached(&self) {
         until("the short waits are over", || {
             self.reached.load(Ordering::Acquire) > 0
@@ -121,7 +121,7 @@ impl Doomed {
 
     fn kill(self) {
         self.runtime.shutdown_background();
-        // Dropping what it held would be a farewell.
+        // Dropping the networks would send leave messages.
         std::mem::forget(self.held);
     }
 }
@@ -152,7 +152,7 @@ async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
         .with_backoff(gives_up.clone())
         .build();
     gives_up.reached().await;
-    // No entry changes: nothing tells the consumer.
+    // No entry changes, so the consumer must retry without being notified.
     open.store(true, Ordering::Release);
     within("admitted", producer.when().online()).await;
 }
@@ -203,7 +203,7 @@ async fn a_freed_place_is_taken_however_long_the_backoff_waits() {
     assert!(freed.elapsed() < seconds(10), "{:?}", freed.elapsed());
 }
 
-/// Resolves when this node consumes.
+/// Returns a condition that resolves when the node `at` has subscribed.
 fn next(producer: &Producer<u32>, at: &Network) -> ChannelConditions {
     let id = at.local().id();
     let is_it = move |peer: &PeerEntry| *peer.id() == id;
@@ -265,13 +265,13 @@ async fn all_requirements_must_be_met_whichever_way_they_are_given() {
             entry.is_some_and(|entry| entry.tags().contains(&tag.into()))
         }
     };
-    // With one of two on the consumer's side, it does not even ask.
+    // The producer meets only one of the consumer's two requirements, so it is not contacted.
     a.discovery().add_tags("open");
     until("the tag is known", tagged_at_b("open")).await;
     assert_eq!(consumer.producers().count(), 0);
     let mut events = consumer.events();
     a.discovery().add_tags("fast");
-    // With both, it asks, and has none of what the producer wants.
+    // Now the consumer subscribes, but it meets none of the producer's requirements.
     assert_eq!(refused(&mut events).await, "NotAllowed");
     b.discovery().add_tags("one");
     assert_eq!(refused(&mut events).await, "NotAllowed");

@@ -7,7 +7,7 @@ use {
     std::time::Duration,
 };
 
-/// A node that was told of `peer` by nobody, has no link with it, and hears of no change of it.
+/// Starts a node that has the entry of `peer`, but no link to it and no updates from it.
 async fn told_of(peer: &Network) -> Network {
     let network = node(*peer.network_id()).await;
     assert!(network.discovery().feed(peer.discovery().me()));

@@ -15,7 +15,7 @@ use {
 
 const CLASS: TicketClass = UniqueId::from_u8(7);
 
-/// Reads from a ticket when it expires: milliseconds since 1970.
+/// A validator that reads a ticket's data as its expiry time in Unix milliseconds.
 struct Dated;
 
 impl TicketValidator for Dated {
@@ -41,12 +41,12 @@ fn ticket(lifetime: Duration) -> Ticket {
     Ticket::new(CLASS, Bytes::copy_from_slice(&millis.to_le_bytes()))
 }
 
-/// Long enough for the second ticket to be everywhere before the first has expired.
+/// The first ticket's lifetime, long enough for its replacement to propagate.
 fn short() -> Duration {
     seconds(3)
 }
 
-/// Renews the ticket of `holder`, and sends until the first one has been expired for a while.
+/// Renews the ticket of `holder`, and keeps sending until well after the old ticket has expired.
 async fn outlives(
     holder: &Network,
     other: &Network,
@@ -136,7 +136,7 @@ async fn a_producer_whose_ticket_expired_is_not_asked_until_it_has_another() {
     };
     within("expired", expired).await;
     until("not asked any more", || consumer.producers().count() == 0).await;
-    // Its backoff would have made it try several times in this time.
+    // Watch for a reconnection over several backoff intervals.
     let connected = async {
         while let Some(event) = events.next().await {
             if matches!(event, ConsumerEvent::Connected { .. }) {

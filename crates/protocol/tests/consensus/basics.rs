@@ -1,4 +1,4 @@
-//! Formation, elections, replication and reads, each promise once.
+//! Basic tests of bootstrap, elections, replication and reads.
 
 use {
     crate::cluster::{Cluster, committed, config, peer},
@@ -94,7 +94,7 @@ fn an_observer_that_is_to_vote_becomes_a_voter() {
     observer.preference = Preference::Observer;
     cluster.add(observer);
     cluster.until("it is let in", |c| c.membership(1).observers().len() == 1);
-    // Also where the group has nothing to do and has fallen silent.
+    // Let the group become quiescent. Promotion must still work.
     cluster.run(SECOND * 60);
     assert_eq!(cluster.membership(1).voters().len(), 2);
     cluster.input(3, Input::Vote(Preference::Normal));
@@ -141,8 +141,8 @@ fn a_late_node_joins_as_learner_and_becomes_a_voter_up_to_the_limit() {
     assert_eq!(membership.learners().len(), 2);
 }
 
-/// What is read back from a store is bounded by its size alone. A message with more entries than
-/// any member takes got the leader cut off by the newcomer, for ever.
+/// Regression test: store reads are bounded only by bytes, so an append could exceed the entry
+/// limit. The new member then disconnected the leader on every attempt.
 #[test]
 fn a_late_node_is_sent_many_small_entries_in_messages_that_it_can_read() {
     let mut cluster = Cluster::new([]);
@@ -321,7 +321,7 @@ fn a_leader_that_leaves_hands_over_and_is_removed() {
     assert_eq!(cluster.membership(other).voters().len(), 2);
 }
 
-/// The tests of this file, for those who want to see them fail.
+/// The tests that `mutants.rs` runs against each injected bug.
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = &[
     (

@@ -1,4 +1,4 @@
-//! Members that are taken out.
+//! Tests removing members.
 
 use {
     crate::cluster::{Cluster, config},
@@ -8,8 +8,7 @@ use {
 
 const MILLI: Duration = Duration::from_millis(1);
 
-/// Nobody sends anything to one that is no member any more, and silence is what a member expects
-/// of a group that has nothing to do.
+/// A removed member receives no messages, which it could mistake for a quiescent group.
 #[test]
 fn a_silent_member_that_was_taken_out_finds_out_and_comes_back() {
     let mut cluster = Cluster::formed([1, 2, 3, 4]);
@@ -32,8 +31,8 @@ fn a_silent_member_that_was_taken_out_finds_out_and_comes_back() {
     cluster.all_applied(1);
 }
 
-/// A paused member passed the wish on when it went on; the one that had left was back by then, as
-/// another member, and led.
+/// Regression test: a paused member forwarded a stale request after its sender had rejoined as a
+/// new incarnation and become leader.
 #[test]
 fn a_leader_does_not_answer_what_it_asked_for_before_it_left() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -59,8 +58,8 @@ fn a_leader_does_not_answer_what_it_asked_for_before_it_left() {
     assert_eq!(said, []);
 }
 
-/// Two voters need each other as three need two of them: taking the third out gains nothing, and
-/// cost the group its majority when one of the two died before it had caught up again.
+/// Removing one of three voters leaves the quorum at two, so it gains nothing. It also costs the
+/// group its majority if another voter dies before the removed one has caught up.
 #[test]
 fn a_voter_that_is_back_before_it_has_caught_up_still_counts() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -73,7 +72,7 @@ fn a_voter_that_is_back_before_it_has_caught_up_still_counts() {
         cluster.run(MILLI * 100);
     }
     assert_eq!(cluster.membership(leader).voters().len(), 3);
-    // The one that was away takes nothing but votes.
+    // Drop appends to the restarted voter, so that it can vote but not catch up.
     cluster.filter = Some(Box::new(move |message| {
         message.to != away || !matches!(message.body, Body::Append { .. })
     }));
@@ -85,7 +84,7 @@ fn a_voter_that_is_back_before_it_has_caught_up_still_counts() {
     cluster.all_applied_by(&others, 101);
 }
 
-/// Of five, two can be replaced by nobody: without them three need two.
+/// Without replacements, removing two dead voters of five lowers the quorum from three to two.
 #[test]
 fn a_second_dead_voter_of_five_makes_both_go() {
     let mut cluster = Cluster::formed([1, 2, 3, 4, 5]);
@@ -103,7 +102,6 @@ fn a_second_dead_voter_of_five_makes_both_go() {
     cluster.execute(leader, "two are enough");
 }
 
-/// Where somebody stands by, it takes the place of a dead voter at once.
 #[test]
 fn a_dead_voter_gives_its_place_to_who_stands_by() {
     let mut cluster = Cluster::new([]);
@@ -134,8 +132,8 @@ fn a_dead_voter_gives_its_place_to_who_stands_by() {
     cluster.execute(leader, "on");
 }
 
-/// Two voters are dead, and another one dies just before they are given up. Taking one out
-/// then could never be committed, and would bar the leader from an election with it.
+/// A third voter dies just before two dead ones are due for removal. A removal could not commit,
+/// and would keep the leader from winning an election with the removed member's vote.
 #[test]
 fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
     let mut cluster = Cluster::new([]);

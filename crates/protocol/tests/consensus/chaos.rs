@@ -1,5 +1,5 @@
-//! Random faults from a seed, then peace: the group works again and holds everything it
-//! acknowledged, once.
+//! Injects seeded random faults, heals them, and checks that the group recovers with every
+//! acknowledged command applied exactly once.
 
 use {
     crate::cluster::{Cluster, Filter, Id, Node, config},
@@ -64,7 +64,7 @@ fn cause(cluster: &mut Cluster, dice: &mut Dice, count: u8, snapshots: bool) {
     }
 }
 
-/// `formed`: faults begin after formation, and there are no two lineages.
+/// Runs one seed with `count` members. If `formed`, faults start only after bootstrap.
 pub(crate) fn run(seed: u64, count: u8, formed: bool) {
     println!("seed {seed}");
     let mut dice = Dice(seed);
@@ -132,7 +132,7 @@ pub(crate) fn run(seed: u64, count: u8, formed: bool) {
     }
     cluster.run(Duration::from_secs(1));
     let texts = cluster.texts(1);
-    // What only a snapshot holds the effect of cannot be proposed again: it is counted instead.
+    // A merge cannot resubmit compacted commands, so it reports them as dropped.
     let dropped = |event: &Event| matches!(event, Event::Merged { dropped: 1.., .. });
     let dropped = cluster
         .nodes

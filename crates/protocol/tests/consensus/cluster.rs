@@ -1,5 +1,5 @@
-//! A handful of members in memory: messages with delays, links that can be cut, disks that
-//! survive a crash. Small on purpose; the simulator hunts for what this one does not look for.
+//! An in-memory test cluster with message delays, partitions and disks that survive crashes. It is
+//! deliberately simple; the simulator covers more kinds of faults.
 
 use {
     crate::disk::Disk,
@@ -20,9 +20,9 @@ pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) core: Option<Core>,
     pub(crate) disk: Disk,
-    /// Where the disk is: another number for each copy that was put in its place.
+    /// Identifies the disk's location. It changes whenever the disk is restored from a copy.
     pub(crate) place: u64,
-    /// Whether writes are confirmed at once; otherwise when told to.
+    /// If set, writes stay pending until [`Cluster::confirm`] is called.
     pub(crate) slow_disk: bool,
     pub(crate) unconfirmed: Vec<(mosaik_protocol::consensus::Token, Vec<Write>)>,
     /// The state machine: every command applied, in order.
@@ -35,13 +35,13 @@ pub(crate) struct Node {
     working: bool,
 }
 
-/// Says whether a message gets through.
+/// Returns `true` to deliver a message, or `false` to drop it.
 pub(crate) type Filter = Box<dyn FnMut(&Message) -> bool>;
 
 pub(crate) struct Cluster {
     pub(crate) now: Instant,
     pub(crate) nodes: BTreeMap<Id, Node>,
-    /// Pairs that cannot talk, in this direction.
+    /// The `(from, to)` pairs whose messages are dropped.
     pub(crate) cut: BTreeSet<(Id, Id)>,
     flying: BTreeMap<(Instant, u64), Message>,
     sequence: u64,
@@ -51,10 +51,9 @@ pub(crate) struct Cluster {
     /// Every command seen applied, by lineage and number.
     applied: BTreeMap<(Lineage, u64), Bytes>,
     pub(crate) sent: u64,
-    /// Sees, and may drop, what is sent.
     pub(crate) filter: Option<Filter>,
     pub(crate) encode: bool,
-    /// Everything sent since this was set.
+    /// If `Some`, collects every message sent.
     pub(crate) recorded: Option<Vec<Message>>,
 }
 
@@ -88,7 +87,7 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster with a leader that has committed.
+    /// Creates a cluster, and runs it until all members have joined and know a leader.
     pub(crate) fn formed(ids: impl IntoIterator<Item = Id>) -> Self {
         let ids: Vec<_> = ids.into_iter().collect();
         let mut cluster = Self::new(ids.iter().copied());
@@ -177,7 +176,7 @@ impl Cluster {
         }
     }
 
-    /// The process dies; what is unconfirmed may be lost and is.
+    /// Crashes a member, discarding its pending writes. Its peers see their links go down.
     pub(crate) fn crash(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;
@@ -185,7 +184,7 @@ impl Cluster {
         self.relink(id);
     }
 
-    /// Dies without anyone noticing.
+    /// Crashes a member without notifying its peers.
     pub(crate) fn kill_silently(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;
@@ -198,7 +197,7 @@ impl Cluster {
         node.config.incarnation += 1_000;
     }
 
-    /// Puts a copy of an earlier disk in place of the one there is.
+    /// Restores a stopped member's disk from an earlier copy.
     pub(crate) fn put_back(&mut self, id: Id, copy: Disk) {
         let node = self.nodes.get_mut(&id).unwrap();
         assert!(node.core.is_none(), "nobody uses the disk");
@@ -207,7 +206,7 @@ impl Cluster {
         node.config.incarnation += 1_000;
     }
 
-    /// Separates one set of members from the rest, noticed by the links.
+    /// Partitions `side` from the other members, and reports the broken links to both sides.
     pub(crate) fn partition(&mut self, side: &[Id]) {
         self.cut_silently(side);
         for id in side {
@@ -269,7 +268,7 @@ impl Cluster {
         }
     }
 
-    /// Carries outputs out in their order; what comes of one comes after all before it.
+    /// Executes outputs in order. Any outputs that they trigger join the end of the queue.
     fn carry_out(&mut self, id: Id, outputs: Vec<Output>) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.todo.extend(outputs);
@@ -301,7 +300,7 @@ impl Cluster {
                 } => {
                     let disk = &self.nodes[&id].disk;
                     let entries = (from.0..=upto.0).map_while(|i| disk.entries.get(&i).cloned());
-                    // Stores bound what they read by bytes, not by number.
+                    // Like real stores, limit the read by bytes rather than by entry count.
                     let mut bytes = 0;
                     let fits = |entry: &Entry| {
                         let first = bytes == 0;
@@ -382,7 +381,7 @@ impl Cluster {
         }
     }
 
-    /// Everything the member's store has been asked for is done.
+    /// Completes all of a member's pending writes.
     pub(crate) fn confirm(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         let mut latest = None;
@@ -419,7 +418,7 @@ impl Cluster {
         self.flying.insert((at, self.sequence), message);
     }
 
-    /// Goes on to the next thing that happens.
+    /// Advances to the next message delivery or timer, unless it is after `limit`.
     fn step(&mut self, limit: Instant) -> bool {
         let message = self.flying.first_key_value().map(|((at, _), _)| *at);
         let timers = self
@@ -456,7 +455,7 @@ impl Cluster {
                 .map(|(id, _)| *id)
                 .collect();
             for id in due {
-                // What a tick brings about may be due at once, but not for ever.
+                // A tick may set a deadline that is already due, but only a few times in a row.
                 let due = |c: &Self| c.nodes[&id].core.as_ref().and_then(Core::next_deadline);
                 for _ in 0..5 {
                     self.input(id, Input::Tick);
@@ -533,7 +532,7 @@ impl Cluster {
         self.next_id
     }
 
-    /// Proposes and waits for the end.
+    /// Proposes a command and waits for its outcome.
     pub(crate) fn execute(&mut self, id: Id, command: &str) -> Outcome {
         let proposal = self.propose(id, command);
         self.outcome(id, proposal)
@@ -557,7 +556,7 @@ impl Cluster {
     pub(crate) fn snapshot(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         let applied = node.status().applied;
-        // None in a lineage that gives way.
+        // A member takes no snapshots while its lineage is merging into another.
         let Some(meta) = node.core.as_ref().unwrap().snapshot_meta(applied) else {
             return;
         };

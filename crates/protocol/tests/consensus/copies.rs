@@ -1,5 +1,4 @@
-//! Members that come back with less than they had: from backups of whatever age, with clocks that
-//! are wrong, one by one and all at once.
+//! Tests members that restart with lost state: restored from backups, or with wrong clocks.
 
 use {
     crate::cluster::{Cluster, Id, committed, config},
@@ -53,7 +52,7 @@ fn voters(cluster: &Cluster, count: usize) -> bool {
         })
 }
 
-/// What only 1 and 2 had stored is on 2 alone, which is away: 1 and 3 must not go on without it.
+/// After 1 is restored, only 2 has the latest commits. While 2 is down, 1 and 3 must not commit.
 pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
@@ -84,7 +83,7 @@ pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
     }
 }
 
-/// The disk went back in time where it is, as a machine does that is put back as a whole.
+/// The disk is rolled back in place, as when a whole virtual machine is restored.
 pub(crate) fn a_leader_notices_what_a_member_has_lost() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
@@ -115,7 +114,7 @@ fn losses_are_noticed() {
     a_leader_notices_what_a_member_has_lost();
 }
 
-/// As when all data is moved to other disks, or a whole site is put back.
+/// Models migrating all members to new disks, or restoring a whole site.
 // Guarantees: G6
 #[test]
 fn a_group_of_copies_goes_on_with_the_latest_of_them() {
@@ -159,7 +158,7 @@ fn a_lone_member_goes_on_wherever_its_data_is_put() {
     assert_eq!(cluster.execute(1, "4"), committed(4));
 }
 
-/// One has kept what it had, and two are copies: whether it has everything, nobody knows.
+/// Two members are restored from copies, so nothing proves that the third has every commit.
 // Guarantees: G1
 #[test]
 fn a_majority_of_copies_is_a_majority_lost() {
@@ -188,7 +187,7 @@ fn a_majority_of_copies_is_a_majority_lost() {
     assert_eq!(cluster.execute(1, "6"), committed(6));
 }
 
-/// As containers are: each as soon as the one before is online.
+/// Models a rolling deployment, which replaces each member once the previous one is online.
 // Guarantees: G4
 #[test]
 fn whoever_waits_for_each_new_member_can_replace_them_all() {
@@ -210,7 +209,7 @@ fn whoever_waits_for_each_new_member_can_replace_them_all() {
     }
 }
 
-/// Each read begins a round of heartbeats, and the next one may begin before anybody has answered.
+/// Each read starts a heartbeat round, possibly before the previous round has any replies.
 #[test]
 fn reads_that_follow_each_other_closely_make_no_voter_look_missing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -229,7 +228,7 @@ fn reads_that_follow_each_other_closely_make_no_voter_look_missing() {
     }
 }
 
-/// The clock of this machine is never set: it shows the same time at each start.
+/// Models a machine whose clock shows the same time at every boot.
 #[test]
 fn a_copy_that_is_put_back_again_is_another_life_each_time() {
     let mut cluster = Cluster::formed([1]);
@@ -247,7 +246,7 @@ fn a_copy_that_is_put_back_again_is_another_life_each_time() {
     }
 }
 
-/// It lost everything, and what it takes for the time is earlier than its former life.
+/// The member loses its disk, and its clock yields a lower incarnation number than before.
 // Guarantees: G4
 #[test]
 fn a_new_member_with_a_slow_clock_is_let_in() {

@@ -1,4 +1,4 @@
-//! A store in memory that holds what it was told to, no more and no less.
+//! An in-memory store that applies the core's writes exactly as given.
 
 use {
     bytes::Bytes,
@@ -6,7 +6,6 @@ use {
     std::collections::BTreeMap,
 };
 
-/// What a member's store holds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) hard: Option<HardState>,

@@ -1,4 +1,4 @@
-//! What others still say of a node's life before it lost its log.
+//! Tests stale messages that refer to an earlier incarnation of their receiver.
 
 use {
     crate::{
@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// Somebody of the other side followed it there before it lost its log and went to this side.
+/// A member of the winning lineage still names this node's earlier incarnation as its leader.
 // Guarantees: G5
 #[test]
 fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself() {
@@ -36,7 +36,7 @@ fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself(
     let core = cluster.nodes.get_mut(&1).unwrap().core.as_mut();
     let (core, mut out) = (core.unwrap(), Vec::new());
     core.handle(now, Input::Receive(answer), &mut out);
-    // Until it has asked again.
+    // Advance time until the member retries its resubmission.
     for _ in 0..20 {
         now = core.next_deadline().expect("it asks again").max(now);
         core.handle(now, Input::Tick, &mut out);
@@ -50,7 +50,7 @@ fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself(
     assert!(sent.iter().all(|(to, _)| to.peer != me.peer), "{out:?}");
 }
 
-/// What it had said before it lost its log was passed on once it led here.
+/// A hello from the leader's earlier incarnation is forwarded to its current one.
 // Guarantees: G5
 #[test]
 fn a_leader_does_not_give_way_to_an_earlier_life_of_its_own() {

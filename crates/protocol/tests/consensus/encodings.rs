@@ -1,4 +1,4 @@
-//! Bytes on the wire and on disk: committed once, bounded for ever, harmless whatever they are.
+//! Checks that wire and disk encodings are stable, bounded, and safe to decode from any input.
 
 use {
     crate::cluster::{Cluster, peer},
@@ -431,7 +431,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// To add a sample, add its line; a line that changes is a new version of the format.
+/// A new sample needs a new fixture line. Changing an existing line needs a new format version.
 #[test]
 fn encodings_are_the_committed_bytes() {
     let path = concat!(
@@ -503,7 +503,7 @@ fn decoding_shares_the_memory_of_its_input() {
     assert!(inside(&commands.iter().next().unwrap()));
 }
 
-/// Small numbers meet each other, and what a member knows, more often than large ones.
+/// Favours small numbers, which are more likely to match a member's actual terms and indices.
 fn small() -> impl Strategy<Value = u64> {
     prop_oneof![8 => 0u64..12, 1 => (u64::MAX - 3)..=u64::MAX, 1 => any::<u64>()]
 }
@@ -655,7 +655,7 @@ fn any_body() -> impl Strategy<Value = Body> {
     ]
 }
 
-/// Members in every role that a small cluster brings about.
+/// Returns cores in each role that occurs in a small cluster.
 fn cores() -> Vec<(Lineage, Core)> {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.execute(2, "a");
@@ -684,7 +684,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let bytes = Bytes::from(bytes);
-        // Whatever is read is as good as what was written.
+        // Any value that decodes must also round-trip.
         if let Ok(message) = Message::decode(bytes.clone()) {
             prop_assert_eq!(Message::decode(message.encode()), Ok(message));
         }

@@ -1,4 +1,4 @@
-//! Crashes, lost disks, snapshots, members that die and come back, lineages that meet.
+//! Tests crashes, restarts, lost disks, snapshots and merges.
 
 use {
     crate::cluster::{Cluster, committed, config, peer},
@@ -52,7 +52,7 @@ fn nothing_is_acknowledged_before_it_is_stored() {
     assert_eq!(cluster.outcome(leader, proposal), committed(1));
 }
 
-/// A candidate that stood again before its vote was stored never became leader.
+/// Regression test: a candidate kept starting new elections before its own vote was persisted.
 #[test]
 fn a_store_slower_than_an_election_does_not_keep_a_lone_voter_from_leading() {
     let mut cluster = Cluster::formed([1]);
@@ -261,7 +261,7 @@ fn lineages_that_meet_become_one_and_nothing_acknowledged_is_lost() {
         )
     };
     assert!(cluster.nodes[&1].events.iter().any(merged));
-    // Both members of the losing side agree on where it ended.
+    // Both members of the losing lineage seal it at the same command.
     for id in [1, 2] {
         let sealed = |e: &Event| {
             matches!(
@@ -439,8 +439,8 @@ fn a_genesis_is_stored_before_it_is_answered() {
     assert_eq!(cluster.lead(), 1);
 }
 
-/// It followed the leader that had fallen silent, which was there and led no more, and nobody
-/// else's greeting made it ask.
+/// Regression test: the removed member kept following a quiescent former leader, and hellos from
+/// other members did not make it rejoin.
 #[test]
 fn a_silent_member_that_the_next_leader_took_out_is_taken_back() {
     let mut cluster = Cluster::new([]);
@@ -474,7 +474,7 @@ fn a_silent_member_that_the_next_leader_took_out_is_taken_back() {
     });
 }
 
-/// The tests of this file, for those who want to see them fail.
+/// The tests that `mutants.rs` runs against each injected bug.
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = &[
     (

@@ -1,4 +1,4 @@
-//! Founding where it takes more than half of all nodes.
+//! Tests bootstrapping when `min_voters` is more than half of all nodes.
 
 use {
     crate::cluster::{Cluster, committed, config, peer},
@@ -9,14 +9,13 @@ use {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A node of a group that three found.
 fn of_three(id: u8) -> Config {
     let mut config = config(id);
     config.min_voters = 3;
     config
 }
 
-/// Three nodes that hear each other; two have taken a genesis that the third has never got.
+/// Returns three connected nodes, of which only two have received the genesis entry.
 fn two_of_three_founders() -> Cluster {
     let mut cluster = Cluster::new([]);
     for id in 1..=3 {
@@ -38,9 +37,8 @@ fn lineages_with_leaders(cluster: &Cluster) -> usize {
     lineages.collect::<BTreeSet<_>>().len()
 }
 
-/// Two of five nodes, a majority of the three that their genesis named, went on without the third,
-/// which had founded with the other two: what each side acknowledged had to be merged, though
-/// more than half of all nodes had to found.
+/// Regression test: two of a genesis's three voters elected a leader, while the third bootstrapped
+/// with two other nodes. The group forked although `min_voters` was a majority of the five.
 // Guarantees: G5
 #[test]
 fn a_named_member_that_founds_elsewhere_leaves_too_few_to_lead() {
@@ -94,7 +92,7 @@ fn a_named_member_that_comes_back_founds_with_the_others() {
     }
 }
 
-/// The tests of this file, for those who want to see them fail.
+/// The tests that `mutants.rs` runs against each injected bug.
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = &[
     (

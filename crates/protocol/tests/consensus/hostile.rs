@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// The leader looked for the entry in its store, over and over.
+/// Regression test: the leader kept reading its store for the nonexistent entry.
 // Guarantees: G1
 #[test]
 fn a_rejection_of_what_was_never_sent_is_ignored() {
@@ -37,7 +37,7 @@ fn a_rejection_of_what_was_never_sent_is_ignored() {
     assert!(out.iter().any(blamed), "{out:?}");
 }
 
-/// A snapshot whose window knows one origin, of which it has forgotten all operations up to `seq`.
+/// Encodes snapshot metadata whose deduplication window has evicted one origin up to `seq`.
 fn forgetful(seq: u64) -> bytes::Bytes {
     let meta = SnapshotMeta::default().encode();
     let (origins, before) = meta.split_last().unwrap();
@@ -56,7 +56,7 @@ fn forgetful(seq: u64) -> bytes::Bytes {
     bytes.freeze()
 }
 
-/// The next operation of such an origin has a number that does not exist.
+/// The origin's next sequence number would overflow.
 // Guarantees: G1
 #[test]
 fn a_window_that_has_seen_every_operation_there_can_be_is_refused() {
@@ -67,7 +67,7 @@ fn a_window_that_has_seen_every_operation_there_can_be_is_refused() {
     ));
 }
 
-/// Public indices would stand still at their end.
+/// Command indices would saturate at `u64::MAX`.
 #[test]
 fn a_snapshot_of_more_commands_than_there_can_be_is_refused() {
     let mut cluster = Cluster::formed([1, 2, 3]);

@@ -1,4 +1,4 @@
-//! As much as may come at once, and what comes of it.
+//! Tests the core at its limits on batch size, deduplication and uncommitted data.
 
 use {
     crate::cluster::{Cluster, Id, committed, peer},
@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// Proposes as many commands as one proposal may have, and waits until they are committed.
+/// Commits one proposal with the maximum number of commands from each of `ids`.
 fn fill(cluster: &mut Cluster, ids: &[Id], what: &str) {
     let commands: Vec<_> = (0..limits::ENTRY_COMMANDS)
         .map(|n| format!("{what}{n}"))
@@ -25,8 +25,8 @@ fn fill(cluster: &mut Cluster, ids: &[Id], what: &str) {
     }
 }
 
-/// Small commands of one member, so many that a batch bounded by bytes alone held more of them
-/// than a message may: it could not be read, and the merge never ended.
+/// Regression test: a batch bounded only by bytes exceeded the command limit of a message. It
+/// failed to decode, so the merge never finished.
 // Guarantees: G5
 #[test]
 fn a_merge_hands_over_more_small_commands_than_fit_one_message() {
@@ -49,7 +49,7 @@ fn a_merge_hands_over_more_small_commands_than_fit_one_message() {
     assert_eq!(texts.len(), 2 * limits::ENTRY_COMMANDS);
 }
 
-/// Nothing is committed while this holds.
+/// Drops all acknowledgements, so that nothing commits until the filter is removed.
 fn starve(cluster: &mut Cluster) {
     cluster.filter = Some(Box::new(|message| {
         !matches!(
@@ -59,7 +59,7 @@ fn starve(cluster: &mut Cluster) {
     }));
 }
 
-/// Two members take turns, so that no two entries of one of them are neighbours.
+/// Two members alternate proposals, so that each one starts a new run in the deduplication window.
 // Guarantees: G1
 #[test]
 fn what_is_yet_to_be_handed_out_does_not_end_as_unknown() {
@@ -80,7 +80,7 @@ fn what_is_yet_to_be_handed_out_does_not_end_as_unknown() {
     }
 }
 
-/// What a snapshot says of operations is what the log says up to there, whatever follows.
+/// A snapshot's deduplication window must not depend on entries appended after it.
 #[test]
 fn a_snapshot_knows_the_latest_operations_up_to_its_end_and_none_after_it() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -117,7 +117,7 @@ fn a_leader_takes_from_others_whatever_it_would_take_from_its_own_callers() {
     assert_eq!(cluster.outcome(follower, proposal), committed(1));
 }
 
-/// Bytes of commands of 2 MiB that are in a member's log and not committed.
+/// Returns the uncommitted bytes in a member's log, assuming 2 MiB per entry.
 fn backlog(cluster: &Cluster, id: Id) -> usize {
     let status = cluster.nodes[&id].status();
     status.last.index.distance(status.commit) as usize * (2 << 20)

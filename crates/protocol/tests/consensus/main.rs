@@ -1,6 +1,6 @@
-//! The consensus core, driven from outside.
+//! Tests the consensus core through its public inputs and outputs.
 
-/// Tests with their names.
+/// Builds a slice of `(name, function)` pairs from test functions.
 #[cfg(feature = "mutants")]
 macro_rules! named {
     ($($test:ident),+ $(,)?) => {

@@ -1,4 +1,4 @@
-//! Lineages that give way to others which then are not there any more.
+//! Tests merging lineages, including merges whose winner disappears midway.
 
 use {
     crate::cluster::{Cluster, committed, config, peer},
@@ -11,7 +11,7 @@ use {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Two of five found apart from the other three, and each side has commands of its own.
+/// Creates two partitioned lineages, of members 1-2 and 3-5, each with its own commands.
 pub(crate) fn split(policy: MergePolicy) -> Cluster {
     let mut cluster = Cluster::new([]);
     for id in 1..=5 {
@@ -37,7 +37,7 @@ fn all_of(cluster: &Cluster, ids: &[u8], role: RoleName) -> bool {
     ids.iter().all(|id| cluster.nodes[id].status().role == role)
 }
 
-/// Both members of the small side have sealed it, and handed nothing over.
+/// Returns a cluster whose smaller lineage is sealed, but has not resubmitted any commands yet.
 pub(crate) fn sealed() -> Cluster {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.filter = Some(Box::new(|message| {
@@ -74,7 +74,7 @@ fn a_sealed_lineage_goes_on_when_the_one_it_gave_way_to_is_gone() {
     };
     assert!(cluster.nodes.values().any(continued));
 
-    // The others are back: everything comes together, nothing is lost and nothing repeated.
+    // Restart the other members. The lineages merge without losing or duplicating commands.
     for id in 3..=5 {
         cluster.start(id);
     }
@@ -104,8 +104,8 @@ fn a_sealed_lineage_waits_for_the_one_it_gave_way_to() {
     cluster.all_applied(15);
 }
 
-/// One member of the large side gives up its lineage for lack of a leader; the one it gave way to
-/// is not heard of any more. It may be all that its own lineage lacks to elect.
+/// A leaderless member starts merging into another lineage, which then disappears. The member must
+/// return, because its old lineage may need its vote.
 #[test]
 fn a_member_that_gave_way_in_vain_goes_back_to_its_lineage() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -131,8 +131,8 @@ fn a_member_that_gave_way_in_vain_goes_back_to_its_lineage() {
     assert_eq!(cluster.execute(5, "on"), committed(11));
 }
 
-/// A snapshot came when the member that had asked for it was handing its log over. It goes back to
-/// its lineage later, and is handed out what follows what it has applied by then.
+/// A requested snapshot arrives while the member is resubmitting its log. The member may later
+/// return to its lineage, and must then resume from the last entry that it applied.
 #[test]
 fn a_member_that_gives_way_takes_no_snapshot() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -169,7 +169,7 @@ fn a_member_that_gives_way_takes_no_snapshot() {
     assert!(!core.wants_snapshot(position));
 }
 
-/// Waiting is the safe thing to do; somebody who knows better need not wait.
+/// A sealed lineage normally waits for the winner. `Recover` lets an operator skip the wait.
 #[test]
 fn a_sealed_lineage_goes_on_at_once_when_told_to() {
     let mut cluster = sealed();
@@ -199,7 +199,7 @@ fn lineages(cluster: &Cluster) -> usize {
     lineages.collect::<std::collections::BTreeSet<_>>().len()
 }
 
-/// What was cut off a log cannot be handed over: whoever can, gives way to who cannot.
+/// Compacted commands cannot be resubmitted, so the compacted lineage wins the merge.
 // Guarantees: G5
 #[test]
 fn a_lineage_that_has_cut_its_log_is_given_way_to() {
@@ -234,7 +234,7 @@ fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
     assert_eq!(cluster.execute(1, "here"), committed(6));
     assert_eq!(cluster.execute(4, "there"), committed(11));
 
-    // Somebody decides: one side is started with another policy.
+    // An operator resolves the fork by restarting one side with `MergePolicy::Discard`.
     for id in [1, 2] {
         cluster.nodes.get_mut(&id).unwrap().config.merge = MergePolicy::Discard;
         cluster.crash(id);
@@ -244,8 +244,8 @@ fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
     cluster.all_applied(11);
 }
 
-/// One member of the sealed side has cut its log. It leaves only when the others have handed over
-/// what it has the effect of, for it may be the last who has that.
+/// A compacted member of the sealed lineage must stay until the others have resubmitted its
+/// commands, because its snapshot may be the last record of them.
 // Guarantees: G5
 #[test]
 fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
@@ -258,7 +258,7 @@ fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
     let cut = 3 - leader;
     cluster.snapshot(cut);
     let member = cluster.nodes[&leader].status().me;
-    // The leader has the whole log, and is kept from handing it over.
+    // Only the leader has the full log. Block its resubmissions.
     cluster.filter = Some(Box::new(move |message| {
         !matches!(message.body, Body::Resubmit(_)) || message.from != member
     }));
@@ -274,8 +274,8 @@ fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
     cluster.all_applied(15);
 }
 
-/// Commands reach a lineage in order or not at all: one that is turned to in the middle has none of
-/// those before, and would take them for skipped.
+/// If the merge target changes midway, the new target lacks the commands resubmitted so far, and
+/// would treat them as skipped.
 #[test]
 fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
     let mut cluster = Cluster::new([]);
@@ -297,7 +297,7 @@ fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
     for n in 0..10 {
         cluster.execute(4, &format!("large {n}"));
     }
-    // Two of five are handed over, then the other side is gone.
+    // Let two of the five commands through before the winning side disappears.
     cluster.filter = Some(Box::new(|message| match &message.body {
         Body::Resubmit(resubmit) => resubmit.upto.0 <= 2,
         _ => true,
@@ -322,8 +322,7 @@ fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
     assert_eq!(cluster.texts(6), expected);
 }
 
-/// A founder that nobody has answered holds a genesis and nothing that anyone relies on. It does
-/// not insist on it, whatever lineages do that have more.
+/// Nothing depends on an unacknowledged genesis, so it is dropped even with `MergePolicy::Refuse`.
 #[test]
 fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
     let mut cluster = Cluster::new([]);
@@ -357,13 +356,13 @@ fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
     });
 }
 
-/// A snapshot may be under way to the disk when its lineage is sealed, and replaces the one before
-/// there. A member that then goes on offered the one before, which nobody had any more.
+/// Regression test: a snapshot that was being saved while the lineage was sealed replaced the
+/// previous one on disk, but the member later offered the deleted one.
 #[test]
 fn a_snapshot_stored_while_giving_way_is_the_one_offered_afterwards() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[1, 2], 5);
-    // Cut before the first command, so that the lineage may give way.
+    // Compact only the entries before the first command, so that this lineage can still merge.
     let upto = LogIndex(1);
     let taken = |c: &mut Cluster, id: u8| {
         let node = c.nodes.get_mut(&id).unwrap();
@@ -403,8 +402,8 @@ fn a_snapshot_stored_while_giving_way_is_the_one_offered_afterwards() {
     cluster.all_applied_by(&[1, 2, 6], 9);
 }
 
-/// Members that can hand over nothing gave way in turn for lack of a leader, each before the other
-/// had stood for election, and back again, for ever.
+/// Regression test: leaderless members with compacted logs took turns retiring and returning, so
+/// they never held an election.
 #[test]
 fn members_that_have_cut_their_logs_elect_before_they_give_way() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -419,10 +418,10 @@ fn members_that_have_cut_their_logs_elect_before_they_give_way() {
     cluster.heal();
     cluster.start(1);
     cluster.start(2);
-    let patience = config(1).death_timeout();
+    let death_timeout = config(1).death_timeout();
     let role = |c: &Cluster, id: u8| c.nodes[&id].status().role;
     for _ in 0..40 {
-        cluster.run(patience / 10);
+        cluster.run(death_timeout / 10);
         for id in [1, 2] {
             assert_ne!(role(&cluster, id), RoleName::Retired);
         }
@@ -434,7 +433,7 @@ fn members_that_have_cut_their_logs_elect_before_they_give_way() {
     assert_eq!(cluster.execute(1, "here"), committed(6));
 }
 
-/// What was handed over was counted as often as it was sent.
+/// Regression test: each retransmission of a resubmitted command was counted.
 #[test]
 fn what_is_handed_over_again_is_counted_once() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -459,15 +458,15 @@ fn what_is_handed_over_again_is_counted_once() {
     assert!(counted.iter().all(|count| *count <= 5), "{counted:?}");
 }
 
-/// The tests of this file, for those who want to see them fail.
+/// The tests that `mutants.rs` runs against each injected bug.
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = named![
     lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing,
     a_lineage_that_has_cut_its_log_is_given_way_to,
 ];
 
-/// The other side had said hello when it was the heavier one, and gave way on the answer. What it
-/// was answered has to hold: were there fewer voters to this side now, both would give way.
+/// The other lineage may have yielded because of the voter count that this one reported. If this
+/// lineage now compared a lower count, both would yield.
 // Guarantees: G5
 #[test]
 fn a_side_that_lost_a_voter_does_not_give_way_to_one_that_was_told_of_it() {

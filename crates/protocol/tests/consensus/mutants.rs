@@ -1,6 +1,5 @@
-//! Planted faults: whatever is broken on purpose must be noticed here, by the simulator, or both.
-//!
-//! Compiled with the feature `mutants` only.
+//! Mutation tests: each injected bug must be caught by these tests or by the simulator. Requires
+//! the `mutants` feature.
 
 use {
     crate::{basics, chaos, copies, faults, founding, merging, traps},
@@ -8,8 +7,7 @@ use {
     std::panic::catch_unwind,
 };
 
-/// Faults that take a whole group's story to show. The simulator has a scenario for each, and fails
-/// where it does not notice every fault there is.
+/// Mutants that need long scenarios to detect. The simulator checks that it catches each of them.
 const SIMULATOR_ONLY: [&str; 23] = [
     "generations-both-write",
     "futile-term-shuts-out",
@@ -36,7 +34,7 @@ const SIMULATOR_ONLY: [&str; 23] = [
     "read-outlives-lineage",
 ];
 
-/// What breaks, in the order of its cost.
+/// Enables the mutant `name`, runs tests from cheapest to costliest, and names the first to fail.
 fn caught(name: &str) -> Option<String> {
     plant(Some(name));
     let caught = basics::ALL

@@ -1,4 +1,4 @@
-//! How long a newcomer looks for members before it founds.
+//! Tests how long a new node searches for members before it bootstraps a group.
 
 use {
     crate::cluster::{Cluster, config, peer},
@@ -6,7 +6,7 @@ use {
     mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, Restored, Token},
 };
 
-/// Seconds after which a newcomer that hears nobody founds. Its process stands still at first.
+/// Returns the seconds until an isolated node bootstraps, if it is paused for the first `pause_ms`.
 fn founds_after(inputs: Vec<Input>, pause_ms: u64) -> u64 {
     let config = Config::new(GroupKeyId([9; 32]), peer(1), 1, 1);
     let mut out = Vec::new();

@@ -1,4 +1,4 @@
-//! Entries that are read back from the store, and answers that come late.
+//! Tests reading entries back from the store, including reads that complete late.
 
 use {
     crate::cluster::{Cluster, Id, config},
@@ -10,7 +10,7 @@ use {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A group whose members keep nothing in memory that they need not, one of whom has missed some.
+/// Returns a cluster without entry caches, its leader, and a follower that has fallen behind.
 fn with_a_laggard() -> (Cluster, Id, Id) {
     let mut cluster = Cluster::new([]);
     for id in 1..=5 {
@@ -33,7 +33,7 @@ fn with_a_laggard() -> (Cluster, Id, Id) {
     (cluster, leader, laggard)
 }
 
-/// Hands an input to a member's core, without carrying out what it asks for.
+/// Passes an input to a member's core, and returns the outputs without executing them.
 fn tell(cluster: &mut Cluster, id: Id, input: Input) -> Outputs {
     let now = cluster.now;
     let node = cluster.nodes.get_mut(&id).unwrap();
@@ -42,7 +42,7 @@ fn tell(cluster: &mut Cluster, id: Id, input: Input) -> Outputs {
     out
 }
 
-/// Has the laggard say that it lacks `prev`, and its log ends at `hint`. What the leader reads.
+/// Makes the laggard reject `prev` with its log ending at `hint`. Returns the leader's store reads.
 fn reject(
     cluster: &mut Cluster,
     (leader, laggard): (Id, Id),
@@ -74,7 +74,7 @@ fn stored(cluster: &Cluster, id: Id, range: (LogIndex, LogIndex)) -> Vec<Entry> 
     entries.filter(wanted).cloned().collect()
 }
 
-/// The driver asked its store again and again, and did nothing else.
+/// Regression test: an empty read made the driver query its store in a busy loop.
 #[test]
 fn entries_that_the_store_does_not_give_are_not_asked_for_again_at_once() {
     let (mut cluster, leader, laggard) = with_a_laggard();
@@ -86,7 +86,7 @@ fn entries_that_the_store_does_not_give_are_not_asked_for_again_at_once() {
     let entries = Vec::new();
     let out = tell(&mut cluster, leader, Input::Fetched { from, entries });
     assert_eq!(fetches(&out), []);
-    // But some time later: the laggard gets what it lacks.
+    // The leader retries the read later, so the laggard still catches up.
     cluster.heal();
     cluster.all_applied(6);
 }
@@ -133,8 +133,7 @@ fn what_is_to_be_handed_out_is_asked_for_again_after_a_while() {
     assert!(out.iter().any(handed_out), "{out:?}");
 }
 
-/// Of a question asked in an earlier reign the answer came in a later one. It held entries that had
-/// been replaced in the meantime.
+/// Regression test: a store read completed in a later term, with entries overwritten since.
 // Guarantees: G1
 #[test]
 fn a_late_answer_holds_nothing_that_has_been_replaced_since() {
@@ -152,7 +151,7 @@ fn a_late_answer_holds_nothing_that_has_been_replaced_since() {
     };
     let late = stored(&cluster, leader, range);
     assert!(late.len() > 1);
-    // Another leads, and replaces what the first one could not commit.
+    // A new leader overwrites the first leader's uncommitted entries.
     cluster.until("another leads", |c| {
         c.leader().is_some_and(|id| others.contains(&id))
     });
@@ -172,7 +171,7 @@ fn a_late_answer_holds_nothing_that_has_been_replaced_since() {
         let status = c.nodes[&leader].status();
         c.leader() == Some(leader) && status.commit == status.last.index
     });
-    // It looks for where the two logs meet, and comes to ask the same again.
+    // While searching for the point where the logs match, the leader repeats its earlier read.
     let mut sent: Vec<(LogIndex, Term)> = Vec::new();
     for prev in (1..=cluster.nodes[&leader].status().last.index.0).rev() {
         reject(&mut cluster, (leader, laggard), LogIndex(prev), last);

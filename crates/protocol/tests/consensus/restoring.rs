@@ -1,4 +1,4 @@
-//! Starting from what a crash left in the store.
+//! Tests restarting from a store that a crash left partially updated.
 
 use {
     crate::cluster::{Cluster, committed, config},
@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// The resets that a member asks for when it starts from `restored`.
+/// Returns the positions of the log resets that a core requests when it starts from `restored`.
 fn resets(restored: Restored) -> Vec<Position> {
     let mut out = Vec::new();
     Core::new(config(3), restored, Instant::from_millis(1), &mut out).unwrap();
@@ -24,8 +24,8 @@ fn resets(restored: Restored) -> Vec<Position> {
     writes.flatten().filter_map(position).collect()
 }
 
-/// A member's log may be cut to nothing when another's snapshot is installed. A crash before the
-/// log is moved to where the snapshot ends leaves an empty log that would go on too early.
+/// Installing a snapshot can empty the log. A crash before the log is reset to the snapshot's
+/// position would make it continue at too low an index.
 #[test]
 fn an_empty_log_behind_an_installed_snapshot_is_moved_to_its_end() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -50,8 +50,8 @@ fn an_empty_log_behind_an_installed_snapshot_is_moved_to_its_end() {
     assert_eq!(resets(restored(stored)), []);
 }
 
-/// The hard state is stored before the entry that makes it alone: a crash in between leaves a
-/// lineage of one whose log names voters who will never vote in it.
+/// Recovery persists the hard state before the new single-voter membership. A crash in between
+/// leaves a new lineage whose log still lists the lost voters.
 #[test]
 fn going_on_alone_survives_a_crash_in_the_middle_of_its_write() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -77,8 +77,8 @@ fn going_on_alone_survives_a_crash_in_the_middle_of_its_write() {
     assert_eq!(cluster.execute(1, "b"), committed(2));
 }
 
-/// An answer to a question from before the crash may come after it: were the question's number
-/// used again, a strong read would be answered with an index from before it began.
+/// A reply to a read from before the crash may arrive after the restart. If read ids were reused,
+/// that reply could complete a new strong read with a stale index.
 #[test]
 fn a_restarted_member_does_not_number_its_reads_as_before() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -105,7 +105,7 @@ fn a_restarted_member_does_not_number_its_reads_as_before() {
     assert_ne!(first, asked());
 }
 
-/// The snapshot is where the state machine starts; the log still begins where the store's does.
+/// The state machine restarts from the snapshot, but older stored entries stay in the log.
 #[test]
 fn a_log_reaches_back_behind_the_snapshot_after_a_restart() {
     let mut cluster = Cluster::formed([1]);
@@ -134,8 +134,8 @@ fn a_log_reaches_back_behind_the_snapshot_after_a_restart() {
     assert_eq!(base(&[]), meta.last.index.0);
 }
 
-/// The vote for itself is stored before the genesis. A crash in between left the founder in a
-/// lineage that nobody could ever lead.
+/// Regression test: a crash between persisting the founder's vote and its genesis left it in a
+/// lineage that could never elect a leader.
 #[test]
 fn a_founder_that_lost_its_genesis_founds_again() {
     let mut cluster = Cluster::formed([1]);
@@ -152,7 +152,7 @@ fn a_founder_that_lost_its_genesis_founds_again() {
     assert_eq!(cluster.execute(1, "a"), committed(1));
 }
 
-/// The founder offered its genesis to one of three, and was interrupted.
+/// The founder is interrupted after its genesis has reached only one of the other three nodes.
 #[test]
 fn a_genesis_reaches_those_it_names_whoever_has_it() {
     let mut cluster = Cluster::new([]);
@@ -179,8 +179,8 @@ fn a_genesis_reaches_those_it_names_whoever_has_it() {
     cluster.all_applied(1);
 }
 
-/// What a new leader says is committed came before the removal of the entries it replaces. A crash
-/// in between left those in its place, and they were handed out.
+/// Regression test: a new commit index was persisted before conflicting entries were truncated.
+/// After a crash in between, those entries were applied as committed.
 // Guarantees: G1
 #[test]
 fn what_is_stored_as_committed_is_there_whatever_a_crash_leaves() {

@@ -1,4 +1,4 @@
-//! The committed time.
+//! Tests the timestamps that leaders assign to commands.
 
 use {
     crate::cluster::{Cluster, Id},
@@ -10,7 +10,7 @@ use {
 const SECOND: u64 = 1_000;
 const HOUR: u64 = 3_600 * SECOND;
 
-/// The time of the latest command that this member has.
+/// Returns the timestamp of the last command in a member's log.
 fn latest(cluster: &Cluster, id: Id) -> u64 {
     let entries = cluster.nodes[&id].disk.entries.values().rev();
     let bodies = entries.map(|entry| entry.decode().expect("an entry"));
@@ -21,7 +21,7 @@ fn latest(cluster: &Cluster, id: Id) -> u64 {
     times.next().expect("a command")
 }
 
-/// Lets seconds pass, in which the members look at clocks that are ahead by this.
+/// Runs the cluster for `seconds`, with all wall clocks `ahead` milliseconds fast.
 fn pass(cluster: &mut Cluster, seconds: u64, ahead: u64) {
     for _ in 0..seconds {
         cluster.run(Duration::from_secs(1));
@@ -60,7 +60,7 @@ fn time_goes_on_where_the_clock_of_a_new_leader_is_behind() {
         third - second
     );
 
-    // It is never ahead of a clock by more than there was.
+    // When the clocks jump forward, commit time follows without overtaking them.
     pass(&mut cluster, 1, 2 * HOUR);
     cluster.execute(next, "by a clock that was set forward");
     let clock = cluster.now.as_millis() + 2 * HOUR;

@@ -1,4 +1,4 @@
-//! The known ways to get it wrong, one scripted scene each.
+//! One scripted scenario for each well-known mistake in Raft implementations.
 
 use {
     crate::cluster::{Cluster, Id, config, peer},
@@ -12,7 +12,7 @@ use {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Has `from` say something to `to`, in its lineage and `term`, and gives the answers.
+/// Injects a message from `from` to `to` in the receiver's lineage, and returns the replies.
 fn say(cluster: &mut Cluster, from: Id, to: Id, term: Term, body: Body) -> Vec<Message> {
     let status = cluster.nodes[&to].status();
     let core = cluster.nodes.get(&from).and_then(|node| node.core.as_ref());
@@ -46,8 +46,8 @@ fn starve(cluster: &mut Cluster) {
     }));
 }
 
-/// A leader of a new term that has committed nothing in it, with an entry of the old term that
-/// nobody else has.
+/// Returns a re-elected leader that has not committed in its new term, and the index of an
+/// unreplicated entry from its previous term.
 fn unready_leader() -> (Cluster, Id, LogIndex) {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
@@ -102,7 +102,7 @@ fn a_vote_is_stored_before_it_is_told() {
     assert!(granted(&cluster.recorded.take().unwrap()));
 }
 
-/// A confirmation had to wait for a vote to be stored, while a later leader replaced the entry.
+/// While an acknowledgement waits for a vote to be persisted, a later leader replaces the entry.
 #[test]
 fn what_is_removed_meanwhile_is_not_confirmed() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -244,7 +244,7 @@ fn a_new_leader_answers_no_strong_read_before_it_has_committed() {
     assert_eq!(seen, 1, "the old entry was committed before the read");
 }
 
-/// That the one who asks still follows proves something only where the two are a majority.
+/// A follower's read request confirms leadership only if the two members form a majority.
 #[test]
 fn a_leader_without_a_majority_does_not_answer_the_one_who_asks() {
     let mut cluster = Cluster::formed([1, 2, 3, 4, 5]);
@@ -256,7 +256,7 @@ fn a_leader_without_a_majority_does_not_answer_the_one_who_asks() {
     assert!(!cluster.nodes[&asker].reads.contains_key(&77));
 }
 
-/// The bug of single-server changes that was found after the dissertation.
+/// Covers the bug in single-server membership changes that was found after the Raft dissertation.
 #[test]
 fn a_new_leader_changes_no_membership_before_it_has_committed() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -472,7 +472,7 @@ fn a_fresh_member_takes_one_genesis_only() {
     assert!(offer(1), "an answer that got lost is repeated");
 }
 
-/// An append that was overtaken does not cut back what came after it.
+/// A reordered append must not truncate the entries that follow it.
 #[test]
 fn an_append_that_arrives_late_removes_nothing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -575,7 +575,7 @@ fn messages_to_another_incarnation_or_lineage_change_nothing() {
     }
 }
 
-/// The tests of this file, for those who want to see them fail.
+/// The tests that `mutants.rs` runs against each injected bug.
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = named![
     a_late_append_does_not_cut_back_what_is_not_committed_either,

@@ -1,5 +1,5 @@
-//! Selection against a naive model, on typed data and on JSON; the text and wire forms; what
-//! malformed and hostile encodings get.
+//! Tests subscription criteria: evaluation against a naive model, the text and wire formats, and
+//! rejection of malformed encodings.
 
 use {
     mosaik_primitives::{Digest, Limits, codec},
@@ -226,7 +226,7 @@ proptest! {
         if let Ok(criteria) = Criteria::from_wire(&wire, &Limits::DEFAULT) {
             criteria.matches_value(&datum);
             prop_assert_eq!(criteria.check(&Limits::DEFAULT), Ok(()));
-            // Whatever was accepted can be written and read again.
+            // Accepted criteria must print as text that parses again.
             let text = criteria.to_string();
             prop_assert!(text.parse::<Criteria>().is_ok(), "{}", text);
         }
@@ -364,7 +364,7 @@ fn the_datum_itself_can_be_compared() {
 
 #[test]
 fn large_selections_stay_shallow_and_within_the_limit() {
-    // More tests than are held without an allocation, nested to the right.
+    // A right-nested expression with more tests than fit in inline storage.
     let wide = |tests: i32| {
         (0..tests).fold(Criteria::field("n").eq(-1), |all, n| {
             Criteria::field("n").eq(n) | all
@@ -410,7 +410,7 @@ fn selections_that_cannot_be_met_are_refused() {
     );
 }
 
-/// The encoding in parts: tests, program, sampling, history.
+/// Encodes criteria from raw tests and a raw program, with default sampling and history.
 fn wire(tests: &[u8], program: &[u8]) -> Vec<u8> {
     [&[1, 0], tests, program, &[1, 1, 0]].concat()
 }
@@ -464,7 +464,7 @@ fn malformed_programs_are_refused() {
     ));
 }
 
-/// The wire format, pinned. A change here is a new version.
+/// Changing these bytes requires a new wire format version.
 #[test]
 fn the_wire_format_is_version_one() {
     let text = r#"a.b > 1.5 and not c in [null, 3, "x"] or tags has x"00ff" or d != -7 sample 1/10 last 5"#;

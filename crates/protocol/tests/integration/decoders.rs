@@ -1,6 +1,6 @@
-//! Every decoder takes any bytes: random ones, and valid ones that were changed a little.
+//! Feeds random bytes and mutated valid encodings to every decoder.
 //!
-//! The fuzz targets look much longer at the same checks; this keeps them true on stable Rust.
+//! This is a short run of the fuzz targets' checks that works on stable Rust.
 
 #[path = "../../../../fuzz/src/lib.rs"]
 pub mod fuzz;
@@ -32,7 +32,7 @@ fn fuzz_targets_cover_every_decoder() {
     }
 }
 
-/// A change of some bytes.
+/// A mutation of an encoded value.
 #[derive(Debug, Clone)]
 enum Change {
     Set(Index, u8),
@@ -80,7 +80,7 @@ impl Change {
 }
 
 proptest! {
-    // A failure prints the bytes; they belong into a test of their own, not into a file.
+    // Do not persist failures. Turn the printed input into a regression test instead.
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]

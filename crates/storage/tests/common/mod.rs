@@ -1,4 +1,4 @@
-//! Stores on a directory and on a simulated disk, for every test file.
+//! Shared helpers that create stores on real and simulated disks.
 #![allow(dead_code, reason = "each test file uses its own part")]
 
 use {
@@ -16,7 +16,7 @@ use {
 
 pub(crate) const GROUP: GroupId = GroupId::from_u8(1);
 
-/// Stores in directories of the real file system.
+/// Creates stores in temporary directories.
 pub(crate) struct OnDisk {
     name: &'static str,
     directories: Vec<TempDir>,
@@ -48,7 +48,7 @@ impl Fixture for OnDisk {
     }
 }
 
-/// A journal that is full after a few batches, so that tests see all of its life.
+/// Returns options with a journal so small that it fills up after a few batches.
 pub(crate) fn small_journal() -> DiskOptions {
     let mut options = DiskOptions::DEFAULT;
     options.journal_bytes = 16 << 10;
@@ -63,7 +63,7 @@ pub(crate) fn open(disk: &Arc<SimulatedDisk>) -> DiskStore {
     try_open(disk).expect("the store opens")
 }
 
-/// Stores on a disk whose power fails at every reopening, before the store can close its file.
+/// Creates stores on a simulated disk that loses power before each reopening.
 pub(crate) struct OnSimulatedDisk {
     seed: u64,
     disk: Arc<SimulatedDisk>,

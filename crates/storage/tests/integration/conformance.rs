@@ -1,4 +1,4 @@
-//! Every store of this crate passes the suite, and random batches that a property test shrinks.
+//! Runs the conformance suite and property tests against every store in this crate.
 
 use {
     crate::common::{OnDisk, OnSimulatedDisk},
@@ -24,7 +24,7 @@ impl Fixture for InMemory {
     }
 }
 
-/// Reopening is a crash: acknowledged batches survive it.
+/// Simulates a crash at each reopening, but injects no other faults.
 struct WithoutFaults;
 
 impl Fixture for WithoutFaults {

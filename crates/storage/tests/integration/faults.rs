@@ -1,4 +1,4 @@
-//! What a failing disk, a damaged file and a second process get.
+//! Tests disk failures, corrupt files, and opening a store that is already in use.
 
 use {
     crate::common::{GROUP, OnDisk, batch, entry, open, try_open},
@@ -16,7 +16,7 @@ use {
     testkit::TempDir,
 };
 
-/// A simulated disk with a closed store of a log of `count` entries.
+/// Returns a simulated disk with a cleanly closed store that holds `count` entries.
 fn written(count: u64) -> Arc<SimulatedDisk> {
     let disk = Arc::new(SimulatedDisk::new(1));
     let mut store = open(&disk);
@@ -98,7 +98,7 @@ fn a_failed_write_stops_the_store_and_loses_nothing_acknowledged() {
 fn a_full_disk_fails_the_batch_and_takes_later_ones_when_there_is_room() {
     let disk = written(3);
     let mut store = open(&disk);
-    // Room for some pages more of the tables.
+    // Leave space for the tables to grow a little, but not for the large entry.
     disk.set_capacity(disk.used() + (4 << 20));
     let large = |index| Entry {
         index,
@@ -128,7 +128,7 @@ fn a_full_disk_fails_the_batch_and_takes_later_ones_when_there_is_room() {
     assert_eq!(log[4], large(5));
 }
 
-/// Opens a damaged file and reads everything. Whatever is read must be what was written.
+/// Reads a corrupted store in full, asserting that it returns either correct data or an error.
 fn read_damaged(disk: &Arc<SimulatedDisk>, count: u64) -> Result<(), String> {
     let mut store = match try_open(disk) {
         Ok(store) => store,
@@ -183,7 +183,7 @@ fn a_flipped_bit_is_found_or_harmless() {
             let disk = Arc::new(SimulatedDisk::with_image(1, &damaged));
             found += u64::from(read_damaged(&disk, count).is_err());
         }
-        // The rest of the bytes are of earlier commits, or say which pages are free.
+        // Other flips go undetected, because they hit obsolete pages or the free-page map.
         assert!(found > 15, "many of the used bytes matter: {found}");
     }
 }
@@ -196,7 +196,7 @@ fn damage_of_any_byte_with_which_the_tables_begin_is_named_as_damage() {
             let mut damaged = image.clone();
             damaged[0][offset] ^= 1 << bit;
             let disk = Arc::new(SimulatedDisk::with_image(1, &damaged));
-            // Panics where it is called anything else.
+            // `read_damaged` panics on any error other than corruption.
             let found = read_damaged(&disk, 3).is_err();
             assert!(
                 found || offset >= 9,
@@ -206,12 +206,12 @@ fn damage_of_any_byte_with_which_the_tables_begin_is_named_as_damage() {
     }
 }
 
-/// What [`written`] leaves when it is closed, or what a crash leaves of it.
+/// Returns the disk image of [`written`], after either a clean shutdown or a crash.
 fn image_of(count: u64, crashed: bool) -> Vec<Vec<u8>> {
     let disk = written(count);
     if crashed {
         let mut store = open(&disk);
-        // Damage of the last commit cannot be told from a torn one: that one changes nothing here.
+        // Corruption in the last commit looks like a torn write, so make that commit redundant.
         for _ in 0..2 {
             store.write(batch().hard_state("vote")).expect("writes");
         }
@@ -224,7 +224,7 @@ fn image_of(count: u64, crashed: bool) -> Vec<Vec<u8>> {
 #[test]
 fn damage_is_named_with_file_and_place_and_is_there_at_every_opening() {
     let mut image = written(50).image();
-    // Older versions of its page hold the entry as well.
+    // Corrupt every copy, because obsolete versions of the page also contain the entry.
     let needle = b"payload of 33";
     for place in 0..image[0].len() - needle.len() {
         if image[0][place..].starts_with(needle) {
@@ -248,7 +248,7 @@ fn place_of(needle: &[u8], file: &[u8]) -> usize {
     place.expect("it is in the file")
 }
 
-/// The files as a crash leaves them while the journal is ahead of the durable tables.
+/// Returns the disk image after a crash in which the journal was ahead of the tables.
 fn journal_ahead(count: u64) -> Vec<Vec<u8>> {
     let disk = written(0);
     let mut store = open(&disk);
@@ -411,7 +411,7 @@ fn batches_beyond_a_full_disk_are_refused_and_those_acknowledged_are_kept() {
             Instant::now() < deadline,
             "the store notices that there is room"
         );
-        // Each attempt waits for the tables or fails at once, while those retry by the clock.
+        // Keep trying until the store's periodic retry has updated the tables.
         thread::yield_now();
     }
     let expected: Vec<Entry> = (1..=last + 1).map(large).collect();
@@ -463,7 +463,7 @@ fn what_a_faulty_store_does_follows_from_its_seed() {
         store.set_plan(plan);
         let mut trace = Vec::new();
         for index in 1..=300 {
-            // Gaps behind a failed batch are refused, which is part of the trace.
+            // Batches after a failed one would leave a gap. Their refusal is part of the trace.
             store
                 .submit(batch().append([entry(index)]))
                 .expect("there is room");

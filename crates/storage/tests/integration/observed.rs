@@ -1,4 +1,4 @@
-//! What an observer of a store's syncs is told.
+//! Tests the observer callback for a store's syncs.
 
 use {
     crate::common::{GROUP, batch, entry},

@@ -1,4 +1,4 @@
-//! Power fails at any operation on the disk, and tears what was not synced.
+//! Simulates power failures at random disk operations, tearing unsynced writes.
 
 use {
     crate::common::{open, try_open, unparks_this_thread},
@@ -14,8 +14,7 @@ const CUTS: u64 = 200;
 const GROUPS: u64 = 3;
 const IN_FLIGHT: u64 = 6;
 
-/// Submits batches of every group until the power is off. Returns the last acknowledged and the
-/// last submitted of each.
+/// Writes until the power fails. Returns each group's last acknowledged and last submitted batch.
 fn write_until_dark(
     store: &mut DiskStore,
     workloads: &[Workload],
@@ -82,7 +81,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
     drop(open(&disk));
     let (mut dark_while_opening, mut survivors) = (0, 0);
     for cut in 0..CUTS {
-        // Early cuts hit the recovery from the cut before.
+        // Every fourth failure comes early, to interrupt the recovery from the previous one.
         disk.cut_power_after(rng.below(if cut % 4 == 0 { 4 } else { 600 }));
         let opened = try_open(&disk);
         let mut ends = None;
@@ -113,7 +112,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
             let reached = reached.unwrap_or_else(|error| panic!("cut {cut}: {error}"));
             survivors += u64::from(reached > acknowledged);
         }
-        // Half of the time the file is left as a crash leaves it, not closed.
+        // In every second round, crash instead of closing the store.
         if cut % 2 == 0 {
             disk.cut_power_after(0);
             drop(store);

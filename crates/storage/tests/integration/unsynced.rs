@@ -1,4 +1,4 @@
-//! What a store makes of files of which a sync has failed.
+//! Tests reopening a store after a failed sync.
 
 use {
     crate::common::GROUP,
@@ -21,7 +21,7 @@ fn what_was_not_synced_is_written_again_before_it_is_believed() {
     drop(store);
     let mark = directory.file("unsynced");
     assert!(!mark.exists());
-    // A file that can be written and not synced.
+    // `/dev/null` accepts writes, but fails to sync.
     let device = directory.file("device");
     std::os::unix::fs::symlink("/dev/null", &device).expect("linked");
     let medium = FileMedium::open(&device, false).expect("opened");

@@ -30,8 +30,7 @@ fn vectors() -> Vec<Vector> {
     vectors.vectors
 }
 
-/// Whether the key may sign for the account as far as the signature tells: recovered keys must own
-/// the address, whatever its letters' case.
+/// Checks that a recovered secp256k1 key owns the address `signer`, ignoring case. Other keys pass.
 fn signs_for(key: PublicKey, signer: &str) -> bool {
     !matches!(key, PublicKey::Secp256k1(_))
         || key.implicit_account().as_str() == signer.to_lowercase()
@@ -49,8 +48,7 @@ fn published_signatures_get_their_verdict() {
                 assert_eq!(verified.payload().signer_id.as_str(), vector.signer);
                 signs_for(verified.key(), &vector.signer)
             }
-            // One address has capital letters, which no account of NEAR has: the signature is good,
-            // what it signs is not.
+            // One vector has a valid signature but a mixed-case address, which NEAR rejects.
             Err(Refusal::Malformed(why)) => {
                 assert!(
                     why.contains("invalid account id") && vector.signer.contains('C'),
@@ -115,7 +113,7 @@ fn messages() -> Vec<String> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// A few characters of real messages replaced, dropped or doubled.
+    /// Mutates a few characters of real messages.
     #[test]
     fn damaged_messages_are_read_or_refused(
         vector in 0..16_usize,

@@ -1,4 +1,4 @@
-//! Programs that know nothing of this service trade through its gateway, over HTTP and a WebSocket.
+//! Tests the gateway with generic HTTP and WebSocket clients.
 
 mod service;
 
@@ -21,7 +21,7 @@ const USDC: &str = "nep141:17208628f84f5d6ad33f0da3bbbeb27ffcb398eac501a31bd6ad2
 const NEAR: &str = "nep141:wrap.near";
 const MARKUP: &str = "<script>document.title='taken'</script>";
 
-/// What a wallet signs, as JSON that a client sends.
+/// Signs a trade and returns it in the JSON form that clients send.
 fn sign(wallet: &Wallet, number: u8, changes: [(&str, i128); 2], memo: &str) -> Value {
     let diff: HashMap<_, _> = changes
         .into_iter()
@@ -42,8 +42,7 @@ fn sign(wallet: &Wallet, number: u8, changes: [(&str, i128); 2], memo: &str) -> 
     serde_json::from_str(&signed.to_json()).unwrap()
 }
 
-/// A solver of the relay: connects, subscribes, and gives 0.4 NEAR for a dollar until two quotes were
-/// settled. Returns what it was told of them.
+/// Runs a solver that offers 0.4 NEAR per USDC, and returns its first two settlement notifications.
 async fn solve(address: String, wallet: Wallet) -> [Value; 2] {
     let mut socket = connect(&address).await;
     for (id, topic) in ["quote", "quote_status"].into_iter().enumerate() {
@@ -98,7 +97,7 @@ async fn connect(address: &str) -> WebSocketStream<MaybeTlsStream<TcpStream>> {
     client.connect().await.unwrap().0
 }
 
-/// A trade as a wallet makes it.
+/// A trade that a wallet has published.
 struct Trade {
     quote: Value,
     signed: Value,
@@ -106,7 +105,7 @@ struct Trade {
 }
 
 impl Trade {
-    /// Gives 5 dollars for what the best quote offers.
+    /// Sells 5 USDC at the best quoted price.
     fn make(service: &Service, user: &Wallet, number: u8) -> Self {
         let asked = json!([{
             "defuse_asset_identifier_in": USDC,
@@ -135,7 +134,7 @@ impl Trade {
         }
     }
 
-    /// Waits until it is settled, and returns the transaction.
+    /// Waits for settlement, and returns the transaction hash.
     fn settled(&self, service: &Service) -> Value {
         until(|| {
             let mut status = service.call("get_status", &json!([{ "intent_hash": self.intent }]));
@@ -154,7 +153,7 @@ async fn a_wallet_and_a_solver_of_the_relay_trade_through_the_gateway() {
 
     let first = Trade::make(&service, &user, 100);
     let transaction = first.settled(&service);
-    // The stand-in for the verifier uses the settlement's id as the transaction's.
+    // The mock verifier uses the settlement id as the transaction hash.
     let path = format!("/settlements/{}", transaction.as_str().unwrap());
     let (status, batch) = service.get(&path);
     assert_eq!((status, &batch[0]), (200, &first.signed));
@@ -229,12 +228,12 @@ fn what_is_wrong_is_refused_and_disturbs_nothing(service: &Service) {
         (Some(-32601), Some(-32600))
     );
 
-    // One client that asks too much is told so, and the others are served.
+    // Rate limiting one client does not affect the others.
     let greedy = format!("{json}x-api-key: {}\r\n", KEYS[1]);
     let one = json!({ "jsonrpc": "2.0", "id": 1, "method": "steal" });
     let batch = json!(vec![one; 20]).to_string();
     until(|| {
-        // What a batch leaves, if anything, is soon used up.
+        // The batch uses up most of the token bucket, so a following request is soon refused.
         service.request("POST", "/rpc", &greedy, &batch);
         let (status, answer) = service.request("POST", "/rpc", &greedy, "{}");
         (status == 429).then(|| assert_eq!(code(&answer), Some(-32002)))
@@ -244,7 +243,7 @@ fn what_is_wrong_is_refused_and_disturbs_nothing(service: &Service) {
     assert_eq!(status["status"], "NOT_FOUND_OR_NOT_VALID");
 }
 
-/// The page gets what users say as data, and a policy that would stop a script in it.
+/// Checks that user-supplied markup is served only as data, under a content security policy.
 fn markup_stays_text(service: &Service, user: &Wallet) {
     let signed = sign(user, 102, [(USDC, -1_000_000), (NEAR, 1)], MARKUP);
     let answer = service.call("publish_intent", &json!([{ "signed_data": signed }]));

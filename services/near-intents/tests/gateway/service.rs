@@ -1,4 +1,4 @@
-//! A whole service with a gateway, each node in a process of its own, and a plain HTTP client.
+//! Runs the service with one process per node, and provides a minimal HTTP client.
 
 use {
     near_intents_core::AccountId,
@@ -16,7 +16,7 @@ use {
 /// The API keys of two clients.
 pub(crate) const KEYS: [&str; 2] = ["the key of the first client", "the key of the other client"];
 
-/// Asks until there is an answer.
+/// Polls `ask` until it returns `Some`. Panics on timeout.
 pub(crate) fn until<T>(mut ask: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
@@ -65,7 +65,7 @@ impl Service {
         service
     }
 
-    /// Starts a relayer that gives these accounts something to trade.
+    /// Starts a relayer that funds `accounts`, and returns its node index.
     pub(crate) fn start_relayer(&mut self, accounts: [&AccountId; 2]) -> usize {
         let network = self.network.clone();
         let mut relayer = vec!["relayer", &network];
@@ -76,12 +76,12 @@ impl Service {
         self.nodes.len() - 1
     }
 
-    /// Ends a node without warning.
     pub(crate) fn kill(&mut self, node: usize) {
         self.nodes[node].kill().unwrap();
     }
 
-    /// Starts a node, and returns the line in which it says that it is ready.
+    /// Starts a node and returns its first output line that starts with `ready`, unless that is
+    /// empty.
     fn node(&mut self, role: &[&str], ready: &str) -> String {
         let mut node = ChildGuard::spawn(
             Command::new(env!("CARGO_BIN_EXE_near-intents"))
@@ -97,7 +97,7 @@ impl Service {
             return String::new();
         }
         let said = lines.find_map(|line| line.ok().filter(|line| line.starts_with(ready)));
-        // So that it never waits for somebody to read what it says.
+        // Drain stdout, so that the node never blocks on a full pipe.
         thread::spawn(move || lines.for_each(drop));
         said.expect("the node has ended")
     }
@@ -140,7 +140,7 @@ impl Service {
         )
     }
 
-    /// The whole answer to a request.
+    /// Sends an HTTP request and returns the raw response.
     pub(crate) fn raw(&self, method: &str, path: &str, headers: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(seconds(60))).unwrap();
@@ -150,7 +150,7 @@ impl Service {
             body.len(),
         );
         stream.write_all(head.as_bytes()).unwrap();
-        // Who is refused for the length of his request may not get to send it.
+        // The write may fail if the gateway rejects an oversized request early.
         let sent = stream.write_all(body.as_bytes());
         let mut answer = Vec::new();
         let read = stream.read_to_end(&mut answer);

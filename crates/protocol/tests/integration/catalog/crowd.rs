@@ -1,4 +1,4 @@
-//! What the catalog promises in a network too large for everybody to know everybody.
+//! Tests the catalog in crowds: networks so large that nodes keep only partial views.
 
 use {
     super::world::{Keys, World, entry_about, key},
@@ -14,12 +14,12 @@ use {
     },
 };
 
-/// Nodes up to which everybody knows everybody, here.
+/// The network size above which these tests use partial views.
 const LIMIT: usize = 32;
-/// Others with whom a node may have nothing to do: landmarks and strangers.
+/// The most unrelated peers in a partial view: the landmarks plus the random sample.
 const OTHERS: usize = 8 + 4;
 const SERVICES: usize = 12;
-/// How long an entry lasts without being announced, here.
+/// The time after which an unannounced entry expires.
 const PURGE_AFTER: Duration = secs(60);
 
 const fn secs(secs: u64) -> Duration {
@@ -30,7 +30,7 @@ fn service(number: usize) -> Topic {
     Topic((number as u32).to_le_bytes())
 }
 
-/// A network of `size` nodes, of which every twelfth belongs to the same service.
+/// Creates `size` nodes, spread evenly over [`SERVICES`] topics.
 fn crowd(seed: u64, size: usize) -> World {
     let mut world = empty(seed);
     let spread = secs(2);
@@ -53,7 +53,7 @@ fn empty(seed: u64) -> World {
     world
 }
 
-/// Adds a node of this service, and how long it takes until it and its kin have each other.
+/// Adds a node to service `number`. Returns its index and the time until it met its topic peers.
 fn join(world: &mut World, number: usize) -> (usize, Duration) {
     let index = world.add(world.now);
     world.nodes[index].topics = vec![service(number)];
@@ -84,7 +84,7 @@ fn a_node_of_a_crowd_knows_its_own_service_and_few_others() {
     everybody_meets(&mut world, Duration::from_millis(1));
     assert_eq!(world.false_departures(Instant::ZERO), 0);
 
-    // Longer than an entry lasts without being announced.
+    // Run past the expiry time, to check that announcements keep the entries alive.
     world.run_for(PURGE_AFTER * 5 / 4);
     everybody_meets(&mut world, Duration::from_millis(1));
     assert_eq!(world.false_departures(Instant::ZERO), 0);
@@ -102,7 +102,7 @@ fn two_nodes_of_a_service_find_each_other_whoever_comes_first() {
     eprintln!("alone after {alone:?}, found after {took:?}");
     assert!(took <= secs(2));
 
-    // One that was there before begins to offer something else.
+    // An existing node adds the new topic.
     world.nodes[7].topics.push(service(1_000));
     world.publish(7, 300);
     let took = world.run_until_met(7, secs(2));
@@ -117,7 +117,7 @@ fn entries_too_large_to_broadcast_are_found_too() {
     world.entry_bytes = 100 << 10;
     let (index, took) = join(&mut world, 3);
     eprintln!("100 KiB after {took:?}");
-    // A change of it as well.
+    // Updates to a large entry propagate too.
     world.publish(index, 120 << 10);
     world.run_until_met(index, secs(6));
 }
@@ -136,7 +136,7 @@ fn the_rest_stay_connected_when_most_leave_at_once() {
     eprintln!("{} kin met after {took:?}", world.kin(index).len());
     assert!(!world.kin(index).is_empty());
 
-    // What is left is small enough for everybody to know everybody again.
+    // The remaining network is small enough to return to full catalogs.
     world.run_for(PURGE_AFTER);
     let took = world.run_until_complete(secs(60));
     eprintln!("a small network again after another {took:?}");
@@ -174,8 +174,8 @@ fn up_to_the_limit_everybody_knows_everybody() {
     assert!(world.alive().all(|(_, node)| !node.catalog.is_in_crowd()));
 }
 
-/// Some are nodes of a crowd already when others know too few to notice that there is one, and what
-/// they said first had nobody to hear it.
+/// Some nodes switch to partial views while others still see a small network, and early broadcasts
+/// are lost because the senders have no gossip neighbours yet.
 #[test]
 fn nodes_that_start_at_once_find_their_service_in_networks_about_as_large_as_the_limit() {
     let mut slowest = Duration::ZERO;
@@ -193,7 +193,7 @@ fn nodes_that_start_at_once_find_their_service_in_networks_about_as_large_as_the
     eprintln!("the slowest network took {slowest:?}");
 }
 
-/// Older nodes keep everybody, and answer no comparison of what is shared.
+/// Older versions keep full catalogs and do not answer `CompareShared`.
 #[test]
 fn nodes_of_an_older_version_are_found_and_find_their_service() {
     let mut world = crowd(7, 100);
@@ -203,11 +203,11 @@ fn nodes_of_an_older_version_are_found_and_find_their_service() {
     world.adds_old = false;
     let (new, later) = join(&mut world, 4);
     eprintln!("an old node after {took:?}, one that comes after it {later:?}");
-    // Neither is forgotten for lack of announcements.
+    // Announcements must keep both entries from expiring.
     world.run_for(PURGE_AFTER * 5 / 4);
     assert!(world.kin(old).contains(&new));
     assert!(world.have_each_other(old, &world.kin(old)));
-    // Nobody tells the older node of strangers any more.
+    // Unrelated peers may expire from the old node's catalog, but topic peers must not.
     for other in world.kin(old).into_iter().chain([old]) {
         let kin: Vec<_> = world.kin(other).into_iter().map(key).collect();
         let mut events = world.nodes[other].events.iter();
@@ -222,7 +222,7 @@ fn nodes_of_an_older_version_are_found_and_find_their_service() {
 const WALL: UnixMillis = UnixMillis(1_700_000_000_000);
 const VERSION: Version = Version { start: 1, seq: 1 };
 
-/// One node of a crowd of `size`, which was told of all the others.
+/// Returns the catalog of a node that has received the entries of all `size - 1` other nodes.
 fn told(size: usize) -> Catalog<Keys> {
     let mut config = Config::new(key(0), Digest::hash(b"simulated"), 1, WALL);
     config.limits.crowd_above = LIMIT;
@@ -256,7 +256,7 @@ fn whoever_floods_a_node_with_peers_gets_no_more_than_its_share_of_the_strangers
     };
     let before = honest(&catalog);
     assert!(catalog.len() <= 1 + OTHERS && before >= OTHERS - 1);
-    // As many again, each said five times.
+    // Flood the catalog with 400 more entries from one sender, repeating each five times.
     for index in (400..800).flat_map(|index| [index; 5]) {
         tell(&mut catalog, index, 400);
     }

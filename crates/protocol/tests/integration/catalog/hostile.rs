@@ -1,4 +1,4 @@
-//! What bad input gets: a typed refusal, and nothing else changes.
+//! Checks that the catalog refuses invalid input with a typed reason and no side effects.
 
 use {
     super::world::{Keys, entry, entry_about, key},
@@ -102,7 +102,7 @@ fn bad_entries_are_refused_by_name_and_change_nothing() {
     check_entry(signed(2, 1, WALL.0, 3_000), &[Refusal::EntryTooLarge]);
     check_entry(signed(2, 1, WALL.0 + 60_000, 200), &[Refusal::FutureDated]);
     check_entry(signed(2, 1, WALL.0 - 301_000, 200), &[Refusal::Stale]);
-    // A replay is no offence, but it changes nothing either.
+    // A replayed entry is ignored without a refusal.
     check_entry(signed(1, 4, WALL.0, 200), &[]);
 }
 
@@ -235,7 +235,7 @@ fn a_newer_entry_of_this_node_in_the_network_is_reported() {
     assert_eq!(catalog.get(&key(0)).unwrap().version, version(1));
 }
 
-/// What a catalog says when `input` comes at 1 ms: versions it was told to go beyond, and messages.
+/// Handles `input` at 1 ms, and returns the `Superseded` versions and the messages sent.
 fn said(catalog: &mut Catalog<Keys>, input: Input) -> (Vec<Version>, Vec<(NodeKey, Message)>) {
     let mut out = Outputs::new();
     let max = catalog.max_message_bytes();
@@ -260,7 +260,7 @@ fn message(message: &Message) -> Input {
     }
 }
 
-/// A claim to hold an entry of this node.
+/// Returns a peer's claim to hold the given version of this node's entry.
 fn claim(version: Version, issued: u64) -> Item {
     Item {
         peer: key(0),
@@ -290,7 +290,7 @@ fn an_unsigned_claim_about_this_node_does_not_move_its_version() {
     for claims in [compare, Message::Offer(items)] {
         let (superseded, sent) = said(&mut catalog(), message(&claims));
         assert_eq!(superseded, []);
-        // Whoever claims it is asked for it, once.
+        // The catalog requests the claimed entry from the sender, once.
         let asked = sent.iter().filter_map(|(peer, message)| match message {
             Message::Pull(requests) => Some((*peer, requests.clone())),
             _ => None,
@@ -334,7 +334,7 @@ fn a_node_goes_beyond_whatever_it_signed_while_its_clock_was_ahead() {
             let direct = message(&Message::Direct(statement.clone()));
             assert_eq!(said(&mut catalog(), direct).0, [newer], "{statement:?}");
         }
-        // Whoever claims to hold it is asked for it.
+        // The catalog requests the entry from a peer that offers it.
         let (_, sent) = said(
             &mut catalog(),
             message(&Message::Offer(vec![claim(newer, ahead)])),
@@ -430,7 +430,7 @@ fn an_entry() -> impl Strategy<Value = Bytes> + Clone {
     ]
 }
 
-/// A statement by anybody, correctly signed or not.
+/// Generates gossip from any peer, with a valid or invalid signature.
 fn a_gossip() -> impl Strategy<Value = Gossip> + Clone {
     let network = Digest::hash(b"n");
     let parts = (
@@ -583,8 +583,7 @@ fn an_input() -> impl Strategy<Value = Input> + Clone {
 }
 
 proptest! {
-    /// Whatever peers send, in whatever order: no panic, no growth beyond the bounds, no busy
-    /// loop, and no messages without end.
+    /// No input sequence may cause a panic, unbounded growth, a busy loop or endless messages.
     #[test]
     fn nothing_that_peers_send_does_harm(
         steps in vec((an_input(), 0u64..3_000), 1..60),

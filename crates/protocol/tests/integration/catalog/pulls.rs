@@ -1,4 +1,4 @@
-//! Whose entries are pulled: nobody's offers keep anybody else's from being.
+//! Checks that one peer's offers cannot starve the pulls from other peers.
 
 use {
     super::world::{Keys, entry, key},
@@ -16,7 +16,7 @@ use {
 
 const WALL: UnixMillis = UnixMillis(1_700_000_000_000);
 const VERSION: Version = Version { start: 1, seq: 1 };
-/// What one offer holds at most.
+/// The maximum number of items in an offer.
 const OFFERED: u64 = 2_048;
 const LIAR: usize = 1;
 const HONEST: usize = 2;
@@ -38,7 +38,7 @@ fn item(peer: NodeKey) -> Item {
     }
 }
 
-/// Peers that there are none of, with the lowest of keys.
+/// Returns an offer of nonexistent peers, whose keys sort before the real ones.
 fn invented(first: u64) -> Message {
     let items = (first..first + OFFERED).map(|n| {
         let mut key = [0; 32];
@@ -48,7 +48,7 @@ fn invented(first: u64) -> Message {
     Message::Offer(items.collect())
 }
 
-/// Hands the catalog a message and says what is asked of whom for it.
+/// Delivers a message to the catalog, and returns the resulting pull requests by peer.
 fn receive(
     catalog: &mut Catalog<Keys>,
     now: Instant,
@@ -81,7 +81,7 @@ fn invented_offers_keep_no_entry_from_being_pulled() {
     for round in 0..10 {
         receive(&mut catalog, now, LIAR, &invented(0));
         receive(&mut catalog, now, LIAR, &invented(OFFERED));
-        // Whatever was asked before, what another has is asked for at once.
+        // The honest peer's offer is pulled immediately, despite the pending pulls from the liar.
         let real = key(100 + round);
         let asked = receive(&mut catalog, now, HONEST, &Message::Offer(vec![item(real)]));
         let request = Request {
@@ -143,7 +143,7 @@ fn a_comparison_does_not_wait_for_what_has_come_another_way() {
     };
     assert_eq!(receive(&mut catalog, now, HONEST, &answer).len(), 1);
 
-    // Before the partner delivers, a broadcast brings it.
+    // The entry arrives by broadcast before the pull is answered.
     let gossip = Gossip::Entry(entry(real, VERSION, WALL, 200));
     let mut out = Outputs::new();
     let input = Input::Gossip {

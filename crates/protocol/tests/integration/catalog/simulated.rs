@@ -1,4 +1,4 @@
-//! What the catalog promises, in a simulated network.
+//! Tests the catalog's guarantees in a simulated network.
 
 use {
     super::world::{World, key},
@@ -31,7 +31,7 @@ fn nodes_given_one_peer_know_all_within_two_seconds() {
     }
 }
 
-/// The same with 1,000 nodes: `cargo run --release --example catalog_figures`.
+/// For 1,000 nodes, run `cargo run --release --example catalog_figures`.
 #[test]
 fn two_hundred_nodes_are_complete_and_frugal() {
     let mut world = network(4, 200, secs(1));
@@ -108,7 +108,7 @@ fn a_node_that_is_starved_does_not_blame_others() {
     world.run_for(secs(5));
     let before = world.now;
     for _ in 0..5 {
-        // A loaded machine: nobody runs for a while, all at once.
+        // Simulate an overloaded machine by pausing all nodes at once.
         (0..5).for_each(|index| world.pause(index, secs(4)));
         world.run_for(secs(10));
     }
@@ -142,7 +142,7 @@ fn large_entries_arrive_whole() {
     world.publish(7, 200 << 10);
     let took = world.run_until_complete(secs(5));
     eprintln!("200 KiB known by 20 nodes after {took:?}");
-    // And to one that comes later.
+    // The large entry also reaches a node that joins later.
     world.add(world.now);
     world.run_for(Duration::from_millis(1));
     world.run_until_complete(secs(5));
@@ -161,7 +161,7 @@ fn an_entry_leaves_when_announcements_stop_and_returns_with_the_next() {
     world.run_for(secs(2));
     assert!(world.is_complete());
     world.run_for(secs(13));
-    // Alive and answering probes, but silent for longer than the purge time.
+    // The nodes answer probes, but their entries have expired for lack of announcements.
     assert!(world.nodes.iter().all(|node| node.catalog.len() == 1));
     world.run_for(secs(22));
     assert!(world.is_complete());
@@ -207,7 +207,7 @@ fn a_node_that_stands_still_is_given_up_and_found_again() {
     let mut world = network(17, 7, Duration::from_millis(100));
     world.run_until_complete(secs(2));
     world.run_for(secs(5));
-    // Short of the time to refute: not even given up.
+    // After a short pause, the node can still refute suspicion in time.
     world.pause(2, Duration::from_millis(1_400));
     world.run_for(secs(5));
     assert_eq!(world.false_departures(Instant::ZERO), 0);
@@ -265,7 +265,7 @@ fn many_large_entries_at_once_and_a_newcomer_to_them() {
         "30 entries of 150 KiB known by 30 nodes after {took:?}, {} MB sent",
         sent >> 20
     );
-    // Each entry goes to each node hardly more than once.
+    // On average, each node receives each entry fewer than 1.5 times.
     assert!(sent < 30 * 30 * (150 << 10) * 3 / 2);
     world.add(world.now);
     world.run_for(Duration::from_millis(1));
@@ -288,7 +288,7 @@ fn a_node_whose_clock_is_set_right_is_known_by_all_within_seconds() {
         let wrong = world.add_with_clock(world.now, ahead);
         world.run_for(secs(40));
         assert!(!world.is_complete(), "{ahead} ms: it cannot be believed");
-        // Those who are in touch with it say so, it says the same, and nobody blames a third.
+        // The skewed node and its peers report each other's clocks, and no other clock is reported.
         for (index, node) in world.alive() {
             let about: Vec<_> = node.clocks.iter().map(|(peer, _)| *peer).collect();
             let unique = about.iter().collect::<std::collections::BTreeSet<_>>();
@@ -317,7 +317,7 @@ fn a_network_whose_clocks_were_all_wrong_is_whole_again_as_they_are_set_right() 
         }
         world.run_for(Duration::from_millis(1));
         world.run_until_complete(secs(3));
-        // One was killed before, and is not remembered until its date comes.
+        // A dead node's future-dated entry must not linger after the clocks are corrected.
         world.kill(4);
         world.run_for(secs(10));
         for index in 0..4 {
@@ -335,8 +335,8 @@ fn a_network_whose_clocks_were_all_wrong_is_whole_again_as_they_are_set_right() 
 // Guarantees: D1
 #[test]
 fn a_node_that_starts_again_with_an_earlier_clock_is_known_by_all() {
-    // Killed or closed while its clock was ahead, though not so far that it was refused; or started
-    // again by a machine that has lost the time, which is set right later.
+    // Either the clock was slightly fast before the restart, or it is slow after the restart and is
+    // corrected later.
     for (seed, (before, after)) in [(40_000, 0), (0, -30_000), (0, -YEARS)]
         .into_iter()
         .enumerate()

@@ -1,4 +1,4 @@
-//! Who may have a peer declared down: those who get no answer from it, and nobody else.
+//! Checks that suspicions remove unresponsive peers, and that false ones cannot remove live peers.
 
 use {
     super::world::{Keys, World, entry, key},
@@ -47,7 +47,7 @@ fn report(
     })
 }
 
-/// What `reporter` broadcasts, and what it says in person.
+/// Wraps `gossip` both as a broadcast and as a direct message.
 fn both_ways(from: NodeKey, gossip: &Gossip) -> [Input; 2] {
     let direct = Message::Direct(gossip.clone()).to_versioned().unwrap();
     [
@@ -62,7 +62,7 @@ fn both_ways(from: NodeKey, gossip: &Gossip) -> [Input; 2] {
     ]
 }
 
-/// Two members lie to everyone, over and over, about what the victim is said to have announced.
+/// Has two nodes repeatedly suspect a live one, with the version and incarnation from `lies`.
 fn lie_about(seed: u64, size: usize, lies: impl Fn(Version, u64) -> (Version, u64)) {
     let mut world = World::new(seed, |_| {});
     for _ in 0..size {
@@ -88,7 +88,7 @@ fn lie_about(seed: u64, size: usize, lies: impl Fn(Version, u64) -> (Version, u6
     world.run_for(secs(5));
     assert_eq!(world.false_departures(started), 0);
     assert!(world.is_complete());
-    // And a node that dies meanwhile is reported as ever.
+    // A real crash is still detected in time.
     let killed = world.now;
     world.kill(victim);
     world.run_for(secs(6));
@@ -166,7 +166,7 @@ fn refusals(outputs: &[Output]) -> Vec<Refusal> {
     refused.collect()
 }
 
-/// Runs a catalog by its own deadlines until `until`.
+/// Ticks the catalog at each of its deadlines up to `until`.
 fn run(catalog: &mut Catalog<Keys>, until: Instant) -> Vec<Output> {
     let mut outputs = Vec::new();
     while catalog.next_deadline() <= until {
@@ -202,7 +202,7 @@ fn what_this_node_never_announced_is_not_refuted() {
     }
     let counters = catalog.counters();
     assert_eq!((counters.refused_invalid, counters.refutations), (4, 0));
-    // What it did announce is refuted, by the next incarnation and no other.
+    // A suspicion of an announced version is refuted with exactly the next incarnation.
     let truth = in_person(1, &suspected(version(1), 0, 0, 1));
     let outputs = handle(&mut catalog, Instant::from_millis(5), truth);
     let incarnations = outputs.iter().filter_map(|output| match output {
@@ -223,7 +223,7 @@ fn a_report_that_nothing_proves_is_refused_in_the_end() {
     let at = Instant::from_millis(1);
     let outputs = handle(&mut catalog, at, lie.clone());
     assert_eq!(refusals(&outputs), []);
-    // Whoever handed it on is asked for the entry, once.
+    // The catalog requests the unknown version from the sender, once.
     let question = Message::Pull(vec![Request {
         peer: key(3),
         version: NEVER,
@@ -266,7 +266,7 @@ fn announced(peer: usize, of: Version, bytes: &Bytes, incarnation: u64) -> Annou
     }
 }
 
-/// Reports of reporters who are ahead of this node count as soon as it has caught up.
+/// A suspicion of a newer version or incarnation counts once this node has learned of it.
 // Guarantees: D1
 #[test]
 fn a_report_by_one_who_knows_more_counts_once_it_is_proven() {

@@ -1,6 +1,6 @@
-//! The bytes of every catalog message, and of every signed statement, stay as they are.
+//! Pins the encoding of every catalog message and signed statement.
 //!
-//! A change here is a new version of the format, in a new fixture beside the old one.
+//! A change needs a new format version, with a new fixture next to the old one.
 
 use {
     mosaik_primitives::{Digest, codec::Versioned, time::UnixMillis},

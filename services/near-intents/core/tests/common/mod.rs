@@ -1,10 +1,10 @@
-//! People, tokens and a contract for tests.
+//! Test wallets, tokens and intents.
 
 use near_intents_core::{
     AccountId, Deadline, Intent, Nonce, Payload, Refusal, TokenId, Verified, Wallet,
 };
 
-/// When tests begin: 2026-01-01.
+/// The tests' start time, 2026-01-01, in Unix milliseconds.
 pub(crate) const START_MS: u64 = 1_767_225_600_000;
 
 pub(crate) fn account(name: &str) -> AccountId {
@@ -27,7 +27,6 @@ pub(crate) fn eth() -> TokenId {
     "nep141:eth.omft.near".parse().unwrap()
 }
 
-/// A person with this number.
 pub(crate) fn wallet(number: u8) -> Wallet {
     Wallet::from_secret(&[number; 32])
 }
@@ -39,7 +38,7 @@ pub(crate) fn nonce(number: u64) -> Nonce {
     Nonce(nonce)
 }
 
-/// A trade; `changes` are what the signer gives (negative) and gets.
+/// Returns a trade in which the signer pays the negative amounts and receives the positive ones.
 pub(crate) fn diff(changes: &[(&TokenId, i128)]) -> Intent {
     let mut diff = near_intents_core::Deltas::default();
     for (token, delta) in changes {
@@ -57,7 +56,7 @@ pub(crate) fn gift(to: &Wallet, token: &TokenId, amount: u128) -> Intent {
     }
 }
 
-/// What this wallet signs if nothing is special about it: valid for a minute.
+/// Returns a payload for `wallet` that expires one minute after [`START_MS`].
 pub(crate) fn payload(wallet: &Wallet, nonce: Nonce, intents: Vec<Intent>) -> Payload {
     Payload {
         signer_id: wallet.account().clone(),

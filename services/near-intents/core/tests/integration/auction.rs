@@ -1,4 +1,4 @@
-//! What users and solvers can rely on, one situation at a time.
+//! Scenario tests of the auction's guarantees to users and solvers.
 
 use {
     crate::common::{
@@ -46,7 +46,7 @@ impl Market {
         events
     }
 
-    /// Lets time pass as a group does that has a leader.
+    /// Advances time by `ms`, ticking every 200 ms as a group's leader would.
     fn wait(&mut self, ms: u64) -> Vec<Event> {
         let until_ms = self.now_ms + ms;
         let mut events = Vec::new();
@@ -76,7 +76,7 @@ impl Market {
         }
     }
 
-    /// Who is on the other side of this intent.
+    /// Returns the counterparty of a matched intent.
     fn winner(&self, intent: &Verified) -> AccountId {
         let Status::Matched { settlement, .. } = self.auction.status(&intent.hash()) else {
             panic!("{:?}", self.auction.status(&intent.hash()));
@@ -105,7 +105,7 @@ impl Market {
     }
 }
 
-/// 100 USDC for 40 NEAR.
+/// Returns an intent to pay 100 USDC for 40 NEAR.
 fn buy(person: u8, number: u64) -> Verified {
     signed(
         &wallet(person),
@@ -114,7 +114,7 @@ fn buy(person: u8, number: u64) -> Verified {
     )
 }
 
-/// The other side of [`buy`], with so much on top for Alice.
+/// Returns the counterpart of [`buy`], with a bonus of `extra` NEAR for Alice.
 fn sell(person: u8, number: u64, extra: u128) -> Verified {
     let mut intents = vec![diff(&[(&usdc(), 100), (&near(), -40)])];
     intents.extend((extra > 0).then(|| gift(&wallet(1), &near(), extra)));
@@ -257,7 +257,7 @@ fn opposite_intents_need_no_solver() {
         market.auction.status(&alice.hash()),
         Status::Matched { .. }
     ));
-    // Nobody trades with himself.
+    // Two intents of the same account are never matched.
     market.publish(&buy(3, 1), Terms::default());
     assert_eq!(
         market.publish(&sell(3, 2, 0), Terms::default()),
@@ -287,7 +287,7 @@ fn three_intents_that_complement_each_other_need_no_solver() {
         };
         market.run(Command::Observe { position, news });
     }
-    // Nobody is in a ring with himself, nor with those whom he excludes.
+    // A ring never contains an account twice, or an account that another participant excludes.
     market.publish(&swap(1, 2, &ether, &dollars), Terms::default());
     let picky = Terms {
         excluded: [wallet(3).account().clone()].into(),
@@ -350,7 +350,7 @@ fn what_was_decided_stays_decided() {
         market.publish(&given_up, once),
         Status::Refused(Refusal::NotFilled)
     );
-    // Also after it was forgotten.
+    // The nonces stay used after the intents' statuses have been pruned.
     market.wait(1000);
     for intent in [&settled, &failed, &given_up] {
         assert_eq!(market.auction.status(&intent.hash()), Status::Unknown);
@@ -371,7 +371,7 @@ fn a_refused_intent_may_come_again() {
         token: usdc(),
         amount: 100,
     };
-    // The same news twice counts once.
+    // An event that is observed twice is applied once.
     for position in [7, 7] {
         market.run(Command::Observe {
             position,
@@ -386,7 +386,7 @@ fn a_refused_intent_may_come_again() {
 fn one_nonce_settles_once() {
     let mut market = Market::new();
     let (first, second) = (buy(1, 1), buy(1, 2));
-    // Solvers use one nonce for all their quotes: whichever wins, the others are void.
+    // The solver reuses one nonce, so its first winning quote invalidates the other.
     for (intent, extra) in [(&first, 1), (&second, 2)] {
         market.publish(intent, Terms::default());
         market.quote(intent.hash(), &sell(2, 1, extra)).unwrap();
@@ -456,14 +456,14 @@ fn nothing_is_matched_too_close_to_its_deadline() {
         market.auction.status(&intent.hash()),
         Status::Refused(Refusal::Expired)
     );
-    // However late it wants to be matched.
+    // The deadline also applies to an intent whose `not_before_ms` is never reached.
     let never = Terms {
         not_before_ms: u64::MAX,
         ..Terms::default()
     };
     let never_matched = buy(1, 9);
     assert_eq!(market.publish(&never_matched, never), Status::Pending);
-    // Nor is a quote.
+    // A quote that expires too soon is not matched either.
     let intent = buy(1, 3);
     market.publish(&intent, Terms::default());
     market
@@ -555,7 +555,7 @@ fn an_intent_waits_for_its_deadline_or_for_so_many_rounds() {
     assert_eq!(market.winner(&patient), *wallet(2).account());
 }
 
-/// While a group has no leader, nobody can quote.
+/// Solvers cannot submit quotes while the group has no leader.
 #[test]
 fn an_outage_prolongs_windows_once() {
     let mut market = Market::new();
@@ -613,7 +613,7 @@ fn limits_hold_and_are_told() {
     let refused = market.run(Command::Ask(second.clone()));
     let (subject, why) = (second.id(), Refusal::TooMany);
     assert_eq!(refused, [Event::Refused { subject, why }]);
-    // The best two of four are kept, so there is room for two more in all.
+    // Only the best two of these four quotes are kept, leaving capacity for two more overall.
     for (number, extra) in [(1, 4), (2, 1), (3, 3), (4, 2)] {
         market
             .quote(buys[0].hash(), &sell(2, number, extra))

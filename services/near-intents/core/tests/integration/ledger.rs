@@ -1,4 +1,4 @@
-//! The ledger does what the verifier contract would do.
+//! Checks that the ledger follows the rules of the verifier contract.
 
 use {
     crate::common::{
@@ -14,7 +14,7 @@ use {
 
 const SALT: Salt = Salt([1, 2, 3, 4]);
 
-/// Three people with 1,000 of everything.
+/// Returns a ledger in which three accounts hold 1,000 of each token.
 fn ledger(pips: u32) -> Ledger {
     let fee = Fee::from_pips(pips).unwrap();
     let mut ledger = Ledger::new(contract(), account("fees.near"), fee, SALT);
@@ -150,7 +150,7 @@ fn a_batch_is_executed_completely_or_not_at_all() {
         Refusal::Balance
     );
     assert_eq!(ledger, before);
-    // What came in earlier in the same batch can be spent.
+    // Funds received earlier in the same batch can be spent.
     let batch = [
         signed(&wallet(1), 1, vec![gift(&wallet(3), &usdc(), 1)]),
         signed(&wallet(3), 1, vec![gift(&wallet(2), &usdc(), 1001)]),

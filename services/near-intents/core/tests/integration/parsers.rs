@@ -1,4 +1,4 @@
-//! No input makes a parser panic, and what is read is written as it was.
+//! Checks that parsers never panic, and that accepted values round-trip.
 
 use {
     crate::parse::all,

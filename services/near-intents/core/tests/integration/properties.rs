@@ -1,4 +1,4 @@
-//! What holds in every auction, whatever its participants do and in which order.
+//! Checks the auction's invariants under random sequences of actions.
 
 use {
     crate::common::{
@@ -14,7 +14,7 @@ use {
 
 const PEOPLE: std::ops::Range<u8> = 1..6;
 
-/// What somebody does; numbers choose among what there is.
+/// A random action. Its `Index` fields select among the items that exist when it runs.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     Wait {
@@ -30,7 +30,7 @@ enum Act {
         valid_ms: u64,
         rounds: Option<u32>,
     },
-    /// Complements a pending intent, with a gift on top.
+    /// Quotes the exact counterpart of a pending intent, plus a bonus of `gift`.
     Quote {
         person: u8,
         nonce: u64,
@@ -38,7 +38,7 @@ enum Act {
         gift: u128,
         valid_ms: u64,
     },
-    /// Complements it almost.
+    /// Quotes amounts that differ from the exact counterpart by `off`.
     WrongQuote {
         person: u8,
         nonce: u64,
@@ -62,7 +62,7 @@ fn acts() -> impl Strategy<Value = Act> {
     let index = any::<prop::sample::Index>;
     let valid_ms = || prop_oneof![4 => Just(60_000_u64), 1 => 0..10_000_u64];
     let rounds = prop_oneof![3 => Just(None), 1 => (0..3_u32).prop_map(Some)];
-    // Few nonces and amounts, so that they meet.
+    // Small ranges make nonce collisions and matching amounts likely.
     let trade = (
         PEOPLE,
         0..40_u64,
@@ -106,14 +106,14 @@ fn start(pips: u32) -> (Auction, Vec<(u64, Command)>) {
     (Auction::new(config), deposits.collect())
 }
 
-/// Turns acts into commands as the auction goes, and checks it after each.
+/// Applies actions to an auction, checking its invariants after each.
 struct Run {
     auction: Auction,
     log: Vec<(u64, Command)>,
     now_ms: u64,
     /// Statuses that must not change any more.
     decided: BTreeMap<Hash, Status>,
-    /// Quotes that counted when they were made, after what they are for.
+    /// The accepted quotes, as `(subject hash, quote hash)`.
     quoted: BTreeSet<(Hash, Hash)>,
 }
 
@@ -136,7 +136,7 @@ impl Run {
         .unwrap()
     }
 
-    /// The other side of a pending intent, `off` by some of the bought token.
+    /// Returns a pending intent and its counterpart, with the solver's payment changed by `off`.
     fn complement(
         &self,
         subject: prop::sample::Index,
@@ -304,7 +304,7 @@ impl Run {
         let [user, other] = &settlement.members[..] else {
             return;
         };
-        // Of the quotes that were there, none that could pay was better.
+        // No better quote from a solvent solver was available.
         let quotes = self.log.iter().filter_map(|(_, command)| match command {
             Command::Quote { subject, signed } => (*subject == user.hash()
                 && self.quoted.contains(&(*subject, signed.hash())))
@@ -322,8 +322,7 @@ impl Run {
         for quote in quotes.filter(|quote| gain(quote) > gain(other)) {
             let batch = [user.clone(), quote.clone()];
             let soon = Deadline::from_millis(self.now_ms + 1000);
-            // Other matches at the same time may have taken what the solver had, so it has to be able
-            // to pay even now.
+            // Check the solver's current balance, because simultaneous matches may have spent it.
             let able = self
                 .auction
                 .ledger()
@@ -360,7 +359,7 @@ proptest! {
                 run.apply(command);
             }
         }
-        // Another member, which was saved and restored on the way, agrees.
+        // A replica that is saved and restored midway reaches the same state.
         let (mut other, _) = start(pips);
         let interruption = interruption.index(run.log.len());
         for (at, (time_ms, command)) in run.log.iter().enumerate() {
@@ -370,7 +369,7 @@ proptest! {
                 (other, _) = start(pips);
                 other.restore(&mut saved.as_slice()).unwrap();
             }
-            // As commands travel: encoded.
+            // Round-trip the command, as replication would.
             let command = postcard::to_stdvec(command).unwrap();
             other.apply(*time_ms, postcard::from_bytes(&command).unwrap());
         }

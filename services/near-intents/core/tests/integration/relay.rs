@@ -1,5 +1,5 @@
-//! Programs written for today's relay find here what they find there: the same messages get answers
-//! of the same shape, and bad ones an answer that says why.
+//! Checks compatibility with clients of the NEAR Intents solver relay: valid requests get responses
+//! of the same shape, and invalid ones get an explanatory error.
 
 use {
     crate::common::{START_MS, account, contract, near, nonce, payload, usdc, wallet},
@@ -17,7 +17,7 @@ use {
 const USER: u8 = 1;
 const SOLVER: u8 = 2;
 
-/// The relay's protocol in front of an auction, with a clock that the test moves.
+/// An auction served through the relay protocol, with a manual clock.
 struct Relay {
     auction: Auction,
     now_ms: u64,
@@ -152,7 +152,7 @@ fn trade(person: u8, number: u64, changes: &[(&str, i128)]) -> Value {
     serde_json::from_str(&wallet.sign(&payload).to_json()).unwrap()
 }
 
-/// The whole way of a swap, told by what its user's wallet and its solver see of it.
+/// Follows one swap from end to end, through the messages of the wallet and the solver.
 #[test]
 fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     let mut relay = Relay::new();
@@ -187,7 +187,7 @@ fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     assert_shape("quote event, as in the sample solver", event);
     assert_shape("quote event, as documented", documented);
 
-    // The solver signs the amounts that it was told.
+    // The solver signs the input amount from the quote request.
     let wanted = &event["params"]["data"];
     let takes = wanted["exact_amount_in"].as_str().unwrap().parse().unwrap();
     let signed = trade(
@@ -234,7 +234,7 @@ fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     let answer = relay.publish("publish_intent", &published);
     assert_eq!(answer["status"], "OK");
     assert_shape("publish_intent", &answer);
-    // Again, because the answer was lost.
+    // Publishing is idempotent, so a client can retry after a lost response.
     assert_eq!(relay.publish("publish_intent", &published), answer);
     let intent = &answer["intent_hash"];
 
@@ -258,7 +258,7 @@ fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     assert_shape("quote_status event", &serde_json::from_str(event).unwrap());
 }
 
-/// Clients that know the verifier's fee ask for, and are told, what the solver signs.
+/// Clients that calculate the verifier's fee themselves use the amounts that the solver signs.
 #[test]
 fn a_wallet_may_count_the_fee_itself() {
     let fee = Fee::from_pips(10_000).unwrap();
@@ -288,7 +288,7 @@ fn what_cannot_be_is_refused_with_the_reason_that_clients_look_for() {
     let status = relay.status(&json!(Hash([7; 32])));
     assert_shape("get_status NOT_FOUND_OR_NOT_VALID", &status);
 
-    // Nobody deposited this.
+    // The user has no NEAR balance.
     let signed = trade(USER, 1, &[(near().as_str(), -5), (usdc().as_str(), 5)]);
     let answer = relay.publish("publish_intent", &json!({ "signed_data": signed }));
     assert_shape("publish_intent refused", &answer);
@@ -440,7 +440,7 @@ fn a_solver_is_told_what_it_subscribed_to_and_what_it_did_wrong() {
     let unsigned = json!([{ "quote_id": Hash([1; 32]), "signed_data": {} }]);
     let refused = answered(session.take(&say("quote_response", &unsigned)));
     assert_eq!(refused, Err(i64::from(Problem::REFUSED)));
-    // Who gives no id wants no answer.
+    // A request without an id is a JSON-RPC notification and gets no response.
     let silent = json!({ "jsonrpc": "2.0", "method": "subscribe", "params": ["quote"] });
     assert_eq!(session.take(silent.to_string().as_bytes()), Step::Done);
 }

@@ -37,11 +37,11 @@ fn stellar_messages_are_verified() {
         .unwrap();
     let signed = |payload: &str| Signed::Sep53 {
         payload: payload.into(),
-        // Between a version and a checksum.
+        // Strip the address's version byte and checksum.
         public_key: PublicKey::Ed25519(key[1..33].try_into().unwrap()),
         signature: near_intents_core::Signature::Ed25519(signature.as_slice().try_into().unwrap()),
     };
-    // The example is no intent, so being read as one is where it fails.
+    // The message is not an intent, so `Malformed` shows that its signature was accepted.
     let refused = |payload| Verified::new(signed(payload)).unwrap_err();
     assert!(matches!(refused("Hello, World!"), Refusal::Malformed(_)));
     assert_eq!(refused("Hello, world!"), Refusal::InvalidSignature);

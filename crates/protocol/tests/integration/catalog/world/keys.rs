@@ -6,7 +6,7 @@ use {
     mosaik_protocol::catalog::{Authority, EntryFault, Head, NodeKey, Signature, Topic, Version},
 };
 
-/// Signatures that anybody could forge, but that do not fit another statement or key.
+/// A mock signer. Its signatures are forgeable, but specific to one statement and key.
 pub(crate) struct Keys(pub NodeKey);
 
 fn mark(peer: &NodeKey, statement: &[u8]) -> Signature {
@@ -56,10 +56,10 @@ impl Authority for Keys {
     }
 }
 
-/// Signature, key, version and date.
+/// The length of an entry's header: signature, key, version and date.
 const HEAD: usize = 64 + 32 + 3 * 8;
 
-/// A signed entry of about `len` bytes that offers nothing.
+/// A signed entry of about `len` bytes, without topics.
 pub(crate) fn entry(peer: NodeKey, version: Version, issued: UnixMillis, len: usize) -> Bytes {
     entry_about(peer, version, issued, len, &[])
 }

@@ -1,4 +1,4 @@
-//! A deterministic world of catalogs: virtual time, latency, loss, partitions, crashes, costs.
+//! A deterministic network simulator for catalogs, with latency, loss, partitions and crashes.
 //!
 //! Modelled: links that cost a handshake and close when idle; messages over them, delayed by
 //! retransmission when a packet is lost; probes, lost when a packet is lost; a broadcast overlay
@@ -30,23 +30,23 @@ use {
     },
 };
 
-/// UDP, IP and QUIC headers and tag around one packet, bytes.
+/// Bytes per packet for the IP, UDP and QUIC headers and the authentication tag.
 const PACKET_OVERHEAD: u64 = 60;
 const PACKET_BYTES: u64 = 1_200;
-/// Sent by each side when a connection is made, bytes.
+/// Bytes that each side sends to establish a connection.
 const HANDSHAKE_BYTES: u64 = 3_000;
 const IDLE_CLOSE: Duration = Duration::from_secs(30);
 const OVERLAY_DEGREE: usize = 5;
 const WALL_AT_ZERO: u64 = 1_700_000_000_000;
 
-/// What a node paid for, bytes sent.
+/// The bytes that a node has sent, by kind of traffic.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cost {
     pub(crate) messages: u64,
     pub(crate) probes: u64,
     pub(crate) gossip: u64,
     pub(crate) handshakes: u64,
-    /// Number of all of these but the probes; no bytes.
+    /// The number of transmissions (not bytes), excluding probes.
     pub(crate) sent: u64,
 }
 
@@ -64,13 +64,12 @@ pub(crate) struct Node {
     pub(crate) refused: Vec<Output>,
     pub(crate) synced: Vec<(Instant, NodeKey)>,
     pub(crate) version: Version,
-    /// By how many milliseconds its clock is ahead of the right time.
+    /// The node's clock offset in milliseconds.
     pub(crate) ahead: i64,
-    /// Whose clocks it reported, and by how many milliseconds they are ahead of its own.
+    /// The clock skews that the node reported, as `(peer, milliseconds ahead)`.
     pub(crate) clocks: Vec<(NodeKey, i64)>,
-    /// What it offers and seeks.
     pub(crate) topics: Vec<Topic>,
-    /// Of a version that does not know what a crowd is.
+    /// Whether the node runs an older version, without partial views.
     pub(crate) is_old: bool,
     overlay: BTreeSet<usize>,
     links: BTreeMap<usize, Instant>,
@@ -112,16 +111,16 @@ pub(crate) struct World {
     pub(crate) loss: f64,
     pub(crate) latency: (Duration, Duration),
     pub(crate) entry_bytes: usize,
-    /// What the node of this number offers and seeks.
+    /// Maps a node's index to its topics.
     pub(crate) topics_of: fn(usize) -> Vec<Topic>,
-    /// Nodes are given any other at their start, not the first.
+    /// If set, nodes bootstrap from a random peer instead of node 0.
     pub(crate) any_contact: bool,
-    /// The share of those who have nothing to do with the author of a broadcast to whom it is
-    /// delivered. It costs the same, but less time to simulate.
+    /// The fraction of nodes without a common topic that receive a broadcast. A lower value speeds
+    /// up the simulation without changing the broadcast's counted cost.
     pub(crate) hearing: f64,
-    /// Nodes that are added are of an older version.
+    /// If set, newly added nodes run the older version.
     pub(crate) adds_old: bool,
-    /// How long a node has no neighbours to broadcast to after its start, on average.
+    /// The mean delay between a node's start and its joining the gossip overlay.
     pub(crate) joins_after: Duration,
     configure: fn(&mut Config),
     index: BTreeMap<NodeKey, usize>,
@@ -181,7 +180,7 @@ impl World {
         min + max.checked_sub(min).unwrap().mul_f64(self.unit())
     }
 
-    /// Latency of something that is retransmitted until it arrives.
+    /// Samples a message's latency, including retransmissions.
     fn reliable(&mut self) -> Duration {
         let mut delay = self.one_way();
         let mut timeout = Duration::from_millis(150);
@@ -192,13 +191,13 @@ impl World {
         delay
     }
 
-    /// What a node's clock shows.
+    /// Returns a node's wall-clock time.
     pub(crate) fn wall(&self, index: usize) -> UnixMillis {
         let right = WALL_AT_ZERO + self.now.as_millis();
         UnixMillis(right.saturating_add_signed(self.nodes[index].ahead))
     }
 
-    /// A node's clock is set to so many milliseconds ahead of the right time.
+    /// Sets a node's clock offset to `ahead` milliseconds, and republishes its entry.
     pub(crate) fn set_clock(&mut self, index: usize, ahead: i64) {
         self.nodes[index].ahead = ahead;
         self.input(index, Input::WallClock(self.wall(index)));
@@ -210,7 +209,7 @@ impl World {
         self.add_with_clock(when, 0)
     }
 
-    /// The same, with a clock that is so many milliseconds ahead.
+    /// Like [`Self::add`], with a clock offset of `ahead` milliseconds.
     pub(crate) fn add_with_clock(&mut self, when: Instant, ahead: i64) -> usize {
         let index = self.nodes.len();
         let me = key(index);
@@ -270,13 +269,13 @@ impl World {
         }
     }
 
-    /// The live nodes but this one.
+    /// Returns all live nodes except `index`.
     fn others(&self, index: usize) -> Vec<usize> {
         let live = self.alive().map(|(other, _)| other);
         live.filter(|other| *other != index).collect()
     }
 
-    /// The node gets neighbours to broadcast to.
+    /// Connects a node to random neighbours in the gossip overlay.
     fn join(&mut self, index: usize) {
         let joined = self.others(index);
         for _ in 0..OVERLAY_DEGREE {
@@ -288,7 +287,7 @@ impl World {
             }
         }
         if self.nodes[index].is_old {
-            // As drivers do that have their first neighbour: before, there was nobody to hear it.
+            // Like the real driver, republish on joining, because earlier broadcasts were lost.
             self.publish(index, self.entry_bytes);
         }
     }
@@ -308,7 +307,7 @@ impl World {
         self.nodes[index].alive = false;
     }
 
-    /// A killed node's process is started again: empty, with the same key.
+    /// Restarts a killed node with the same key and an empty catalog.
     pub(crate) fn restart(&mut self, index: usize) {
         let me = key(index);
         let mut config = Config::new(
@@ -335,7 +334,7 @@ impl World {
         }
     }
 
-    /// The node gets no CPU for a while.
+    /// Suspends a node for `duration`.
     pub(crate) fn pause(&mut self, index: usize, duration: Duration) {
         self.nodes[index].paused_until = self.now + duration;
     }
@@ -459,7 +458,7 @@ impl World {
         }
     }
 
-    /// Closes idle links and those to the dead.
+    /// Closes idle links, except those between reachable gossip neighbours.
     fn sweep(&mut self) {
         let mut closed = Vec::new();
         for (a, node) in self.nodes.iter().enumerate() {
@@ -522,7 +521,7 @@ impl World {
         }
     }
 
-    /// Runs until the next happening is later than `end`.
+    /// Processes all events up to `end`.
     pub(crate) fn run_until(&mut self, end: Instant) {
         while let Some(Reverse((when, id))) = self.queue.peek().copied() {
             if when > end {
@@ -614,7 +613,7 @@ impl World {
         })
     }
 
-    /// Runs until complete, and how long that took.
+    /// Runs until all catalogs are complete, and returns the elapsed time.
     pub(crate) fn run_until_complete(&mut self, within: Duration) -> Duration {
         let start = self.now;
         while !self.is_complete() {
@@ -630,7 +629,7 @@ impl World {
         self.now.since(start)
     }
 
-    /// Bits a second that a live node sent on average over `duration`, and the most of any.
+    /// Runs for `duration`. Returns the mean and maximum bit/s sent per node, and the cost by kind.
     pub(crate) fn measure(&mut self, duration: Duration) -> (f64, f64, Cost) {
         let before: Vec<_> = self.nodes.iter().map(|node| node.cost).collect();
         self.run_for(duration);
@@ -655,7 +654,7 @@ impl World {
         (sum.total() as f64 * 8.0 / seconds / count as f64, max, sum)
     }
 
-    /// When each live node reported that `index` departed, after `since`.
+    /// Returns, for each live node, when it first reported the departure of `index` after `since`.
     pub(crate) fn departures(&self, index: usize, since: Instant) -> Vec<Option<Instant>> {
         let gone = key(index);
         self.alive()
@@ -668,7 +667,7 @@ impl World {
             .collect()
     }
 
-    /// Departures of nodes that are alive, as all live nodes saw them.
+    /// Counts the departures that were wrongly reported for live nodes after `since`.
     pub(crate) fn false_departures(&self, since: Instant) -> usize {
         let events = self.alive().flat_map(|(_, node)| &node.events);
         events
@@ -684,7 +683,7 @@ impl World {
             .count()
     }
 
-    /// The live nodes that have a topic in common with this one.
+    /// Returns the live nodes that share a topic with `index`.
     pub(crate) fn kin(&self, index: usize) -> Vec<usize> {
         let others = self.alive().map(|(other, _)| other);
         let kin = others.filter(|other| *other != index && self.are_kin(index, *other));
@@ -699,7 +698,7 @@ impl World {
             .any(|topic| topics.contains(topic))
     }
 
-    /// Whether a node has the newest entries of these others, and they have its.
+    /// Returns whether `index` and each of `others` hold each other's latest entry.
     pub(crate) fn have_each_other(&self, index: usize, others: &[usize]) -> bool {
         let has = |one: usize, other: usize| {
             let known = self.nodes[one].catalog.get(&key(other));
@@ -709,7 +708,7 @@ impl World {
         others.all(|other| has(index, *other) && has(*other, index))
     }
 
-    /// Runs until this node and all its kin have each other, and how long that took.
+    /// Runs until `index` and its topic peers know each other, and returns the elapsed time.
     pub(crate) fn run_until_met(&mut self, index: usize, within: Duration) -> Duration {
         let start = self.now;
         while !self.nodes[index].alive || !self.have_each_other(index, &self.kin(index)) {
