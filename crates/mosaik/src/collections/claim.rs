@@ -35,22 +35,22 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///     let job = jobs.claim_next(Duration::from_secs(30)).await?;
     ///     send(job.value()).await;
     ///     if !job.done().await.is_ok_and(|version| version.applied()) {
-    ///         eprintln!("it took too long, and somebody else does it again");
+    ///         eprintln!("the lease expired, so another worker will repeat the job");
     ///     }
     /// }
     /// # }
     /// ```
     ///
-    /// If the group continues from a copy that may lack commands, the entries that it had then cannot be
-    /// claimed until `lease` has passed once.
+    /// After a recovery that may have lost commands, existing entries cannot be claimed for the
+    /// duration of `lease`, because a lost claim could still be active.
     ///
     /// An undecodable entry is released, and the call fails with [`Error::Encoding`].
     ///
     /// A call that is cancelled or fails with [`Error::Unknown`] may still have claimed an entry,
     /// which becomes available again when the lease expires.
     ///
-    /// **With the default settings, two workers that cannot see each other can both have the same entry**,
-    /// see [`CollectionConfig::with_consensus`](super::CollectionConfig::with_consensus).
+    /// **With the default settings, two partitioned workers can claim the same entry**, see
+    /// [`CollectionConfig::with_consensus`](super::CollectionConfig::with_consensus).
     pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
         static TOLD: Once = Once::new();
         let consensus = self.shared.group.config().consensus();
@@ -78,7 +78,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 item.map(|item| (item.clone(), content.state.token(claim)))
             };
             let Some((item, number)) = found else {
-                // The lease is over already.
+                // The lease has already expired.
                 continue;
             };
             let shared = self.shared.clone();
@@ -99,16 +99,16 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         }
     }
 
-    /// Whether there are free entries that claims from before a recovery may still cover.
+    /// Returns whether free entries are blocked until claims lost in a recovery have expired.
     fn is_waiting_out(&self, lease: Duration) -> bool {
         self.shared.is_waiting_out(lease) && self.shared.store.read().state.has_free()
     }
 
     /// Like [`PriorityQueue::claim`], but waits for an unclaimed entry.
     ///
-    /// It goes on waiting while no majority can be reached, and logs why; to give up instead, select on
-    /// [`When::stalled`](super::When::stalled). Fails if the network closes, the queue has stopped on this
-    /// node, this node has no ticket, or this program cannot read the entry.
+    /// Keeps waiting while there is no quorum, and logs why. To give up instead, select on
+    /// [`When::stalled`](super::When::stalled). Fails if the network closes, the queue has stopped
+    /// on this node, this node has no ticket, or the entry cannot be decoded.
     pub async fn claim_next(&self, lease: Duration) -> Result<Claim<P, K, V>, Error<()>> {
         self.shared
             .wait_for("a job", self.keep_claiming(lease))
@@ -131,8 +131,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
-/// The number by which the queue knows a claim, or 0, which names none, if the claim is over. After a
-/// merge or a recovery, the same number may belong to a claim of another entry.
+/// Returns `claim` if it is still active, or else the invalid id 0. After a merge or recovery, the
+/// same id may refer to a claim on another entry.
 fn current<P: OrderedKey>(shared: &Replicated<Queue<P>>, claim: u64, token: Token) -> u64 {
     let item = shared.store.read().state.claimed(claim).cloned();
     let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == token.lock);
@@ -154,7 +154,7 @@ fn settle<P: OrderedKey>(
     shared.submit((), Ok::<_, Refusal>(operation))
 }
 
-/// An entry that was [claimed](PriorityQueue::claim). If it is dropped, others can claim the entry.
+/// A [claimed](PriorityQueue::claim) entry. Dropping it releases the entry to other workers.
 #[must_use = "others can claim the entry when its claim is dropped"]
 pub struct Claim<P: OrderedKey, K: Key, V: Value> {
     shared: Replicated<Queue<P>>,
@@ -199,8 +199,8 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
         self.shared.submit((), Ok::<_, Refusal>(operation))
     }
 
-    /// Removes the entry: its work is done. [`Version::applied`] tells whether the claim still held. If
-    /// not, the entry stays, and others do the work again or have done it.
+    /// Completes the job and removes its entry. If the claim was lost, this has no effect and
+    /// [`Version::applied`] is `false`. Another worker may then repeat the job.
     pub async fn done(self) -> Result<Version, Error<Self>> {
         self.settle(true).await
     }

@@ -28,7 +28,7 @@ impl CollectionConfig {
         self
     }
 
-    /// Sets timing and sizes of the group that replicates the collection.
+    /// Sets the consensus settings of the group that replicates the collection.
     ///
     /// **[`Once`](super::Once) and compare-exchange guarantees depend on `min_voters`.** With the
     /// default of 1, partitioned writers each bootstrap their own collection. These merge when the
@@ -54,16 +54,16 @@ impl CollectionConfig {
     /// While the members refuse a node, its writes and strong reads fail with
     /// [`Error::NotAllowed`](super::Error::NotAllowed).
     ///
-    /// Without any, every node of the network that knows the collection's id can read and write it.
+    /// Without a validator, any node that knows the collection's id can read and write it.
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.tickets.push(Arc::new(validator));
         self
     }
 
-    /// Lets only nodes write that have a ticket which `validator` accepts, besides those that
-    /// [`CollectionConfig::require_ticket`] asks for. If there are several validators, each of them must
-    /// accept a ticket of the node. Readers need none of these tickets, but the same settings.
+    /// Restricts writes to nodes with a ticket that `validator` accepts, in addition to those for
+    /// [`CollectionConfig::require_ticket`]. With several validators, each must accept one of the
+    /// node's tickets. Readers need no writer ticket, but must use the same settings.
     ///
     /// Writes without a ticket fail with [`Error::NotAllowed`](super::Error::NotAllowed). If a node
     /// sends them anyway, every member ignores them and logs the sender. Add the ticket before

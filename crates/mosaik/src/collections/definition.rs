@@ -82,7 +82,7 @@ macro_rules! definition {
         }
 
         impl<C: CollectionFromDef> $name<C> {
-            /// The collection with this id and default settings.
+            /// Defines a collection with this id and default settings.
             pub const fn new(store_id: StoreId) -> Self {
                 Self {
                     store_id,

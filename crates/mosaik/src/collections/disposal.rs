@@ -15,14 +15,14 @@ use {
     std::{io, sync::Arc, time::UNIX_EPOCH},
 };
 
-/// Tokens that one write of the floor covers in advance.
+/// How far ahead of the current token the floor is raised, to save disk writes.
 const RESERVED: u64 = 1 << 10;
 
 /// A lock's use of its node's [`TokenFloor`].
 #[derive(Clone)]
 pub(super) struct Disposal {
     floor: Arc<TokenFloor>,
-    /// The floor when the lock was opened, which covers its erased predecessors.
+    /// The floor when the lock was opened. No erased lock has issued a higher token.
     inherited: u64,
 }
 
@@ -33,8 +33,8 @@ fn latest_token<S: State>(content: &Content<S>) -> u64 {
 }
 
 impl Disposal {
-    /// Allows the group to be erased if it stops while nothing is held. `None` without a data
-    /// directory.
+    /// Allows the group to be erased if it stops while the lock is free. Returns `None` if the node
+    /// has no token floor.
     pub(super) fn new<S: State>(network: &Network, shared: &Replicated<S>) -> Option<Self> {
         let floor = network.groups().token_floor()?;
         // With a higher `min_voters`, the stored state is needed to prevent a split brain.
@@ -51,7 +51,7 @@ impl Disposal {
         Some(Self { floor, inherited })
     }
 
-    /// Before acquiring: lifts the tokens above the floor, if the clock is too far back to do so.
+    /// Raises the lock's tokens above the floor if the clock is behind it. Call before acquiring.
     pub(super) async fn lift<S: State>(&self, shared: &Replicated<S>) -> Result<(), Error<()>> {
         let now = UNIX_EPOCH.elapsed().map_or(0, millis);
         if now > self.inherited / TOKENS || latest_token(&shared.store.read()) > self.inherited {
@@ -65,7 +65,7 @@ impl Disposal {
             .map_err(|error| Error::of_command(error, ()))
     }
 
-    /// After acquiring: makes the floor cover the token and the commands that will follow it.
+    /// Persists a floor above `token`, with a margin for later commands. Call after acquiring.
     pub(super) async fn cover(&self, token: u64) {
         if self.floor.get() >= token.saturating_add(RESERVED / 2) {
             return;

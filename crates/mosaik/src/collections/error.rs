@@ -24,10 +24,10 @@ pub enum Error<T> {
     /// [`GroupStatus::stall`](crate::groups::GroupStatus::stall) has them as data.
     #[error("Offline{}", Hint)]
     Offline(T),
-    /// A key or a value cannot be encoded, or not be decoded again.
+    /// A key or value cannot be encoded, or cannot be decoded from its own encoding.
     #[error("Encoding: {1}")]
     Encoding(T, #[source] EncodeError),
-    /// The network is closed. A write that was under way may or may not be done.
+    /// The network is closed. A write in flight may or may not be applied.
     #[error("Network is down")]
     NetworkDown,
     /// The outcome was not known in time. The write is applied at most once, possibly later, so a
@@ -47,7 +47,7 @@ pub enum Error<T> {
     /// Too many writes are waiting already.
     #[error("Too many writes are waiting")]
     Overloaded(T),
-    /// The collection holds values of a type that this program's type cannot be read from.
+    /// The collection's value type is incompatible with this program's.
     #[error("{1}")]
     OtherType(T, #[source] Mismatch),
     /// This node has no ticket to write the collection, or its members do not admit this node. See
@@ -149,7 +149,7 @@ impl Error<()> {
     }
 }
 
-/// Another program has opened the collection with other types, and the two do not match.
+/// Another program has opened the collection with incompatible types.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch(Arc<(String, String, String)>);
 
@@ -158,7 +158,7 @@ impl Mismatch {
         Self(Arc::new((ours.name.clone(), theirs.name.clone(), why)))
     }
 
-    /// There is another collection with the same id.
+    /// Describes two different collections that share a store id.
     pub(super) fn of_collections(ours: String, theirs: String) -> Self {
         let why = "they are two collections, each with a content of its own".to_owned();
         Self(Arc::new((ours, theirs, why)))

@@ -60,7 +60,7 @@ macro_rules! handle {
             }
 
             /// Resolves when this replica reflects every write that had returned on any node before
-            /// the call. What is read then is up to date.
+            /// the call. Subsequent reads see those writes.
             pub fn refreshed(
                 &self,
             ) -> impl Future<
@@ -104,8 +104,8 @@ macro_rules! handle {
 
             $crate::collections::lifecycle::lifecycle!(writer);
 
-            /// A handle to the same collection whose writes carry a token. Once a write with a later
-            /// token of the same lock was seen, they have no effect, see
+            /// Returns a handle whose writes carry a fencing token. They have no effect once the
+            /// collection has seen a later token of the same lock, see
             /// [`Version::applied`]($crate::collections::Version::applied).
             #[must_use = "writes of other handles do not carry the token"]
             pub fn fenced(&self, token: $crate::collections::Token) -> Self {
@@ -116,7 +116,7 @@ macro_rules! handle {
             }
         }
 
-        /// Another handle to the same collection on this node.
+        /// Clones share the same local replica.
         impl<$($generics)*, const IS_WRITER: bool> Clone for $name<$($args)*, IS_WRITER> {
             fn clone(&self) -> Self {
                 Self {
@@ -210,7 +210,7 @@ macro_rules! single {
                 self.read()
             }
 
-            /// The value as of the latest write anywhere. See
+            /// Returns the value with a linearizable read. See
             /// [`Map::get_strong`](crate::collections::Map::get_strong).
             pub async fn read_strong(&self) -> Result<Option<T>, Error<()>> {
                 self.refreshed().await?;

@@ -22,7 +22,6 @@ pub(super) enum Deletion<O> {
     IfEmpty,
 }
 
-/// A state that can be deleted.
 pub(super) trait Delete: State {
     fn deletion() -> Deletion<Self::Operation<'static>>;
 }
@@ -51,7 +50,7 @@ deletion! {
 impl<S: Delete> Replicated<S> {
     pub(super) async fn leave(&self) -> Result<(), ManageError> {
         if self.group.is_voter().await? {
-            // Without a majority, the others would go on counting a voter that has no data.
+            // Leaving needs a majority, or the others would keep counting this node as a voter.
             self.confirm_majority().await?;
             if self.status().voters().count() == 1 && self.len() > 0 {
                 return Err(ManageError::LastVoter);
@@ -106,12 +105,11 @@ const fn manage_error(error: &Error<()>) -> ManageError {
     }
 }
 
-/// The methods of every handle (`member`) and of writers (`writer`). The handle has the field
-/// `shared`.
+/// Generates the lifecycle methods of all handles (`member`) or of writers (`writer`). The handle
+/// needs a `shared` field.
 macro_rules! lifecycle {
     (member) => {
-        /// Receives what happens to the collection's group on this node from now on, such as
-        /// stalls, refusals and merges.
+        /// Subscribes to the group's future events, such as stalls, refusals and merges.
         pub fn events(&self) -> tokio::sync::broadcast::Receiver<$crate::groups::Event> {
             self.shared.group.events()
         }

@@ -16,12 +16,12 @@ use {
 pub(super) enum Target {
     /// A lock with a group of its own.
     Single(Replicated<Lease>, Option<Disposal>),
-    /// One of many in a group, by its id.
+    /// One named lock of a `Locks` collection.
     Named(Replicated<Leases>, Digest),
 }
 
 impl Target {
-    /// Identifies the lock in its tokens.
+    /// Returns the lock id that its fencing tokens carry.
     pub(super) fn id(&self) -> Digest {
         match self {
             Self::Single(shared, _) => *shared.id(),

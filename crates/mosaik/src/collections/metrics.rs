@@ -47,7 +47,7 @@ pub(super) struct Metrics {
     pub(super) size: Gauge,
     pub(super) syncs: Counter,
     pub(super) displaced: Counter,
-    /// The label of the group.
+    /// The value of the `group` label.
     pub(super) group: String,
 }
 

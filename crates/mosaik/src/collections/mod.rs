@@ -1,8 +1,8 @@
 //! Collections: maps, vectors, sets, cells and queues that all nodes of a network share.
 //!
 //! Nodes that open a collection of the same type with the same id have the same content. Reads are
-//! answered from memory and never wait. Writes go through a [group](crate::groups): they are
-//! committed by a majority of the writers' nodes, in one order for all.
+//! answered from memory and never wait. Writes go through a [group](crate::groups): a majority of
+//! the voting writers commits them, and all nodes apply them in the same order.
 //!
 //! ```no_run
 //! use mosaik::{Network, collections::Map};
@@ -15,7 +15,7 @@
 //! let version = prices.insert("apple".to_owned(), 45).await?;
 //! assert_eq!(prices.get("apple"), Some(45));
 //!
-//! // Only if it still costs that.
+//! // Raise the price only if it is still 45.
 //! let raised = prices.compare_exchange("apple".to_owned(), Some(45), Some(50)).await?;
 //! println!("{}", if raised.applied() { "raised" } else { "somebody was faster" });
 //! # Ok(())
@@ -29,27 +29,27 @@
 //!
 //! If the network has a data directory, nodes persist each write before acknowledging it.
 //!
-//! Every node of the network that knows a collection's id can open it, unless
-//! [`CollectionConfig::require_ticket`] says who may. [`CollectionConfig::require_writer_ticket`] says who
-//! may write.
+//! By default, any node that knows a collection's id can open it. Restrict access with
+//! [`CollectionConfig::require_ticket`], and writes with
+//! [`CollectionConfig::require_writer_ticket`].
 //!
 //! # What a write returns
 //! A write is submitted even if its future is never polled. The future yields a [`Version`]:
 //!
-//! - [`Version::applied`] tells whether the write had an effect. No write fails because a key, an
-//!   index or an expected value is not there.
-//! - [`When::reaches`] waits on any node until it reflects the write.
+//! - [`Version::applied`] tells whether the write had an effect. A missing key, an index out of
+//!   range or an unexpected value is not an error.
+//! - [`When::reaches`] waits until any node's replica reflects the write.
 //!
 //! `changes()` is a stream of everything that happens to a collection: see [`Update`].
 //!
 //! If the outcome is not known in time, the error is always [`Error::Unknown`].
 //!
-//! # Doing things once
-//! - [`Map::update`] changes a value that others may change at the same time, [`Map::add`] a number, and
-//!   [`Map::transaction`] several entries at once.
+//! # Coordination
+//! - [`Map::update`] changes a value atomically, [`Map::add`] adds to a number, and
+//!   [`Map::transaction`] changes several entries at once.
 //! - [`Map::insert_with_ttl`] and [`Set::insert_with_ttl`] add entries that expire.
-//! - A [`Lock`] is held by one process at a time, and goes to another one if that dies. [`Locks`]
-//!   has one for each name.
+//! - A [`Lock`] has one holder at a time, and is released if the holder dies. [`Locks`] provides
+//!   one lock per name.
 //! - [`PriorityQueue::claim`] gives a job to one worker at a time.
 //! - `fenced(token)` attaches the [`Token`] of a lock or claim to writes, which then have no effect
 //!   once a later holder has written.
@@ -57,7 +57,7 @@
 //! # When voters are missing
 //! A collection that has lost its majority *stalls*: local reads still work, and writes fail with
 //! [`Error::Offline`]. [`When::stalled`], [`Changes::with_stalls`], `status()`, `events()` and the log
-//! say which voters are missing and what helps. See also [`Map::recover`], [`Map::leave`] and
+//! report the missing voters and the remedy. See also [`Map::recover`], [`Map::leave`] and
 //! [`Map::delete`], which every collection has.
 //!
 //! # Merging
@@ -66,11 +66,11 @@
 //! `displaced()` returns it with its values, see [`Displaced`]. Locks and claims of that side end.
 //!
 //! # Types
-//! Any type that serde can serialise can be stored. A later version of a program can add fields with a
-//! default to a value's struct, and rename the type: values that are there are read by the names of
-//! their fields. If it changes the type in another way, or that of a key, it opens another collection.
-//! If the types of two programs do not match, [`Error::OtherType`] names both. A value may take up to
-//! [`MAX_VALUE_BYTES`] and a key up to [`MAX_KEY_BYTES`], encoded.
+//! Collections store any type that serde can serialise. A later version of a program can rename a
+//! value's struct and add fields with defaults, because stored values are decoded by field name.
+//! Other changes to the value or key type open a different collection. If two programs' types do
+//! not match, [`Error::OtherType`] names both. An encoded value may take up to [`MAX_VALUE_BYTES`],
+//! and an encoded key up to [`MAX_KEY_BYTES`].
 
 mod claim;
 mod config;

@@ -18,7 +18,7 @@ use {
     std::any::Any,
 };
 
-/// The items of a table by their keys.
+/// A table's items, sorted by key.
 struct Order<K> {
     /// The table as of the last index update.
     table: Table,
@@ -129,7 +129,7 @@ impl<K: OrderedKey> DoubleEndedIterator for Range<K> {
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Watches one key: yields its entry, if any, then every change. See [`Map::changes`].
     pub fn changes_of(&self, key: &K) -> Changes<(K, V)> {
-        // No entry has a key that cannot be encoded.
+        // A key that cannot be encoded matches no entry.
         let wanted = Encoded::default().key(key).ok();
         Changes::new(self.shared.clone(), None, move |shared, index, item| {
             let is_it = wanted.as_ref().is_some_and(|key| key.nth(0) == item.key());
@@ -139,8 +139,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
 }
 
 impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    /// The entries whose keys are in a range, in the order of their keys, as they are at the time of the
-    /// call.
+    /// Iterates over a snapshot of the entries whose keys are in a range, in key order.
     ///
     /// The first call on a handle builds a sorted index, which stays in memory. Later calls update
     /// it with the writes made since the previous call.
@@ -159,7 +158,7 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.range(&keys).filter_map(entry)
     }
 
-    /// The entries whose keys begin with `prefix`, in the order of their keys. See [`Map::range`].
+    /// Iterates over the entries whose keys begin with `prefix`, in key order. See [`Map::range`].
     pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (K, V)>
     where
         K: Borrow<str>,
@@ -194,13 +193,12 @@ impl<K: OrderedKey, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
 }
 
 impl<T: OrderedKey, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    /// The values that are in a range, in their order, as they are at the time of the call. See
-    /// [`Map::range`].
+    /// Iterates over a snapshot of the values in a range, in order. See [`Map::range`].
     pub fn range(&self, values: impl RangeBounds<T>) -> impl DoubleEndedIterator<Item = T> {
         self.shared.range(&values).map(|(value, _)| value)
     }
 
-    /// The values that begin with `prefix`, in their order. See [`Map::range`].
+    /// Iterates over the values that begin with `prefix`, in order. See [`Map::range`].
     pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = T>
     where
         T: Borrow<str>,

@@ -20,7 +20,7 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 pub(super) struct Permit {
     discovery: Discovery,
     policy: Policy,
-    /// When this node was last found to have a ticket for each validator.
+    /// The time of the last successful check.
     granted: Mutex<Option<Instant>>,
 }
 

@@ -19,14 +19,14 @@ use {
     std::collections::BTreeMap,
 };
 
-/// How this program reads the values of a collection.
+/// A handle's state for decoding values.
 pub(super) struct Reader {
-    /// What kind of collection it is.
+    /// The collection's kind and types, as shown in mismatch reports.
     pub(super) description: String,
     pub(super) schema: Schema,
     /// Cached conversions for values written with other schemas.
     readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
-    /// Types that were found to match.
+    /// The number of declared schemas at the last successful compatibility check.
     checked: AtomicUsize,
     has_complained: AtomicBool,
     pub(super) order: Kept,

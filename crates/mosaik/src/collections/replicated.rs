@@ -59,7 +59,7 @@ pub(super) struct Replicated<S: State> {
     pub(super) when: When,
     pub(super) group: Group<Machine<S>>,
     pub(super) reader: Arc<Reader>,
-    /// Whether this handle asked for a vote.
+    /// Whether this handle was opened as a voting writer.
     pub(super) votes: bool,
     /// The fencing token attached to this handle's writes.
     token: Option<Token>,
@@ -184,8 +184,8 @@ impl<S: State> Replicated<S> {
         self.group.ended()
     }
 
-    /// Runs a call that may wait indefinitely for `what`. Logs why while the collection is stalled,
-    /// and fails if the collection ends or this node is shut out.
+    /// Runs a call that may wait indefinitely for `what`. Logs a reminder while the collection is
+    /// stalled, and fails if the collection stops or this node's tickets are refused.
     pub(super) async fn wait_for<T>(
         &self,
         what: &str,
@@ -301,7 +301,7 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Resolves when this replica reflects all that was committed anywhere before the call.
+    /// Resolves when this replica reflects every write committed before the call.
     pub(super) fn refreshed(
         &self,
     ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<S> {

@@ -71,7 +71,7 @@ impl Time {
 }
 
 impl<S: State> Replicated<S> {
-    /// Whether a lease of this length is refused, because one from an earlier epoch could still run.
+    /// Returns whether a lease of this length from an earlier epoch could still be active.
     pub(super) fn is_waiting_out(&self, lease: Duration) -> bool {
         let content = self.store.read();
         content
@@ -81,13 +81,13 @@ impl<S: State> Replicated<S> {
     }
 }
 
-/// Whether the leader has yet to start the wait for the leases of an earlier epoch.
+/// Returns whether a tick is needed to start the wait for an earlier epoch's leases.
 fn begins_epoch<S: State>(store: &Store<S>, term: Term) -> bool {
     let is_new = |timers: &Timers| timers.is_new_epoch(term.as_u64());
     S::HAS_LEASES && store.read().state.timers().is_some_and(is_new)
 }
 
-/// Ticks while there are handles that hold it.
+/// The tick task, which is aborted when the last handle is dropped.
 #[derive(Debug)]
 pub(crate) struct Ticker {
     _task: AbortOnDropHandle<()>,

@@ -14,8 +14,8 @@ use {
 /// token has been seen. A collection tracks the 16,384 most recently seen locks and jobs. External
 /// storage should reject any [`Token::number`] lower than the highest it has seen.
 ///
-/// Tokens keep growing when a group continues from a copy that may lack commands. After a merge, new
-/// tokens exceed those of both sides.
+/// Tokens keep increasing after a recovery, even if it lost commands. After a merge, new tokens
+/// exceed those of both sides.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Token {
     pub(super) lock: Digest,

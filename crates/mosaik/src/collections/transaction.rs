@@ -1,4 +1,4 @@
-//! [`Transaction`]: several conditions and changes of a map, all or nothing.
+//! [`Transaction`]: atomic, conditional changes to a map.
 
 use {
     super::{
@@ -29,7 +29,7 @@ use {
 ///     if transaction.commit().await?.applied() {
 ///         break;
 ///     }
-///     // Somebody has changed one of the two meanwhile.
+///     // A concurrent write changed one of the balances, so retry.
 /// }
 /// # Ok(())
 /// # }
@@ -73,14 +73,14 @@ impl<K: Key, V: Value> Transaction<K, V> {
         self
     }
 
-    /// Sets the value of a key, and removes the entry when `ttl` is over, see
+    /// Sets the value of a key, which expires after `ttl`. See
     /// [`Map::insert_with_ttl`](super::Map::insert_with_ttl).
     pub fn insert_with_ttl(mut self, key: K, value: V, ttl: Duration) -> Self {
         self.changes.push((key, Some(value), Some(millis(ttl))));
         self
     }
 
-    /// Removes a key, if it is there.
+    /// Removes a key if it exists.
     pub fn remove(mut self, key: K) -> Self {
         self.changes.push((key, None, None));
         self

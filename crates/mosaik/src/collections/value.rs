@@ -12,17 +12,16 @@ pub const MAX_VALUE_BYTES: usize = 8 << 20;
 
 /// A type that can be stored in a collection.
 ///
-/// Values are compared by their encoding. If equal values of a type can be encoded differently, as
-/// those with a `HashMap` in them, an exchange may not recognise the expected one. Use a `BTreeMap`, or
-/// [`Map::update`](super::Map::update), which compares what was stored.
+/// Values are compared by their encoding. If equal values can encode differently, as with a
+/// `HashMap`, compare-exchange may fail to match. Use a `BTreeMap`, or
+/// [`Map::update`](super::Map::update), which compares the stored bytes.
 pub trait Value: Clone + Datum + Sync {}
 
 impl<T: Clone + Datum + Sync> Value for T {}
 
 /// A type that can be used as a collection key.
 ///
-/// Two keys are the same entry if they are encoded alike. For most types that is so if and only if
-/// they are equal.
+/// Keys are compared by their encoding, which for most types agrees with `Eq`.
 ///
 /// `Hash`, `Eq` and decoding run while the collection is locked, and must not use it.
 pub trait Key: Value + Hash + Eq {}

@@ -1,4 +1,4 @@
-//! [`Version`]: a state of a collection, named by the last command that it reflects.
+//! Collection versions.
 
 use {
     crate::groups::Index,
@@ -10,11 +10,10 @@ use {
     },
 };
 
-/// A state of a collection, named by the last command that it reflects.
+/// Identifies a state of a collection by the last command applied to it.
 ///
-/// Every write returns the version that it led to. A replica that has reached it, see
-/// [`When::reaches`](super::When::reaches), reflects the write. Versions of the same collection can be
-/// compared on any node.
+/// Every write returns its resulting version. A replica that has [reached](super::When::reaches)
+/// that version reflects the write. Versions of the same collection can be compared on any node.
 #[derive(Clone, Copy)]
 pub struct Version {
     index: Index,
@@ -28,13 +27,12 @@ impl Version {
 
     /// Whether the write that returned this version had an effect.
     ///
-    /// `false` means that it was committed and changed nothing, because a condition did not hold: an
-    /// exchange found another value than the expected one, a [`Once`](super::Once) had a value, a key
-    /// or an index was not there, a queue was full, a set had the value already, a later
-    /// [`Token`](super::Token) was seen. Every node decides that alike, from the content as it was just
-    /// before the write.
+    /// `false` means that the write was committed but its condition failed: a compare-exchange did
+    /// not match, a [`Once`](super::Once) already had a value, a key or index was missing, a queue
+    /// was full, a set already had the value, or a later [`Token`](super::Token) had been seen. All
+    /// nodes reach the same result from the content just before the write.
     ///
-    /// The version of a replica, as returned by `version()`, says `true`.
+    /// Always `true` for the result of a collection's `version()`.
     pub const fn applied(&self) -> bool {
         self.applied
     }

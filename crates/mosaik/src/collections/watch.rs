@@ -27,7 +27,7 @@ pub enum Update<T> {
         version: Version,
         /// All entries.
         entries: Vec<T>,
-        /// Whether changes were missed since the update before.
+        /// Whether changes were missed since the previous update.
         has_missed: bool,
     },
     /// The changes made by one write.
@@ -95,7 +95,7 @@ const MAX_SKIPPED: usize = 256;
 pub struct Changes<T> {
     next: Next<T>,
     when: groups::When,
-    /// Yields the stall whenever it changes, if the program has asked for that.
+    /// Yields each change of the stall. Set by `with_stalls`.
     stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
     /// The version of the latest update.
     version: Version,
@@ -118,7 +118,7 @@ impl<T> Changes<T> {
         self
     }
 
-    /// Watches a collection from a version on, or from now on. `read` makes entries of items.
+    /// Watches from `since`, or starts with the full content if it is `None`. `read` decodes items.
     pub(super) fn new<S: State>(
         shared: Replicated<S>,
         since: Option<Version>,
@@ -222,7 +222,7 @@ type Waiting = Pin<Box<dyn Future<Output = Option<watch::Receiver<()>>> + Send>>
 
 struct Watcher<S: State> {
     shared: Replicated<S>,
-    /// The history position of the last update delivered.
+    /// The version and history epoch of the last update delivered.
     seen: Option<(u64, u64)>,
     /// Updates waiting to be delivered.
     steps: std::vec::IntoIter<Step>,

@@ -47,8 +47,8 @@ impl When {
         }
     }
 
-    /// Resolves when writes can be expected to be taken, and this replica reflects every write that
-    /// had returned on any node before.
+    /// Resolves when the collection is ready for writes, and this replica reflects every write that
+    /// had already returned on any node.
     ///
     /// For a voting writer, this also resolves once the members have [refused](When::refused) it for
     /// `bootstrap_delay`, so that its first write fails with
@@ -65,12 +65,12 @@ impl When {
     }
 
     /// Resolves when the collection cannot continue because too many voters are missing. The
-    /// [`Stall`] names them and the remedy. [`When::online`] resolves when it is over.
+    /// [`Stall`] names them and the remedy. [`When::online`] resolves when the stall ends.
     pub fn stalled(&self) -> impl Future<Output = Stall> + Send + Sync + 'static + use<> {
         self.group.stalled()
     }
 
-    /// Resolves when this node is shut out for lack of a valid ticket, with a member that refuses it.
+    /// Resolves when the group refuses this node's tickets, with the id of a refusing member.
     pub fn refused(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
         self.group.refused()
     }
@@ -110,7 +110,7 @@ impl When {
         self.group.offline()
     }
 
-    /// Resolves when this replica has another version than at the time of the call.
+    /// Resolves once this replica's version differs from its version at the time of the call.
     pub fn updated(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let changed = self.group.committed().changed();
         async move {
@@ -118,8 +118,8 @@ impl When {
         }
     }
 
-    /// Resolves when this replica reflects `version`, or a later one. On the node of a writer that is
-    /// so as soon as the write has returned.
+    /// Resolves when this replica has reached `version`. The node that made a write has reached its
+    /// version by the time the write returns.
     pub fn reaches(
         &self,
         version: Version,

@@ -1,4 +1,4 @@
-//! [`Admission`]: what a peer's tickets let it do in a group.
+//! [`Admission`]: derives a peer's rights in a group from its tickets.
 
 use {
     super::config::GroupConfig,
@@ -19,7 +19,6 @@ pub(crate) struct Admission {
     writers: Policy,
 }
 
-/// What a peer may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rights {
     /// When membership expires.

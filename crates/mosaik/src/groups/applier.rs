@@ -43,7 +43,7 @@ use {
 const QUERIES: usize = 65_536;
 /// Maximum total size of queued state sync messages.
 const SYNC_BYTES: usize = 64 << 20;
-/// Bytes added to the size of each state sync message.
+/// Overhead counted for each queued state sync message, in bytes.
 const SYNC_OVERHEAD: usize = 128;
 
 pub(super) type Answer<M> = Result<QueryResultAt<M>, QueryError<M>>;
@@ -92,7 +92,7 @@ struct Queue<M: StateMachine> {
 #[derive(Clone, Copy, Debug, Default)]
 struct Applied {
     upto: LogIndex,
-    /// How often the machine has started over.
+    /// Counts the state machine's resets.
     epoch: u64,
     /// Bytes applied since the driver last checked.
     unseen: usize,

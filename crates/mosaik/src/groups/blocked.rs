@@ -1,4 +1,4 @@
-//! [`Blocked`]: what keeps this node from using a group, and how errors mention it.
+//! [`Blocked`]: why this node cannot use a group, and how errors report the cause.
 
 use {
     super::stall::Stall,
@@ -11,7 +11,7 @@ use {
 /// How long after a failure the text of `Offline` errors mentions its cause.
 const HINT_LIFETIME: Duration = Duration::from_secs(5);
 
-/// What keeps this node from using a group. Mirrors the fields of its status, for futures to watch.
+/// A copy of the status fields that block use of a group, for futures to watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,

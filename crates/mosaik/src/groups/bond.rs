@@ -1,7 +1,7 @@
-//! [`Bond`] and [`Bonds`]: the peers that this node shares a group with, as programs see them.
+//! [`Bond`] and [`Bonds`]: the public view of this node's sessions with other group members.
 //!
-//! A bond is not a connection of its own. It stands for one group on the connection that two nodes
-//! share. The group's driver establishes, authenticates and ends bonds.
+//! A bond is one group's use of the connection that two nodes share. The driver establishes,
+//! authenticates and closes bonds.
 
 use {
     super::machine::StateMachine,
@@ -26,7 +26,6 @@ pub(crate) trait BondControl: Send + Sync {
     /// Asks the driver to close the bond and send the reason to the peer.
     fn close(&self, reason: ApplicationClose);
 
-    /// The measured round trip of the connection.
     fn rtt(&self) -> Option<Duration>;
 }
 
@@ -54,7 +53,6 @@ pub(crate) struct BondState {
     peer: Arc<PeerCell>,
     closed: watch::Sender<Option<ApplicationClose>>,
     control: Box<dyn BondControl>,
-    /// Whether the peer may only read.
     reads_only: AtomicBool,
 }
 
@@ -258,7 +256,7 @@ impl BondsSender {
     }
 }
 
-/// This node's bonds in a group. Each call returns the current situation.
+/// A live view of this node's bonds in a group.
 pub struct Bonds<M: StateMachine> {
     /// Tracks the last version that was read.
     bonds: Mutex<watch::Receiver<Arc<Map>>>,
@@ -290,7 +288,7 @@ impl<M: StateMachine> Bonds<M> {
         })
     }
 
-    /// The ids of the peers, as they are now.
+    /// Returns the ids of all bonded peers.
     pub(crate) fn everyone(&self) -> Vec<PeerId> {
         self.now().keys().copied().collect()
     }
@@ -302,7 +300,7 @@ impl<M: StateMachine> Bonds<M> {
         writers.map(|(peer, _)| *peer).collect()
     }
 
-    /// Whether there is a bond with this peer, which may write.
+    /// Returns whether the peer is bonded and may write.
     pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {
         self.now().get(peer).is_some_and(|bond| bond.may_write())
     }

@@ -87,11 +87,10 @@ impl<'g> GroupBuilder<'g> {
     /// # }
     /// ```
     ///
-    /// The function is called once now. It is called again if the group has formed twice, because
-    /// its nodes could not see each other, and this side gives way: the new machine then applies the
-    /// other side's commands from the first one, and replaces the former machine. Each call must
-    /// return the same state, the one before the first command. See [`StateMachine::start_over`],
-    /// which comes first if the machine implements it.
+    /// The factory is called once now, and again whenever this node is on the losing side of a
+    /// merge. The new machine then applies the winning side's commands from the start. Each call
+    /// must return the same initial state. [`StateMachine::start_over`] takes precedence if the
+    /// machine implements it.
     pub fn with_state_machine_fn<SM: StateMachine>(
         self,
         make: impl Fn() -> SM + Send + Sync + 'static,
@@ -108,9 +107,8 @@ impl<'g> GroupBuilder<'g> {
 }
 
 impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
-    /// Sets where this member keeps the committed commands, in order, as it applies them. The
-    /// program's own store can use this to inspect the commands, and the state synchronisation can
-    /// read them.
+    /// Sets the store to which this member appends committed commands as it applies them. The
+    /// application and the state sync can read them from there.
     ///
     /// The default is [`InMemoryLogStore`], which stays empty if nothing reads it. That is the case
     /// with [`LogReplaySync`](super::LogReplaySync), where members that fall behind are served from
@@ -172,11 +170,10 @@ where
     /// Joins the group. Returns at once; [`When::online`](super::When::online) resolves when this
     /// member can execute commands.
     ///
-    /// If this node has already joined the group, this returns a handle to it and drops the state
-    /// machine given here. If the node has been an observer there and this machine's
-    /// [`leadership_preference`](StateMachine::leadership_preference) is another, it becomes a member
-    /// that votes. If the configuration cannot work, the group ends at once, see
-    /// [`Group::ended`].
+    /// If this node has already joined the group, this returns a handle to it and drops the given
+    /// state machine. An observer then becomes eligible to vote, unless the new machine's
+    /// [`leadership_preference`](StateMachine::leadership_preference) is also `Observer`. If the
+    /// configuration is invalid, the group ends immediately, see [`Group::ended`].
     pub fn join(self) -> Group<M> {
         let config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
             .with_writers(self.writers);

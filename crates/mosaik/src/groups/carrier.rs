@@ -13,7 +13,7 @@ pub(crate) struct Handover {
     pub(crate) commands: Vec<Bytes>,
     /// The number of commands that are known to be committed on this side.
     pub(crate) committed: u64,
-    /// The log after those, if the commands reach into it. It is never applied on this side.
+    /// The log's uncommitted tail, if `commands` extend into it. This side never applies it.
     pub(crate) uncommitted: Vec<Entry>,
     /// Bytes by which the commands may grow.
     pub(crate) room: usize,
@@ -21,24 +21,24 @@ pub(crate) struct Handover {
     pub(crate) has_legacy_peer: bool,
 }
 
-/// A state that merges by effect. The commands of other state machines are handed over unchanged.
+/// Rewrites commands as their effects for a merge. Without a carrier, they are sent unchanged.
 pub(crate) trait Carrier: Any + Send + Sync {
-    /// Returns one command for each of the given ones, or `None` if the state has not caught up
-    /// with them yet. May block.
+    /// Returns a replacement for each command, or `None` if the state has not caught up with the
+    /// commands yet. May block.
     fn rewrite(&self, handover: &Handover) -> Option<Vec<Bytes>>;
 
     /// Logs, counts and returns the number of writes that were displaced since the last call.
     fn report_displaced(&self) -> u64;
 
-    /// The commands up to this one were compacted, and will never be handed over.
+    /// Discards the merge data of commands up to `upto`, which have been compacted.
     fn forget(&self, upto: u64);
 
-    /// Whether commands name leases by numbers, which mean something else after a merge.
+    /// Returns whether commands refer to leases by numbers that a merge invalidates.
     fn has_leases(&self) -> bool;
 
-    /// Whether a legacy member applies the commands of this term as this version does.
+    /// Returns whether older mosaik versions apply this term's commands identically.
     fn is_portable_term(&self, term: Term) -> bool;
 
-    /// Whether a legacy member applies this command as this version does.
+    /// Returns whether older mosaik versions apply this command identically.
     fn is_portable(&self, command: &[u8]) -> bool;
 }

@@ -1,4 +1,4 @@
-//! Configuration: of all groups of a node, and of a single group.
+//! Node-wide and per-group configuration.
 
 use {
     super::{consensus::ConsensusConfig, key::GroupKey, machine::StateMachine, sync::StateSync},
@@ -16,7 +16,7 @@ use {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// A peer that has not completed a group's handshake within this time is refused. 2 s.
+    /// The time that a peer has to complete a group's handshake. Default: 2 s.
     pub handshake_timeout: Duration,
 }
 
@@ -48,7 +48,7 @@ pub enum ConfigBuilderError {
     /// A required setting is missing.
     #[error("`{0}` must be initialized")]
     UninitializedField(&'static str),
-    /// A setting has a value that cannot work.
+    /// A setting has an invalid value.
     #[error("{0}")]
     ValidationError(String),
 }
@@ -107,13 +107,13 @@ pub struct GroupConfig {
     writers: Vec<Arc<dyn TicketValidator>>,
     /// Validator signatures, cached because computing them runs user code.
     auth_signature: UniqueId,
-    /// What the validators contribute to the id, in order.
+    /// The validator signatures that are hashed into the group id, in order.
     signatures: Vec<UniqueId>,
     durability: Durability,
 }
 
 impl GroupConfig {
-    /// The configuration of the group with this `key` that runs `state_machine`.
+    /// Creates the configuration of the group that has this `key` and runs `state_machine`.
     pub fn new<M: StateMachine>(
         key: GroupKey,
         consensus: ConsensusConfig,
@@ -140,7 +140,7 @@ impl GroupConfig {
         config
     }
 
-    /// The id that the group has with these settings.
+    /// Returns the id that the group would have with `consensus`.
     pub(crate) fn id_with(&self, consensus: &ConsensusConfig) -> GroupId {
         let id = self
             .key
@@ -151,7 +151,7 @@ impl GroupConfig {
         self.signatures.iter().fold(id, |id, one| id.derive(one))
     }
 
-    /// Only peers with a ticket that each of these accepts may write.
+    /// Restricts writes to peers that have a valid ticket for each validator.
     pub(crate) fn with_writers(mut self, writers: Vec<Arc<dyn TicketValidator>>) -> Self {
         for validator in &writers {
             let signature = Digest::hash(b"mosaik.groups.writers").derive(validator.signature());
@@ -173,12 +173,12 @@ impl GroupConfig {
         &self.id
     }
 
-    /// The key that members prove to have.
+    /// Returns the group key.
     pub const fn key(&self) -> &GroupKey {
         &self.key
     }
 
-    /// Timing and sizes.
+    /// Returns the consensus settings.
     pub const fn consensus(&self) -> &ConsensusConfig {
         &self.consensus
     }
@@ -213,8 +213,8 @@ impl GroupConfig {
         self.auth_signature
     }
 
-    /// Whether the tickets in a peer's entry admit it, and until when. Every validator must accept
-    /// a ticket, and the earliest expiry applies. `None` if the group requires no tickets.
+    /// Validates a peer's tickets and returns when its admission expires, or `None` if the group
+    /// requires no tickets. Every validator must accept a ticket, and the earliest expiry applies.
     pub fn authorize_peer(
         &self,
         peer: &SignedPeerEntry,

@@ -1,6 +1,4 @@
-//! [`ConsensusConfig`]: timing and sizes of one group.
-//!
-//! These are the settings as programs write them. The consensus core implements them.
+//! [`ConsensusConfig`]: the public settings of a group's consensus core.
 
 use {
     core::{num::NonZero, time::Duration},
@@ -9,18 +7,17 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// What to do with the commands of this side if the group had formed twice, because its nodes could
-/// not see each other, and the other side wins.
+/// What happens to the losing side's commands when two forks of a group merge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MergePolicy {
-    /// Propose the commands that were committed here to the other side, once. A collection
-    /// proposes their effects, and reports conflicts as [`Displaced`](crate::collections::Displaced).
+    /// Propose this side's committed commands to the winner, once. A collection proposes their
+    /// effects, and reports conflicts as [`Displaced`](crate::collections::Displaced).
     #[default]
     Resubmit,
-    /// Drop the commands that were committed here.
+    /// Discard this side's committed commands.
     Discard,
-    /// Never give way: the two sides stay apart.
+    /// Never merge into the other side. The forks stay separate.
     Refuse,
 }
 
@@ -48,59 +45,56 @@ impl From<MergePolicy> for core_types::MergePolicy {
     }
 }
 
-/// Timing and sizes of one group.
+/// The timeouts, voter counts and policies of one group.
 ///
 /// The heartbeat settings, the numbers of voters and the panic policy are part of the group's id,
 /// so all members must use the same values. Each member may choose the other settings for itself.
-/// Each description ends with the default.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConsensusConfig {
-    /// Time between the heartbeats of a leader while the group has work to do. 500 ms.
+    /// Interval between a leader's heartbeats while the group is active. Default: 500 ms.
     pub heartbeat_interval: Duration,
-    /// Upper limit of a random delay added to each heartbeat. 150 ms.
+    /// Maximum random delay added to each heartbeat. Default: 150 ms.
     pub heartbeat_jitter: Duration,
-    /// Number of heartbeats that a voter may miss before it counts as dead. A member on standby
-    /// then replaces it; if there is none, the voter is removed, provided that fewer votes are
-    /// enough without it. 10.
+    /// Number of heartbeats that a voter may miss before it counts as dead. A standby member then
+    /// replaces it. If there is none, the voter is removed, provided that this lowers the quorum.
+    /// Default: 10.
     pub max_missed_heartbeats: u32,
-    /// How long a follower waits for a silent leader before it may stand for election. Must exceed
-    /// `heartbeat_interval` plus `heartbeat_jitter`. 2 s.
+    /// How long a follower waits for a silent leader before it may start an election. Must exceed
+    /// `heartbeat_interval` plus `heartbeat_jitter`. Default: 2 s.
     pub election_timeout: Duration,
-    /// Upper limit of a random delay added to the election timeout. 500 ms.
+    /// Maximum random delay added to the election timeout. Default: 500 ms.
     pub election_timeout_jitter: Duration,
-    /// How long new members look for an existing group before they found one. 3 s.
+    /// How long new members look for an existing group before bootstrapping one. Default: 3 s.
     pub bootstrap_delay: Duration,
-    /// How long a command may wait for its outcome. If the outcome is still unknown then, the
-    /// command fails with [`CommandError::Unknown`](super::CommandError::Unknown). 2 s.
+    /// How long a command waits for its outcome before it fails with
+    /// [`CommandError::Unknown`](super::CommandError::Unknown). Default: 2 s.
     pub forward_timeout: Duration,
-    /// How long a strong query may wait for its answer. 2 s.
+    /// How long a strong query may wait for its answer. Default: 2 s.
     pub query_timeout: Duration,
-    /// Number of voters needed to found the group. The founder names at least this many, and at
-    /// least this many must have agreed before there is a leader. A node agrees to only one
-    /// founding, so the group cannot form twice if this is more than half of all nodes that can
-    /// ever start.
+    /// Number of voters that must agree to bootstrap the group. Default: 1.
     ///
-    /// That is not guaranteed if nodes forget what they agreed to (without a store, they do so when
-    /// they restart), or once the group has fewer members than this number. If a named node goes
-    /// away before it has agreed, the others wait for it; it may come back with or without its
-    /// data. 1.
+    /// A node agrees to only one bootstrap, so the group cannot form twice if this is more than
+    /// half of all nodes that can ever start. That guarantee does not hold if nodes restart without
+    /// a store, or once the group has fewer members than this number.
+    ///
+    /// If a node chosen as an initial voter disappears before it has agreed, the others wait for
+    /// it. It may come back with or without its data.
     #[serde(default = "min_voters")]
     pub min_voters: u32,
-    /// Maximum number of voters. Further members are on standby. 5.
+    /// Maximum number of voters. Further members are on standby. Default: 5.
     #[serde(default = "max_voters")]
     pub max_voters: u32,
-    /// What to do if the group has formed twice and the other side wins. [`MergePolicy::Resubmit`].
+    /// What to do on the losing side of a merge. Default: [`MergePolicy::Resubmit`].
     #[serde(default)]
     pub merge_policy: MergePolicy,
     /// What to do if the state machine panics while it applies a command. All members must use the
-    /// same policy. [`PanicPolicy::Halt`].
+    /// same policy. Default: [`PanicPolicy::Halt`].
     #[serde(default)]
     pub panic_policy: PanicPolicy,
-    /// This member compares its state with the others' each time this many commands have been
-    /// applied, to find state machines that are not deterministic. Each comparison costs one
-    /// [`StateMachine::digest`](super::StateMachine::digest) and a short message to every member. A
-    /// difference is reported as [`Event::Diverged`](super::Event::Diverged). `None`, the default:
-    /// states are not compared.
+    /// Number of commands between state comparisons, which detect non-deterministic state machines.
+    /// Each comparison costs one [`StateMachine::digest`](super::StateMachine::digest) and a short
+    /// message to every member. A difference is reported as
+    /// [`Event::Diverged`](super::Event::Diverged). Default: `None`, which disables comparisons.
     #[serde(default)]
     pub digest_interval: Option<NonZero<u64>>,
 }
@@ -113,7 +107,7 @@ const fn max_voters() -> u32 {
     5
 }
 
-/// The longest of any duration that can be set.
+/// Upper bound for every duration setting.
 const MAX_DURATION: Duration = Duration::from_hours(24);
 
 impl Default for ConsensusConfig {
@@ -142,7 +136,7 @@ impl ConsensusConfig {
         ConsensusConfigBuilder::default()
     }
 
-    /// Checks the settings, and returns an error that names the first one that cannot work.
+    /// Checks the settings, and returns an error that names the first invalid one.
     pub fn validate(&self) -> Result<(), ConsensusConfigBuilderError> {
         for (name, value) in [
             ("heartbeat_interval", self.heartbeat_interval),
@@ -227,7 +221,7 @@ pub enum ConsensusConfigBuilderError {
     /// A required setting is missing.
     #[error("`{0}` must be initialized")]
     UninitializedField(&'static str),
-    /// A setting has a value that cannot work.
+    /// A setting has an invalid value.
     #[error("{0}")]
     ValidationError(String),
 }

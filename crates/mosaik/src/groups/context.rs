@@ -1,5 +1,4 @@
-//! [`ApplyContext`]: what a state machine can know while it applies a command, and the one place
-//! where commands are applied.
+//! Applies commands to a state machine and provides its [`ApplyContext`].
 
 use {
     super::{cursor::Cursor, index::Term, machine::StateMachine},
@@ -9,7 +8,7 @@ use {
     std::time::SystemTime,
 };
 
-/// What a state machine can know while it applies a command.
+/// The information available to a state machine while it applies a command.
 pub trait ApplyContext {
     /// The index and term of the command being applied. In a batch, this is the last command that
     /// the machine has taken from it.
@@ -33,10 +32,10 @@ pub trait ApplyContext {
     /// When a leader accepted the command being applied, according to that leader's clock, in
     /// milliseconds. All commands of a batch have the same time.
     ///
-    /// The time is the same on every member and never decreases from one command to the next, so a
-    /// state machine can use it for deadlines. It need not agree with any other clock: where the
-    /// clock of a new leader is behind, the time goes on a little more slowly until the two agree. A
-    /// context that does not know the time returns the Unix epoch.
+    /// The time is the same on every member and never decreases, so a state machine can use it for
+    /// deadlines. It can differ from wall-clock time: if a new leader's clock is behind, it
+    /// advances slightly more slowly until the two agree. The default implementation returns the
+    /// Unix epoch.
     fn committed_time(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH
     }
@@ -52,7 +51,7 @@ pub(crate) struct Committed<C> {
 
 /// Applies commands to a machine, and is the context that the machine sees.
 ///
-/// After a panic of the machine, [`ApplyContext::committed`] tells at which command.
+/// If the machine panics, [`ApplyContext::committed`] identifies the command that caused it.
 #[derive(Clone, Debug)]
 pub(crate) struct Applying {
     network_id: NetworkId,
@@ -82,8 +81,8 @@ impl Applying {
         self.current_term = current_term;
     }
 
-    /// Applies `commands`, which follow what was applied before, in batches of one committed
-    /// time each. The context follows the machine from command to command.
+    /// Applies the next commands in batches of equal committed time. The context advances as the
+    /// machine takes each command.
     pub(crate) fn apply<M: StateMachine>(
         &self,
         machine: &mut M,
@@ -127,7 +126,7 @@ impl ApplyContext for Applying {
     }
 
     fn committed_time(&self) -> SystemTime {
-        // Saturate times that the system cannot represent.
+        // Fall back to the epoch for times that the system cannot represent.
         let since = Duration::from_millis(self.time.get().0);
         SystemTime::UNIX_EPOCH
             .checked_add(since)
@@ -143,7 +142,7 @@ mod tests {
         mosaik_primitives::UniqueId,
     };
 
-    /// Notes what it saw at each command.
+    /// Records each command with its position and time.
     #[derive(Default)]
     struct Notes(Vec<(u32, Cursor, u64)>);
 
@@ -171,7 +170,7 @@ mod tests {
         }
     }
 
-    /// Takes two commands of each batch, and notes where it was after the first.
+    /// Takes only the first command of each batch, and records its position.
     #[derive(Default)]
     struct Picky(Vec<(u32, Cursor)>);
 

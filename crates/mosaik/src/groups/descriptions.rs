@@ -1,4 +1,4 @@
-//! What the groups' metrics mean.
+//! Help texts for the group metrics.
 
 use metrics::Unit;
 

@@ -7,7 +7,7 @@ use {
     std::sync::Arc,
 };
 
-/// Why a group could not be joined, or a bond not be established.
+/// An error from joining a group or establishing a bond.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -54,18 +54,16 @@ pub enum Halted {
     /// This member's store has failed.
     #[error("storage failed: {0}")]
     Storage(Arc<str>),
-    /// The other members have compacted away entries that this one needs. It could fetch their
-    /// state instead, but it keeps its log on disk, and the state machine cannot save a state
-    /// there.
+    /// This durable member needs a snapshot because the others have compacted their logs, but its
+    /// state machine cannot save one to disk.
     #[error(
         "the others have cut their logs, and this state machine cannot be saved to catch up: \
          implement `StateMachine::save` and `StateMachine::restore`"
     )]
     CannotSave,
-    /// The group had formed twice and this side gave way, but the state machine cannot be reset to
-    /// apply the other side's commands from the first one. The member still votes, stores the
-    /// group's log and knows its leader, but it executes no commands and answers no queries until
-    /// the node is restarted.
+    /// This member is on the losing side of a merge, and its state machine cannot be reset to apply
+    /// the winner's commands. The member still votes, stores the log and knows the leader, but
+    /// executes no commands and answers no queries until the node is restarted.
     #[error(
         "the group merged with another side of it, and the state machine or its store cannot start \
          over: restart this node. To avoid this, join with `with_state_machine_fn(Machine::default)`, \
@@ -81,7 +79,7 @@ pub enum Halted {
     Other(Arc<str>),
 }
 
-/// Why commands were not executed, or what is known about them if the outcome is unclear.
+/// An error from executing commands.
 ///
 /// Most variants hand the commands back. Except for [`CommandError::Unknown`], this means that they
 /// were not and will not be executed, so it is safe to submit them again.
@@ -111,8 +109,8 @@ pub enum CommandError<M: StateMachine> {
     Unknown {
         /// The commands.
         commands: Vec<M::Command>,
-        /// Where a leader had placed the first command in its log, if it said so. If the group
-        /// commits another command at that index, these commands were not executed there.
+        /// The first command's log position, if a leader reported one. If the group commits another
+        /// command at that index, these commands were not executed there.
         accepted: Option<Cursor>,
     },
     /// The commands are larger than the group accepts at once. They were not and will not be
@@ -164,7 +162,7 @@ impl<M: StateMachine> CommandError<M> {
         }
     }
 
-    /// Whether it is certain that the commands were not and will not be executed.
+    /// Returns `true` if the commands are guaranteed never to be executed.
     pub const fn is_surely_not_done(&self) -> bool {
         !matches!(self, Self::Unknown { .. } | Self::GroupTerminated)
     }
@@ -193,8 +191,7 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum QueryError<M: StateMachine> {
-    /// No leader confirmed in time which commands the answer has to reflect, or this member is
-    /// replacing its state with that of another member.
+    /// No leader confirmed the read in time, or this member is installing a snapshot.
     #[error("Group is temporarily offline and cannot answer queries{}", Hint)]
     Offline(M::Query),
     /// This node has left the group, or the network is closed.

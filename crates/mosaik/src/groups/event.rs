@@ -1,4 +1,4 @@
-//! [`Event`]: what happens to a group on this node.
+//! Group events.
 
 use {
     super::{
@@ -34,7 +34,7 @@ pub enum Mismatch {
     TicketValidators,
 }
 
-/// What happens to a group on this node.
+/// An event in a group, as observed by this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -71,13 +71,11 @@ pub enum Event {
         /// The current term.
         term: Term,
     },
-    /// The members, or their parts in elections and commits, have changed.
+    /// The members or their roles have changed.
     Membership,
-    /// This member now belongs to this lineage (the history that began with one founding of the
-    /// group).
+    /// This member has entered a lineage: a history that starts with a bootstrap or continuation.
     Lineage(Digest),
-    /// The group had formed twice, because its nodes could not see each other, and this side gave
-    /// way. Its state is rebuilt from the other side's.
+    /// Two forks of the group merged and this side lost. Its state is rebuilt from the winner's.
     Merged {
         /// The lineage that this member left.
         from: Digest,
@@ -85,10 +83,10 @@ pub enum Event {
         into: Digest,
         /// Number of commands that had been committed in the lineage it left.
         commands: Index,
-        /// How many of them were proposed to the other side.
+        /// Number of those commands that were proposed to the winner.
         resubmitted: u64,
-        /// How many of them are lost. Conflicts in a collection are not known yet, and follow as
-        /// [`Event::Displaced`].
+        /// Number of those commands that were lost. Conflicts in a collection are reported later,
+        /// as [`Event::Displaced`].
         dropped: u64,
     },
     /// A merge could not carry over some writes to a collection, because they conflict with the
@@ -97,18 +95,17 @@ pub enum Event {
         /// The number of writes since the last such event.
         writes: u64,
     },
-    /// The group continues in a new lineage, and this member keeps its state. Voters have ended or
-    /// were outvoted by the tie-breaker, [`Group::recover`](super::Group::recover) was called, or this
-    /// side had given way to another one that has not been heard from since.
+    /// The group continues in a new lineage, and this member keeps its state. This happens when
+    /// voters have exited, the tie-breaker continues alone, the winner of a merge has disappeared,
+    /// or [`Group::recover`](super::Group::recover) is called.
     Continued {
         /// The lineage that this member left.
         from: Digest,
         /// The new lineage, which begins where this member's log of the old one ended.
         into: Digest,
     },
-    /// The group has formed twice, and the two sides stay apart. Either the merge policy says so,
-    /// or both sides have compacted their logs and can no longer hand over their commands. To
-    /// resolve this, let the nodes of one side join with
+    /// The group has forked and the sides cannot merge, because the merge policy forbids it or both
+    /// have compacted their logs. To resolve this, let the nodes of one side join with
     /// [`MergePolicy::Discard`](super::MergePolicy::Discard).
     ///
     /// Also reported if one side was restored from a backup, see [`Stall::restore_conflict`].
@@ -122,11 +119,11 @@ pub enum Event {
     /// A member without a writer ticket tried to write, vote or lead, and was ignored. Reported
     /// once per bond.
     NotAllowed(PeerId),
-    /// A peer sent something that no correct member sends, and was disconnected.
+    /// A peer violated the protocol and was disconnected.
     Violation {
         /// The peer.
         peer: PeerId,
-        /// What it sent.
+        /// A description of the violation.
         what: String,
     },
     /// After applying this command, a peer's state differs from this member's: the state machine is

@@ -12,7 +12,7 @@ pub(crate) fn greeting(bytes: &[u8]) -> bool {
     Greeting::from_versioned(bytes, 64).is_ok()
 }
 
-/// What stands on a lane, cut into chunks as the first byte says.
+/// Parses a lane's frames. The first byte selects the chunk size.
 pub(crate) fn lane(bytes: &[u8]) -> bool {
     let Some((size, rest)) = bytes.split_first() else {
         return false;
@@ -20,7 +20,7 @@ pub(crate) fn lane(bytes: &[u8]) -> bool {
     reparse(rest, usize::from(*size) + 1)
 }
 
-/// What members say to each other who replay a log, and the commands in it.
+/// Decodes a log replay message and checks that it round-trips.
 pub(crate) fn replay(bytes: &[u8]) -> bool {
     type Message = LogReplaySyncMessage<(u32, String)>;
     let Ok(message) = deserialize::<Message>(bytes) else {

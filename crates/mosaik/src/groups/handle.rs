@@ -115,8 +115,8 @@ impl<M: StateMachine> Group<M> {
         view.downcast().ok()
     }
 
-    /// Erases the stored group when it stops, if this node was always its only member and `is_spent`
-    /// says that the state after the given last command is not worth keeping.
+    /// Erases the stored group when it stops, if this node was always its only member and
+    /// `is_spent` returns `true` for the index of the last command.
     pub(crate) fn dispose_if(&self, is_spent: impl Fn(Index) -> bool + Send + Sync + 'static) {
         self.0.shared.is_spent.get_or_init(|| Box::new(is_spent));
     }

@@ -24,12 +24,12 @@ macro_rules! counter {
         pub struct $name(u64);
 
         impl $name {
-            /// Zero: before the first.
+            /// Returns zero, which precedes the first index or term.
             pub const fn zero() -> Self {
                 Self(0)
             }
 
-            /// One: the first.
+            /// Returns one, the first index or term.
             pub const fn one() -> Self {
                 Self(1)
             }
@@ -100,7 +100,7 @@ macro_rules! counter {
         impl Add for $name {
             type Output = Self;
 
-            /// Saturates.
+            /// Saturates at `u64::MAX`.
             fn add(self, other: Self) -> Self {
                 Self(self.0.saturating_add(other.0))
             }
@@ -140,7 +140,7 @@ macro_rules! counter {
         impl Add<$int> for $name {
             type Output = Self;
 
-            /// Saturates.
+            /// Saturates at `u64::MAX`.
             fn add(self, other: $int) -> Self {
                 self + Self::from(other)
             }
@@ -149,7 +149,7 @@ macro_rules! counter {
         impl Add<&$int> for $name {
             type Output = Self;
 
-            /// Saturates.
+            /// Saturates at `u64::MAX`.
             fn add(self, other: &$int) -> Self {
                 self + Self::from(*other)
             }

@@ -1,4 +1,4 @@
-//! [`GroupKey`]: the secret that makes a node a member, and how a node proves that it has it.
+//! [`GroupKey`]: a group's shared secret, and proofs of its possession.
 
 use {
     super::link::Link,
@@ -12,7 +12,7 @@ use {
     std::{borrow::Cow, sync::Arc},
 };
 
-/// The secret that the members of a group share. Whoever has it can join.
+/// The secret that the members of a group share. Any node that has it can join.
 ///
 /// The secret is never sent. Members prove to each other that they have it, and each proof is valid
 /// for one connection and one peer only. Printing a key shows a fingerprint, not the secret, but
@@ -50,8 +50,7 @@ impl GroupKey {
         self.secret.hashed()
     }
 
-    /// Whether `proof`, sent by the peer at the other end of `link`, shows that the peer has this
-    /// key.
+    /// Returns whether `proof` shows that the remote end of `link` holds this key.
     pub fn validate_proof(&self, link: &Link, proof: Digest, group_id: GroupId) -> bool {
         let expected = self.generate_proof(link, link.remote_id(), group_id);
         same(&expected, &proof)

@@ -8,7 +8,7 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Label of everything groups derive from a connection's secrets (RFC 5705, §4).
+/// The TLS exporter label for all secrets that groups derive (RFC 5705, §4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik groups";
 
 /// An authenticated connection to a peer. Holding one keeps the connection open.

@@ -18,8 +18,8 @@ use {
 /// [`Storage::available`] gives the range of commands that are held. The earliest ones may be
 /// missing after [`Storage::prune_prefix`] or [`Storage::reset_to`].
 pub trait Storage<C: Command>: Send + 'static {
-    /// Appends a command that a leader accepted in `term`, and returns its index: the last one plus
-    /// 1.
+    /// Appends a command that a leader accepted in `term` at the next index, and returns that
+    /// index.
     fn append(&mut self, command: C, term: Term) -> Index;
 
     /// Like [`Storage::append`], but with the command's committed time. A store may ignore the time
@@ -76,7 +76,7 @@ pub trait Storage<C: Command>: Send + 'static {
 #[derive(Debug)]
 pub struct InMemoryLogStore<C: Command> {
     entries: VecDeque<Held<C>>,
-    /// The command before the first that is held.
+    /// The position just before the first stored command.
     base: Cursor,
 }
 
@@ -97,7 +97,7 @@ impl<C: Command> Default for InMemoryLogStore<C> {
 }
 
 impl<C: Command> InMemoryLogStore<C> {
-    /// The place of `index` among the entries held.
+    /// Returns the offset of `index` in `entries`.
     fn place(&self, index: Index) -> Option<usize> {
         let place = index.as_u64().checked_sub(self.base.index().as_u64() + 1)?;
         usize::try_from(place)

@@ -11,7 +11,7 @@ use {
     std::io,
 };
 
-/// Bounds that anything used in a machine's commands has to meet.
+/// The trait bounds for types used in a state machine's commands.
 pub trait StateMachineMessage:
     Clone + Send + Sync + Serialize + DeserializeOwned + 'static
 {
@@ -40,15 +40,15 @@ impl<T> QueryResult for T where T: Datum + Sync + Clone {}
 /// Whether a member takes part in elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeadershipPreference {
-    /// Votes, and stands for election like any other member.
+    /// Votes and campaigns like any other member.
     #[default]
     Normal,
-    /// Votes, but waits longer before it stands for election.
+    /// Votes, but waits longer before it starts an election.
     Reluctant {
         /// Multiplies the election timeout; 0 counts as 1.
         factor: u32,
     },
-    /// Replicates commands and answers queries, but never votes, leads or founds the group.
+    /// Replicates commands and answers queries, but never votes, leads or bootstraps the group.
     Observer,
 }
 
@@ -71,13 +71,13 @@ impl From<LeadershipPreference> for Preference {
     }
 }
 
-/// A replicated state, and what commands do to it.
+/// The application state that a group replicates.
 ///
 /// Every member applies the same commands in the same order, so [`StateMachine::apply`] must be
 /// deterministic: it must not depend on the clock, on randomness, on the results of I/O, or on the
 /// iteration order of a `HashMap`. For the time, use [`ApplyContext::committed_time`].
 ///
-/// If `apply` panics, the group stops on this node, and nothing else does. See
+/// If `apply` panics, only this group stops on this node. See
 /// [`PanicPolicy`](super::PanicPolicy) for the alternative.
 pub trait StateMachine: Sized + Send + Sync + 'static {
     /// The commands that change the state.
@@ -114,17 +114,16 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
 
     /// Resets the state to what it was before the first command, and returns whether it did.
     ///
-    /// The group calls this if it formed twice and this side gives way: the machine then applies
-    /// the other side's commands from the first one. If this returns `false` (the default), the
-    /// group starts over by itself, in the first of these ways that is open to it:
+    /// The group calls this on the losing side of a merge, before it applies the winner's commands
+    /// from the start. If this returns `false` (the default), the group tries these in order:
     ///
-    /// 1. It makes the machine anew, if it was given a function for that: join with
+    /// 1. It creates a new machine, if it has a factory: join with
     ///    [`with_state_machine_fn(Counter::default)`](super::GroupBuilder::with_state_machine_fn)
     ///    instead of `with_state_machine(Counter::default())`.
     /// 2. It uses [`StateMachine::restore`] to bring back the state from when the member joined, if
     ///    [`StateMachine::save`] wrote that state in at most 64 KiB.
     ///
-    /// If there is none, this member executes no commands and answers no queries until its node is
+    /// If neither works, this member executes no commands and answers no queries until its node is
     /// restarted, see [`Halted::CannotStartOver`](super::Halted::CannotStartOver).
     fn start_over(&mut self) -> bool {
         false
@@ -152,8 +151,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// state is saved for another member. The group applies no commands and answers no queries on
     /// this node until the call returns, unless there is [a copy](StateMachine::freeze).
     ///
-    /// `out` is buffered. Writing to it fails if the disk fails or the network closes. It also fails if
-    /// the group only wants to know whether the machine can save its state: the first write answers that.
+    /// `out` is buffered. Writes fail if the disk fails or the network closes. The first write also
+    /// fails when the group is only checking whether the machine supports saving.
     ///
     /// Later versions of the program must be able to read what this writes, and with
     /// [`LogReplaySync`], so must every member of the group. Write the same state as the same bytes

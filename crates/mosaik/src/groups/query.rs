@@ -1,4 +1,4 @@
-//! Queries: how up to date an answer has to be, and the answer with its position in the log.
+//! Query consistency levels and results.
 
 use {
     super::{index::Index, machine::StateMachine},

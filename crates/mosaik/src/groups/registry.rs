@@ -103,7 +103,7 @@ struct Inner {
     discovery: Discovery,
     inbox: Arc<Inbox>,
     slots: Arc<AtomicU32>,
-    /// How long leaving all groups may take.
+    /// The base timeout for leaving a group.
     departure_window: Duration,
     /// Whether the node has a store.
     durable: bool,
@@ -136,13 +136,13 @@ pub(crate) struct Overview {
 }
 
 impl Overview {
-    /// As [`Group::remove_member`].
+    /// See [`Group::remove_member`].
     pub(crate) async fn remove_member(&self, peer: PeerId) -> Result<(), ManageError> {
         let group = self.managed.upgrade().ok_or(ManageError::Ended)?;
         group.remove_member(peer).await
     }
 
-    /// As [`Group::recover`].
+    /// See [`Group::recover`].
     pub(crate) fn recover(&self) {
         tracing::warn!(group = %self.config.group_id().short(), "recovering without the majority");
         self.inbox.tell(Command::Wish {
@@ -205,12 +205,12 @@ impl Groups {
         }))
     }
 
-    /// Configures the group of all nodes that hold this key, to be joined afterwards.
+    /// Returns a builder for joining the group of nodes that hold this key.
     pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
         GroupBuilder::new(self, key.into())
     }
 
-    /// Whether the program has ever joined a group. Marked as changed by every join.
+    /// Watches whether this node has ever joined a group. Each new group notifies the receiver.
     pub(crate) fn joins(&self) -> watch::Receiver<bool> {
         self.0.joins.subscribe()
     }
@@ -231,18 +231,18 @@ impl Groups {
         there.collect()
     }
 
-    /// `None` without a data directory.
+    /// Returns the token floor, or `None` if there is no data directory or the floor is unreadable.
     pub(crate) fn token_floor(&self) -> Option<Arc<TokenFloor>> {
         self.0.token_floor.clone()
     }
 
-    /// Leaves every group, within the departure window.
+    /// Leaves every group, with a timeout.
     pub(crate) async fn close(&self) {
         let (done, left) = oneshot::channel();
         if !self.0.inbox.tell(Command::Close(done)) {
             return;
         }
-        // The driver ends each departure by itself; the extra window is for a busy machine.
+        // The driver enforces its own departure timeout. The extra window allows for high load.
         let wait_limit = self.0.departure_window * (super::driver::HAND_OVER_WINDOWS + 1);
         if tokio::time::timeout(wait_limit, left).await.is_err() {
             tracing::debug!("some members may not know of the departure");

@@ -145,7 +145,7 @@ impl Drop for SaveRequest {
     }
 }
 
-/// A state in the node's store.
+/// A snapshot in the node's store.
 pub(crate) struct StoredState {
     pub(crate) store: DiskStore,
     pub(crate) group: Digest,
@@ -214,7 +214,6 @@ impl Shared {
         self.blocked.borrow().refused_by.is_some()
     }
 
-    /// Emits an event.
     pub(crate) fn tell(&self, event: Event) {
         match &event {
             Event::Stalled(stall) => self
@@ -271,14 +270,14 @@ pub(crate) struct Join {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) admission: Admission,
     pub(crate) core: consensus::Config,
-    /// Whether it is kept in the node's store.
+    /// Whether the group is persisted in the node's store.
     pub(crate) durable: bool,
     pub(crate) machine: Arc<dyn Machine>,
     pub(crate) shared: Driven,
 }
 
 impl Join {
-    /// Ends a group that does not start.
+    /// Ends the group without starting it.
     pub(crate) fn refuse(&self, why: Option<Halted>) {
         if let Some(why) = &why {
             tracing::error!(group = ?self.config.group_id(), %why, "group cannot start on this node");

@@ -13,7 +13,6 @@ use {
     mosaik_storage::{DiskStore, StoreError},
 };
 
-/// A group as it is stored.
 pub(crate) struct Stored {
     /// The id of the member's node.
     pub(crate) node: Option<PeerId>,

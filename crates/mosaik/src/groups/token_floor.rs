@@ -1,4 +1,4 @@
-//! [`TokenFloor`]: all that a data directory remembers of the locks that it no longer stores.
+//! [`TokenFloor`]: a durable lower bound for the fencing tokens of new locks.
 //!
 //! A new lock derives its fencing tokens from the clock. The floor keeps them above those of an
 //! erased lock with the same name even if the clock has been set back.
@@ -21,7 +21,7 @@ const FILE: &str = "token-floor";
 pub(crate) struct TokenFloor {
     directory: PathBuf,
     stored: AtomicU64,
-    /// The highest value asked for, so that concurrent callers share one write.
+    /// The highest requested floor, so that concurrent callers share one write.
     wanted: AtomicU64,
     writing: Mutex<()>,
 }

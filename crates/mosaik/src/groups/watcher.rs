@@ -31,7 +31,7 @@ impl IndexOrRange for &IndexRange {
     }
 }
 
-/// One of the places that move as a group goes on.
+/// A log position that a [`CursorWatcher`] can watch.
 #[doc(hidden)]
 pub trait Place: Copy + Ord + Into<Index> + Send + Sync + fmt::Debug + 'static {
     fn of(progress: &Progress) -> Self;
@@ -68,15 +68,14 @@ impl<T: Place> CursorWatcher<T> {
         self.until(move |place| place != before)
     }
 
-    /// Resolves with the new position when it is further than at the time of the call.
+    /// Resolves with the new position once it is ahead of the position at the time of the call.
     pub fn advanced(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
         let before = self.now();
         self.until(move |place| place > before)
     }
 
-    /// Resolves with the new position when it is less far than at the time of the call. This
-    /// happens when entries that were not committed are replaced, or when this member's side of a
-    /// group that had formed twice gives way.
+    /// Resolves with the new position once it is behind the position at the time of the call. This
+    /// happens when uncommitted entries are replaced, or on the losing side of a merge.
     pub fn reverted(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
         let before = self.now();
         self.until(move |place| place < before)

@@ -1,7 +1,7 @@
 //! [`When`]: futures that wait for a condition of a group.
 //!
-//! They watch values that the group's driver updates: leadership and obstacles, which change rarely,
-//! and the progress of the log, which changes all the time.
+//! Leadership, stalls and refusals change rarely, while the log advances constantly, so they use
+//! separate watch channels.
 
 use {
     super::{
@@ -83,7 +83,7 @@ impl When {
         self.leader(|_| true)
     }
 
-    /// Resolves with the new leader when it is another one than at the time of the call.
+    /// Resolves with the new leader once it differs from the leader at the time of the call.
     pub fn leader_changed(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
         let before = self.leadership.borrow().leader;
         self.leader(move |leader| Some(leader) != before)
@@ -111,10 +111,10 @@ impl When {
     /// Resolves when this member can execute commands: there is a leader, and the member has caught
     /// up.
     ///
-    /// A new member also waits until its place in the group is settled. While a voter has just
-    /// fallen silent, that takes until the voter answers again, is replaced, or is given up (after
-    /// `max_missed_heartbeats`). You can therefore replace nodes one by one, each as soon as the
-    /// new node is online, without costing the group its majority. See also [`When::resilient`].
+    /// A new member also waits until its role is settled. If a voter is unresponsive, that lasts
+    /// until the voter responds, is replaced, or has missed `max_missed_heartbeats`. You can
+    /// therefore replace nodes one by one, each as soon as the new node is online, without losing
+    /// the majority. See also [`When::resilient`].
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.until(|state| state.online)
     }
@@ -147,8 +147,8 @@ impl When {
         self.blocked(|blocked| blocked.stall.clone())
     }
 
-    /// Resolves when this node is shut out for lack of a valid ticket, with a member that refuses
-    /// it. See [`GroupStatus::refused_by`](super::GroupStatus::refused_by).
+    /// Resolves when the group refuses this node's tickets, with the id of a member that refused
+    /// them. See [`GroupStatus::refused_by`](super::GroupStatus::refused_by).
     pub fn refused(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
         self.blocked(|blocked| blocked.refused_by)
     }

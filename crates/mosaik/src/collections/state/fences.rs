@@ -1,4 +1,4 @@
-//! [`Fences`]: the latest tokens that writes have carried.
+//! [`Fences`]: rejects writes with stale fencing tokens.
 //!
 //! A paused process may lose its lock without noticing. Its writes are rejected once the next
 //! holder has written with a newer token.
@@ -10,10 +10,10 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Locks whose latest token is remembered.
+/// Maximum number of locks tracked. The least recently used is evicted first.
 const KEPT: usize = 16_384;
 
-/// The latest token of each lock that writes have carried.
+/// The highest token seen for each lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fences {
     latest: OrdMap<Digest, Latest>,
@@ -24,11 +24,11 @@ pub(crate) struct Fences {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Latest {
     token: u64,
-    /// The command that carried it.
+    /// The index of the last command that carried the token.
     used: u64,
 }
 
-/// What is saved of one lock.
+/// A lock's entry in a snapshot.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Fence(Digest, Latest);
 

@@ -12,15 +12,13 @@ const COMMANDS: usize = 65_536;
 /// Maximum item bytes retained. The latest command is always kept.
 const BYTES: usize = 32 << 20;
 
-/// What a command did to one item. Indices are zero where items have no order.
+/// A change to one item. The index is 0 except in vectors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Noted {
     Added(u64, Item),
     Removed(u64, Item),
     Replaced(u64, Item, Item),
-    /// All of them were removed.
     Cleared,
-    /// Removed, because its time was over.
     Expired(u64, Item),
 }
 
@@ -42,9 +40,9 @@ pub(crate) type Step = (u64, Arc<[Noted]>);
 /// Records the effects of a command.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
-    /// For watchers, if there are any.
+    /// `None` if there are no watchers.
     changes: Option<Vec<Noted>>,
-    /// For a later merge.
+    /// The previous and expired items, which a later merge needs.
     pub(crate) findings: Findings,
 }
 
@@ -56,7 +54,7 @@ impl Notes {
         }
     }
 
-    /// Keeps an item for later, if it is needed then.
+    /// Clones `item` only if changes are being recorded.
     pub(crate) fn keep(&self, item: &Item) -> Option<Item> {
         self.changes.is_some().then(|| item.clone())
     }
@@ -78,40 +76,38 @@ impl Notes {
         self.findings.found.extend(before);
     }
 
-    /// An item was removed.
     pub(crate) fn remove(&mut self, index: u64, item: Item) {
         self.add(|| Noted::Removed(index, item.clone()));
         self.findings.found.push(item);
     }
 
-    /// An item's time to live has ended.
     pub(crate) fn expire(&mut self, item: Item) {
         self.add(|| Noted::Expired(0, item.clone()));
         self.findings.expired.push(item);
     }
 
-    /// All items of this state are about to be removed.
+    /// Records that `state` is about to be cleared.
     pub(crate) fn clear(&mut self, state: &impl State) {
         self.add(|| Noted::Cleared);
         self.findings.extend(state.len(), state.items());
     }
 }
 
-/// Steps that a watcher takes at one time.
+/// Maximum number of steps that a watcher fetches at once.
 const TAKEN: usize = 64;
 
 /// Some of the requested changes are no longer retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap;
 
-/// The latest changes, by the command that made them.
+/// Recent changes, grouped by command.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     changes: VecDeque<Step>,
     bytes: usize,
-    /// All changes after this command are here.
+    /// All changes after this version are retained.
     since: u64,
-    /// How often the content was replaced by another one.
+    /// Counts how often the whole content has been replaced.
     pub(crate) epoch: u64,
 }
 
@@ -145,7 +141,7 @@ impl History {
         }
     }
 
-    /// The first changes after this version, if there are any.
+    /// Returns the next batch of changes after `version`.
     pub(crate) fn after(&self, version: u64) -> Result<Vec<Step>, Gap> {
         let next = self.changes.partition_point(|(of, _)| *of <= version);
         if version < self.since {

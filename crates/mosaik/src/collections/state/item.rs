@@ -21,23 +21,22 @@ impl<'de: 'a, 'a> Deserialize<'de> for Raw<'a> {
     }
 }
 
-/// Tells apart the types that a collection's values were written as, see
-/// [`Schema`](super::Schema).
+/// Identifies the [`Schema`](super::Schema) that a value was written with.
 pub(crate) type Fingerprint = u32;
 
-/// Bytes before the key: its length, and the fingerprint of the value's type.
+/// Header size: the key's length and the value's fingerprint.
 const HEAD: usize = 8;
 
 /// Maximum retained size of the thread-local scratch buffer.
 const SCRATCH_BYTES: usize = 4 << 10;
 
 thread_local! {
-    /// Where items are put together, so that each takes one allocation.
+    /// Items are assembled here, so that each needs only one allocation.
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// One entry: a key, which is empty where a collection has none, and a value. Both are the bytes that
-/// were committed, so that they are the same on every member, whatever its program makes of them.
+/// An encoded key and value. The key is empty in collections without keys. Storing the committed
+/// bytes keeps all members identical, however their programs decode them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item(Arc<[u8]>);
 
@@ -59,7 +58,7 @@ impl Item {
         Self::of_parts(schema, key, &[value])
     }
 
-    /// An item whose value is put together from parts.
+    /// Creates an item whose value is the concatenation of the given parts.
     pub(crate) fn of_parts(schema: Fingerprint, key: &[u8], value: &[&[u8]]) -> Self {
         SCRATCH.with_borrow_mut(|data| {
             data.clear();

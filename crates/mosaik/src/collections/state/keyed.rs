@@ -30,8 +30,7 @@ pub(crate) enum KeyedOperation<'a> {
     Extend(#[serde(borrow)] Vec<Entry<'a>>),
     Remove(#[serde(borrow)] Raw<'a>),
     RemoveMany(#[serde(borrow)] Vec<Raw<'a>>),
-    /// Replaces the value, if it is the expected one, and leaves its time to live as it is. `None`:
-    /// there is no such entry.
+    /// Compare-exchange that keeps the entry's TTL. `None` stands for an absent entry.
     Exchange {
         #[serde(borrow)]
         key: Raw<'a>,
@@ -40,7 +39,7 @@ pub(crate) enum KeyedOperation<'a> {
         #[serde(borrow)]
         new: Option<Raw<'a>>,
     },
-    /// Does all changes, if all values are the expected ones.
+    /// Applies all changes if every key has its expected value.
     Transact {
         #[serde(borrow)]
         expected: Vec<Pair<'a>>,
@@ -58,7 +57,7 @@ pub(crate) enum KeyedOperation<'a> {
     },
 }
 
-/// One of several changes.
+/// One change in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Edit<'a> {
     Insert(#[serde(borrow)] Entry<'a>),
@@ -68,7 +67,7 @@ pub(crate) enum Edit<'a> {
 /// A key, and its value if it has one.
 pub(super) type Pair<'a> = (Raw<'a>, Option<Raw<'a>>);
 
-/// The type of a number, which says how it is encoded.
+/// An integer type, which determines the encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Integer {
     pub(crate) is_signed: bool,
@@ -104,7 +103,7 @@ impl Integer {
 pub(crate) trait Kind: Send + Sync + 'static {
     const KIND: &'static str;
     const SIZE: &'static str;
-    /// Whether an entry that is there is replaced.
+    /// Whether an insert replaces an existing entry.
     const REPLACES: bool;
 }
 
@@ -126,7 +125,6 @@ impl Kind for SetKind {
     const REPLACES: bool = false;
 }
 
-/// Items by their keys.
 #[derive(Debug)]
 pub(crate) struct Keyed<K> {
     pub(crate) table: Table,
@@ -176,7 +174,6 @@ impl<K: Kind> Keyed<K> {
         }
     }
 
-    /// Whether all values are the expected ones.
     fn is_so(&self, expected: &[Pair<'_>]) -> bool {
         expected.iter().all(|(key, value)| {
             let current = self.table.get(key.0).map(Item::value);
@@ -200,7 +197,7 @@ impl<K: Kind> Keyed<K> {
         true
     }
 
-    /// Milliseconds that are left of an entry's time to live, if it has one.
+    /// Returns an entry's remaining TTL in milliseconds, if it has one.
     pub(crate) fn left(&self, key: &[u8]) -> Option<u64> {
         self.timers.left(key)
     }

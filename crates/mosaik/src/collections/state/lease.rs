@@ -11,7 +11,7 @@ use {
 
 /// Length of an attempt id.
 pub(super) const ATTEMPT: usize = 16;
-/// Bytes of a node's id.
+/// Length of a node id.
 pub(super) const HOLDER: usize = 32;
 
 /// An operation on a lock. New operations are added at the end.
@@ -21,10 +21,10 @@ pub(crate) enum LeaseOperation<'a> {
     Acquire {
         #[serde(borrow)]
         attempt: Raw<'a>,
-        /// The node.
+        /// The acquiring node's id.
         #[serde(borrow)]
         holder: Raw<'a>,
-        /// Milliseconds.
+        /// The lease duration in milliseconds.
         lease: u64,
     },
     /// Renews the lease for the given milliseconds, if this attempt holds the lock.
@@ -41,12 +41,12 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// The token of this attempt, if it has the lock.
+    /// Returns the attempt's fencing token, if it holds the lock.
     pub(crate) fn token(&self, attempt: &[u8]) -> Option<u64> {
         self.given(attempt).map(|given| self.timers.token(given))
     }
 
-    /// The command that gave the lock to this attempt, if it has it.
+    /// Returns the index of the command that granted the lock, if `attempt` holds it.
     fn given(&self, attempt: &[u8]) -> Option<u64> {
         self.timers.get(attempt).map(|timer| timer.given)
     }

@@ -11,8 +11,8 @@ use {
 /// The hash of a lock's name.
 pub(crate) type Name = [u8; 32];
 
-/// The locks that are held. An item's key is the name, and its value the attempt followed by the node.
-/// Tokens come from the shared log, so a free lock needs no entry.
+/// The held locks. An item's key is the lock's name, and its value is the attempt id followed by
+/// the node id. Tokens derive from the shared log, so a free lock needs no entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases {
     held: OrdMap<Name, Item>,
@@ -30,7 +30,7 @@ impl Leases {
         Some(self.timers.token(self.given(name, attempt)?))
     }
 
-    /// The command that gave the lock to this attempt, if it holds it.
+    /// Returns the index of the command that granted the lock, if `attempt` holds it.
     fn given(&self, name: &Name, attempt: &[u8]) -> Option<u64> {
         let holds = self.held.get(name)?.value().get(..ATTEMPT) == Some(attempt);
         holds.then_some(self.timers.get(name)?.given)
@@ -131,7 +131,7 @@ mod tests {
         },
     };
 
-    /// Applies an operation 100 ms after the one before, and passes the result through a snapshot.
+    /// Applies an operation 100 ms after the previous one, then saves and restores the state.
     fn apply(content: &mut Content<Leases>, name: u8, operation: LeaseOperation<'_>) -> bool {
         let index = content.version + 1;
         let cx = Cx {

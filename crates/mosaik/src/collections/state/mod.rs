@@ -4,7 +4,7 @@
 //! user code, so replicas stay identical and no command can make one fail. The exception is a
 //! queue's priority order. Snapshots and digests derive from the items, see [`snapshot`].
 //!
-//! Nothing here does I/O or knows of groups.
+//! This module performs no I/O and does not depend on groups.
 
 mod fences;
 mod history;
@@ -44,31 +44,31 @@ pub(crate) use {
     timers::{Clock, Timer, Timers},
 };
 
-/// What is known of a command when it is applied; the same on every member.
+/// The context of a command being applied. It is identical on every member.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cx {
-    /// The type that the command's values were written as.
+    /// The schema of the command's values.
     pub(crate) schema: Fingerprint,
     /// The command's log index.
     pub(crate) index: u64,
-    /// Grows when another leader takes over.
+    /// The term of the leader that accepted the command.
     pub(crate) term: u64,
-    /// The committed time, in milliseconds. It never goes back.
+    /// The committed time in milliseconds. It never decreases.
     pub(crate) at: u64,
 }
 
-/// The state of one kind of collection. Cheap to clone: a clone shares what is the same.
+/// The state of one kind of collection. Clones are cheap because they share structure.
 pub(crate) trait State: Clone + Send + Sync + 'static {
     /// The name of this collection kind.
     const KIND: &'static str;
-    /// The metric of its size.
+    /// The name of the size metric.
     const SIZE: &'static str;
-    /// Whether the order of the items means anything.
+    /// Whether the order of `items` is significant, and therefore part of the digest.
     const IS_ORDERED: bool;
-    /// Whether it grants leases with fencing tokens.
+    /// Whether this kind grants leases with fencing tokens.
     const HAS_LEASES: bool = false;
     type Operation<'a>: Serialize + Deserialize<'a>;
-    /// How its operations are carried over in a merge.
+    /// The rules for carrying operations over in a merge.
     type Merge: merge::Rules<Self>;
 
     /// Applies an operation atomically and records its changes. Returns `true` if it had an effect.

@@ -37,14 +37,14 @@ pub(crate) enum QueueOperation<'a> {
     Clear,
     Insert(#[serde(borrow)] Pushed<'a>),
     Extend(#[serde(borrow)] Vec<Pushed<'a>>),
-    /// Only if the key is there.
+    /// Has no effect if the key is absent.
     SetPriority {
         #[serde(borrow)]
         key: Raw<'a>,
         #[serde(borrow)]
         priority: Raw<'a>,
     },
-    /// Only if the key is there.
+    /// Has no effect if the key is absent.
     SetValue {
         #[serde(borrow)]
         key: Raw<'a>,
@@ -62,35 +62,34 @@ pub(crate) enum QueueOperation<'a> {
     },
     Remove(#[serde(borrow)] Raw<'a>),
     RemoveMany(#[serde(borrow)] Vec<Raw<'a>>),
-    /// Removes all whose priority is in this range.
+    /// Removes all entries whose priority is in this range.
     RemoveRange(
         #[serde(borrow)] Bound<Raw<'a>>,
         #[serde(borrow)] Bound<Raw<'a>>,
     ),
     /// Claims the first unclaimed entry for the given milliseconds.
     Claim(u64),
-    /// Extends a claim to so many milliseconds from now on.
+    /// Restarts a claim's lease.
     Renew {
-        /// The command that made it.
+        /// The index of the command that created the claim.
         claim: u64,
-        /// Milliseconds.
+        /// The new lease duration in milliseconds.
         lease: u64,
     },
-    /// Ends a claim: the entry is removed, or others can have it again.
+    /// Ends a claim. Removes the entry if `is_done`, and releases it otherwise.
     Settle {
         claim: u64,
         is_done: bool,
     },
 }
 
-/// When an entry got its priority: the command, and the place in it. Among entries of the same
-/// priority, the earlier ones come first.
+/// Orders equal priorities: the command that set the priority, and the entry's offset in it.
 type Since = (u64, u32);
 
-/// The place of an entry in a queue.
+/// An entry's sort key.
 pub(crate) type Rank<P> = (P, Since);
 
-/// What an item of a queue holds besides its key.
+/// The fields packed into a queue item's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Queued<'a> {
     pub(super) since: Since,
@@ -98,7 +97,7 @@ pub(crate) struct Queued<'a> {
     pub(crate) value: &'a [u8],
 }
 
-/// Bytes before the priority: since when, and its length.
+/// Header size: `since` and the priority's length.
 const HEAD: usize = 16;
 
 impl<'a> Queued<'a> {
@@ -124,7 +123,7 @@ impl<'a> Queued<'a> {
     }
 }
 
-/// Items by their keys, and by their priorities.
+/// Items indexed by key and by priority.
 #[derive(Clone)]
 pub(crate) struct Queue<P> {
     pub(crate) table: Table,
@@ -133,12 +132,12 @@ pub(crate) struct Queue<P> {
     free: Option<OrdMap<Rank<P>, Item>>,
     /// Claimed keys, by the index of the claiming command.
     claims: OrdMap<u64, Arc<[u8]>>,
-    /// When claims end.
+    /// The claims' expiry timers.
     timers: Timers,
     capacity: u64,
 }
 
-/// Entries that a claim looks at while it waits out the leases of an earlier epoch.
+/// Maximum entries scanned per claim while leases from an earlier epoch may still be active.
 const SEARCHED: usize = 1_024;
 
 /// Decodes a priority. Every member rejects an undecodable one.
@@ -187,7 +186,7 @@ impl<P: OrderedKey> Queue<P> {
         }
     }
 
-    /// Ends a claim of the entry with this key, if there is one. The entry can be claimed again.
+    /// Releases any claim on `key`.
     fn unclaim(&mut self, key: &[u8]) {
         if let Some(timer) = self.timers.remove(key) {
             self.put_back(key, timer);
@@ -220,7 +219,7 @@ impl<P: OrderedKey> Queue<P> {
         let free = self.free.as_ref().unwrap_or(&self.order);
         let first = match self.timers.waiting_since(lease) {
             None => free.get_min().cloned(),
-            // No lost claim can be for an entry that was pushed in this epoch.
+            // Entries pushed in this epoch cannot have a claim that the recovery lost.
             Some(start) => free
                 .iter()
                 .take(SEARCHED)
@@ -235,17 +234,16 @@ impl<P: OrderedKey> Queue<P> {
         true
     }
 
-    /// The entry that this command has claimed, if the claim has not ended.
+    /// Returns the entry claimed by command `claim`, if the claim is still active.
     pub(crate) fn claimed(&self, claim: u64) -> Option<&Item> {
         self.table.get(self.claims.get(&claim)?)
     }
 
-    /// The token of this claim.
     pub(crate) const fn token(&self, claim: u64) -> u64 {
         self.timers.token(claim)
     }
 
-    /// Whether there is an entry that nobody has claimed.
+    /// Returns whether any entry is unclaimed.
     pub(crate) fn has_free(&self) -> bool {
         !self.free.as_ref().unwrap_or(&self.order).is_empty()
     }
@@ -254,7 +252,7 @@ impl<P: OrderedKey> Queue<P> {
         self.order.get_min().map(|(_, item)| item)
     }
 
-    /// The first of those with the highest priority.
+    /// Returns the oldest entry with the highest priority.
     pub(crate) fn first_of_highest(&self) -> Option<&Item> {
         let ((highest, _), _) = self.order.get_max()?;
         let first: Rank<P> = (highest.clone(), (0, 0));

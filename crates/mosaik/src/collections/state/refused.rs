@@ -5,7 +5,7 @@ use {
     std::collections::VecDeque,
 };
 
-/// Commands without effect that are remembered.
+/// Maximum number of indices retained.
 const KEPT: usize = 65_536;
 
 /// Indices of recent commands that had no effect. Replicated, so that a writer learns its outcome
@@ -26,7 +26,7 @@ impl Refused {
         self.indices.push_back(index);
     }
 
-    /// Whether a command that was applied had an effect; `None` if it is too long ago.
+    /// Returns whether an applied command had an effect, or `None` if its outcome was evicted.
     pub(crate) fn had_effect(&self, index: u64) -> Option<bool> {
         (index > self.forgotten).then(|| self.indices.binary_search(&index).is_err())
     }

@@ -1,9 +1,8 @@
-//! [`Schema`]: the types that a collection's values were written as.
+//! [`Schema`]: the types that a collection's values were written with.
 //!
-//! A program may change the type of its values, and go on with the collection that it has: fields may
-//! be added with a default, and a type may be renamed or moved. What is stored stays as it was
-//! committed. Each writer declares its type once, in the replicated state, and whoever reads a value
-//! of another type translates it by the names of its fields.
+//! Value types can evolve: a type may be renamed, moved, or gain fields with defaults. Stored
+//! values are never rewritten. Each writer declares its type once in the replicated state, and
+//! readers with a different type convert values by field name.
 
 use {
     super::item::{Fingerprint, Raw},
@@ -20,20 +19,20 @@ use {
 pub(crate) const NO_VALUES: Fingerprint = 0;
 /// Maximum number of value types per collection.
 const DECLARED: usize = 256;
-/// Bytes of a type's name.
+/// Maximum length of a type name.
 const NAME_BYTES: usize = 256;
 
-/// The type of a collection's values, as one program has it.
+/// One program's value type for a collection.
 #[derive(Clone, Debug)]
 pub(crate) struct Schema {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) name: String,
-    /// None if the type has an encoding of its own.
+    /// `None` if the type has a custom encoding.
     shape: Option<Arc<Shape>>,
     wire: Vec<u8>,
 }
 
-/// A type, as it is declared in the replicated state.
+/// The serialized form of a [`Schema`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Declared<'a> {
     pub(crate) fingerprint: Fingerprint,
@@ -49,7 +48,7 @@ impl Schema {
             .as_ref()
             .map_or_else(Vec::new, |shape| shape.to_wire().into());
         let name = type_name::<V>();
-        // Without a shape the name is all there is to tell types apart.
+        // A type without a shape is identified by its name.
         let digest = match &shape {
             Some(_) => Digest::hash(&wire),
             None => Digest::hash(name.as_bytes()),
@@ -63,7 +62,7 @@ impl Schema {
         }
     }
 
-    /// For collections whose items have no values.
+    /// Returns the schema of collections whose items have no values.
     pub(crate) fn none() -> Self {
         Self {
             fingerprint: NO_VALUES,
@@ -81,7 +80,7 @@ impl Schema {
         }
     }
 
-    /// How values of another type are read as values of this one, or why they cannot be.
+    /// Returns the conversion from `other` to this type, or why they are incompatible.
     fn reads(&self, other: &Self) -> Result<Reading, String> {
         match (&self.shape, &other.shape) {
             _ if self.fingerprint == other.fingerprint => Ok(Reading::default()),
@@ -91,7 +90,7 @@ impl Schema {
     }
 }
 
-/// The types that a collection's values were written as, in the order in which they were declared.
+/// A collection's value types, in declaration order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Schemas(Vec<Arc<Schema>>);
 
@@ -100,7 +99,7 @@ impl Schemas {
         self.0.iter().find(|one| one.fingerprint == fingerprint)
     }
 
-    /// Whether values can be written as this type.
+    /// Returns whether `schema` is already declared or needs no declaration.
     pub(crate) fn has(&self, schema: &Schema) -> bool {
         schema.fingerprint == NO_VALUES || self.get(schema.fingerprint).is_some()
     }
@@ -131,8 +130,7 @@ impl Schemas {
         earlier.find_map(|theirs| ours.reads(theirs).err().map(|why| (&**theirs, why)))
     }
 
-    /// How values that were written as the type with this fingerprint are read, or why they cannot
-    /// be. `None`: nobody has declared that type.
+    /// Returns the conversion from `written_as` to `ours`, or `None` if `written_as` is undeclared.
     pub(crate) fn reading(
         &self,
         written_as: Fingerprint,

@@ -14,7 +14,7 @@ use {
 pub(crate) enum SingleOperation<'a> {
     Clear,
     Write(#[serde(borrow)] Raw<'a>),
-    /// Replaces the value, if it is the expected one. `None`: there is none.
+    /// Compare-exchange. `None` stands for no value.
     Exchange {
         #[serde(borrow)]
         expected: Option<Raw<'a>>,
@@ -27,7 +27,7 @@ pub(crate) enum SingleOperation<'a> {
 pub(crate) trait Kind: Send + Sync + 'static {
     const KIND: &'static str;
     const SIZE: &'static str;
-    /// Whether the first value stays for ever.
+    /// Whether the first value is permanent.
     const IS_ONCE: bool;
 }
 
@@ -49,7 +49,6 @@ impl Kind for OnceKind {
     const IS_ONCE: bool = true;
 }
 
-/// One item or none.
 #[derive(Debug)]
 pub(crate) struct Single<K> {
     pub(crate) item: Option<Item>,

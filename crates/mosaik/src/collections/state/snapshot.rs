@@ -18,7 +18,7 @@ use {
 
 /// The format version that starts each snapshot.
 const FORMAT: u8 = 1;
-/// Bytes of one item, or of everything before the items. A command is smaller.
+/// Maximum size of a snapshot's header or of one item. Exceeds the largest command.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
 const IN_CACHES: usize = 4 << 10;
@@ -32,30 +32,30 @@ pub(crate) struct Content<S> {
     pub(crate) refused: Refused,
     pub(crate) schemas: Schemas,
     pub(crate) fences: Fences,
-    /// Not part of the digest: a state that came from an older version has none.
+    /// Excluded from the digest, because snapshots from older versions have no reports.
     pub(crate) reports: Reports,
 }
 
-/// A command, as it is in the log.
+/// A collection's log command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command<'a, O> {
-    /// Values will be written as this type.
+    /// Registers a value type.
     Declare(#[serde(borrow)] Declared<'a>),
-    /// An operation, whose values are written as the type with this fingerprint.
+    /// An operation, with the fingerprint of its value type.
     Operate(Fingerprint, O),
-    /// The same, unless a later token of the same lock has been seen.
+    /// Like `Operate`, but ignored if a later token of the same lock has been seen.
     Fenced(Token, Fingerprint, O),
     /// Advances the clock.
     Tick,
-    /// An operation from the losing side of a merge, whose condition follows the command.
+    /// An operation from the losing side of a merge. Its precondition is in the trailing bytes.
     Guarded(Fingerprint, O),
-    /// An operation from the losing side of a merge that is only reported.
+    /// An operation from the losing side of a merge that is reported but not applied.
     Displaced(Fingerprint, O),
-    /// The losing side of a merge has issued tokens up to this one.
+    /// Makes future fencing tokens exceed this one, after a merge or when a lock is recreated.
     RaiseTokens(u64),
 }
 
-/// Follows the head in the same part, unless it is empty. Older versions neither write nor read it.
+/// An optional extension of [`Head`] in the same part. Older versions neither write nor read it.
 #[derive(Serialize, Deserialize)]
 struct Appendix {
     epoch: Option<Epoch>,
@@ -64,7 +64,7 @@ struct Appendix {
     reports: u64,
 }
 
-/// Everything but the items.
+/// The snapshot header.
 #[derive(Serialize, Deserialize)]
 struct Head<'a> {
     version: u64,
@@ -273,7 +273,7 @@ impl<S: State> Content<S> {
         Ok(())
     }
 
-    /// The same for all members that have applied the same commands.
+    /// Returns a digest that is equal on all members that have applied the same commands.
     pub(crate) fn digest(&self) -> io::Result<Digest> {
         // Summing ignores item order, which varies between members of unordered collections.
         let mut sum = [0u64; 4];

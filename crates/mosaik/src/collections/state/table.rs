@@ -1,7 +1,7 @@
-//! [`Table`]: items that are found by their keys.
+//! [`Table`]: a copy-on-write hash table of items.
 //!
-//! It is a hash table that grows by one bucket at a time (linear hashing), so that no write has to wait
-//! until all of it was moved. Its clones share pages of buckets until these are changed.
+//! The table grows one bucket at a time (linear hashing), so no write waits for a full rehash.
+//! Clones share pages of buckets until they modify them.
 
 use {
     super::{item::Item, pages::Pages},
@@ -18,9 +18,9 @@ use {
     },
 };
 
-/// Hashes keys to their places in a table.
+/// Hashes encoded keys with the key type's `Hash` implementation.
 ///
-/// `Hash` may differ between builds and machines, so places are never sent or stored, and
+/// `Hash` may differ between builds and machines, so hashes are never sent or stored, and
 /// replicated state never depends on them.
 #[derive(Clone, Copy)]
 pub(crate) struct Places {
@@ -33,7 +33,7 @@ impl Places {
     /// Creates a hasher for `K`, seeded from `secret`.
     pub(crate) fn of<K: Datum + Hash>(secret: &Digest) -> Self {
         fn place<K: Datum + Hash>(seed: u64, key: &[u8]) -> u64 {
-            // User code may panic. Any place will do for an undecodable key.
+            // User code may panic. Hash the raw bytes of a key that cannot be decoded.
             let read = catch_unwind(AssertUnwindSafe(|| {
                 K::decode(key).ok().map(|key| hash(seed, &key))
             }));
@@ -61,13 +61,13 @@ fn hash<Q: Hash + ?Sized>(seed: u64, key: &Q) -> u64 {
     hasher.finish()
 }
 
-/// Items of a bucket at most, on average over all buckets. Few enough to be compared all at once.
+/// Maximum average number of items per bucket. Small enough for a linear scan.
 const LOAD: usize = 8;
 /// Larger buckets, caused by hash collisions, use binary search.
 const LARGE: usize = 64;
 /// Maximum number of items to preallocate for.
 const RESERVED: usize = 4 << 20;
-/// Keys whose buckets are fetched from memory at the same time.
+/// Number of keys whose buckets are prefetched together.
 pub(crate) const TOGETHER: usize = 32;
 
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ struct Slot {
 /// The slots of a contiguous hash range, sorted by hash and then key.
 type Bucket = Vec<Slot>;
 
-/// Items by their keys. Two keys are the same if their bytes are.
+/// A hash table of items. Keys are compared by their encoded bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     /// Never empty.
@@ -88,7 +88,7 @@ pub(crate) struct Table {
     places: Places,
 }
 
-/// A state whose items are found by their keys.
+/// A state that stores its items in a [`Table`].
 pub(crate) trait Tabled {
     fn table(&self) -> &Table;
 }
@@ -129,13 +129,13 @@ impl Table {
         }
     }
 
-    /// The bucket whose items were divided to fill this one, and the bit of their places that decides.
+    /// Returns the bucket that `bucket` was split from, and the hash bit that separates them.
     const fn origin(bucket: usize) -> (usize, u64) {
         let bits = bucket.ilog2();
         (bucket - (1 << bits), 1 << (63 - bits))
     }
 
-    /// Divides the items of one bucket between it and a new one.
+    /// Splits one bucket in two.
     fn grow(&mut self) {
         let (origin, bit) = Self::origin(self.buckets.len());
         let old = self.buckets.get_mut(origin);
@@ -152,7 +152,7 @@ impl Table {
         }
     }
 
-    /// Undoes what [`Table::grow`] did last.
+    /// Merges the last bucket back into the one that it was split from.
     fn shrink(&mut self) {
         if let Some(moved) = self.buckets.pop() {
             let (origin, _) = Self::origin(self.buckets.len());
@@ -160,7 +160,7 @@ impl Table {
         }
     }
 
-    /// Buckets in the order of their places, some of them empty.
+    /// Returns the `nth` bucket in hash order. Buckets not yet split off appear empty.
     fn nth(&self, nth: usize) -> Option<&[Slot]> {
         let bits = self.buckets.len().ilog2();
         let first = (nth as u64 / 2).reverse_bits().checked_shr(64 - bits);
@@ -174,7 +174,7 @@ impl Table {
         }
     }
 
-    /// All items, in an order that means nothing but is the same whatever led to this table.
+    /// Iterates in hash order, which does not depend on the order of past writes.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Item> {
         let buckets = (0..).map_while(|nth| self.nth(nth));
         buckets.flatten().map(|slot| &slot.item)
@@ -188,7 +188,7 @@ impl Table {
         }
     }
 
-    /// Items that another table does not have. Quick where most is shared.
+    /// Iterates over the items that are not in `other`, skipping shared pages.
     pub(crate) fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Item> {
         let slots = self.buckets.unshared(&other.buckets).flatten();
         let is_there = |slot: &&Slot| {
@@ -205,7 +205,7 @@ impl Table {
         self.buckets.get(self.bucket_of(place))
     }
 
-    /// The item whose key is this, or borrows as this.
+    /// Looks up an item by a borrowed form of its decoded key.
     pub(crate) fn look_up<K, Q>(&self, key: &Q) -> Option<&Item>
     where
         K: Datum + Borrow<Q>,
@@ -238,7 +238,7 @@ impl Table {
         black_box(slots.fold(0, |all, slot| all ^ slot.place));
     }
 
-    /// Puts an item in, and gives back the one with the same key that it replaces.
+    /// Inserts an item and returns the previous item with the same key.
     pub(crate) fn insert(&mut self, item: Item) -> Option<Item> {
         let place = self.place(item.key());
         let bucket = self.buckets.get_mut(self.bucket_of(place));
@@ -272,7 +272,7 @@ impl Table {
     }
 }
 
-/// Where the items of this place begin in a bucket, or would.
+/// Returns the index of the first slot whose hash is not less than the given one.
 fn first(bucket: &[Slot], place: u64) -> usize {
     if bucket.len() > LARGE {
         return bucket.partition_point(|slot| slot.place < place);
@@ -282,7 +282,7 @@ fn first(bucket: &[Slot], place: u64) -> usize {
     before.sum()
 }
 
-/// Where the item with this key is in a bucket, or would be.
+/// Returns the key's index in the bucket, or its insertion point as the error.
 fn search(bucket: &[Slot], place: u64, key: &[u8]) -> Result<usize, usize> {
     let first = first(bucket, place);
     let same = bucket[first..].partition_point(|slot| slot.place == place);

@@ -17,7 +17,7 @@ pub(super) fn bytes<D: Datum>(datum: D) -> Vec<u8> {
     datum.encode().expect("it encodes").to_vec()
 }
 
-/// All values hash alike, to expose any dependence on hashes.
+/// A key with only two hash values, to expose any dependence on hashes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct Crowded(pub(super) u8);
 
@@ -52,7 +52,6 @@ pub(super) fn saved_and_restored<S: State>(content: &Content<S>, empty: &S) -> C
     restored
 }
 
-/// The command with this index.
 fn at(index: u64) -> Cx {
     Cx {
         index,
@@ -231,7 +230,7 @@ proptest! {
                     (ListOperation::Remove(one), one < len)
                 }
                 _ => {
-                    // Now and then, or there would be nothing left to look at.
+                    // Remove at most nine values, so that the vector stays populated.
                     let one = one.max(len.saturating_sub(9));
                     model.truncate(one as usize);
                     (ListOperation::Truncate(one), one < len)
@@ -252,7 +251,7 @@ proptest! {
         const CAPACITY: usize = 6;
         let empty = || Queue::<Crowded>::new(places(), CAPACITY as u64);
         let mut content = Content::new(empty());
-        // By key: priority, since when it has it, value.
+        // Maps a key to its priority, the command that set it, and its value.
         let mut model = BTreeMap::<u8, (u8, u64, u8)>::new();
         for (what, one, other) in steps {
             let now = content.version + 1;

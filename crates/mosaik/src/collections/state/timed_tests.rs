@@ -12,7 +12,7 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// A content, and the time of its latest command.
+/// A collection's content and the time of its latest command.
 struct Timed<S> {
     content: Content<S>,
     now: u64,
@@ -26,8 +26,7 @@ impl<S: State> Timed<S> {
         }
     }
 
-    /// Applies an operation so many milliseconds after the one before. Gives its index if it had an
-    /// effect.
+    /// Applies an operation `after` ms after the last one. Returns its index if it had an effect.
     fn apply(&mut self, after: u64, operation: S::Operation<'_>) -> Option<u64> {
         self.now += after;
         let index = self.content.version + 1;
@@ -47,7 +46,7 @@ impl<S: State> Timed<S> {
     }
 }
 
-/// By key: priority, since when it has it, and the claim with its end.
+/// Maps a key to its priority, the command that set it, and its claim's id and deadline.
 type Jobs = BTreeMap<u8, (u8, u64, Option<(u64, u64)>)>;
 
 #[derive(Clone, Debug)]
@@ -83,7 +82,7 @@ proptest! {
     ) {
         let empty = Keyed::<MapKind>::new(places());
         let mut map = Timed::new(empty.clone());
-        // By key: the value, and when it ends.
+        // Maps a key to its value and expiry time.
         let mut model = BTreeMap::<u8, (u8, Option<u64>)>::new();
         for (nth, (after, step)) in steps.into_iter().enumerate() {
             let now = map.now + after;
@@ -262,7 +261,7 @@ proptest! {
         restored_at in 0..120usize,
     ) {
         let mut lock = Timed::new(Lease::default());
-        // Who has it, with which token, and until when.
+        // The holder, its token and the lease deadline.
         let mut model = None::<(u8, u64, u64)>;
         let mut latest = 0;
         for (nth, (after, what, who)) in steps.into_iter().enumerate() {

@@ -5,7 +5,7 @@
 //! count, because leases cannot be renewed then. Each step is capped at a fraction of the time to
 //! the next deadline, which bounds the effect of clock jumps. An idle leader commits ticks.
 //!
-//! A group that continues from a copy which may lack commands begins a new [`Epoch`].
+//! A recovery that may have lost commands begins a new [`Epoch`].
 
 use {
     super::{Cx, Notes, State, snapshot::Content},
@@ -22,11 +22,11 @@ const SHARE: u64 = 4;
 const LEAP: u64 = 250;
 /// Maximum number of timers that expire per command.
 const BATCH: usize = 1_000;
-/// Milliseconds between two ticks, unless there is more to end already.
+/// Minimum milliseconds between ticks, unless timers are already due.
 const PAUSE: u64 = 50;
-/// Tokens for each millisecond that a collection is there.
+/// Tokens start at the collection's creation time in milliseconds, multiplied by this.
 pub(crate) const TOKENS: u64 = 1 << 10;
-/// A new epoch skips the tokens of at least this many milliseconds, whatever the leader's clock shows.
+/// Minimum advance of the token base per epoch, in milliseconds, even if the clock is behind.
 const EPOCH_SKIP: u64 = 1 << 10;
 
 /// Returns the part of `time` that is guaranteed despite one clock jump.
@@ -35,14 +35,14 @@ pub(crate) fn surely(time: Duration) -> Duration {
     time.saturating_sub(leap)
 }
 
-/// Milliseconds of a duration, at least one.
+/// Converts a duration to milliseconds, with a minimum of 1.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis())
         .unwrap_or(u64::MAX)
         .max(1)
 }
 
-/// When something ends.
+/// The deadline of a TTL or lease on the replicated clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timer {
     pub(crate) due: u64,
@@ -50,7 +50,7 @@ pub(crate) struct Timer {
     pub(crate) given: u64,
 }
 
-/// What is saved of one timer.
+/// A timer's entry in a snapshot.
 #[derive(Serialize, Deserialize)]
 struct Saved<'a> {
     timer: Timer,
@@ -60,23 +60,23 @@ struct Saved<'a> {
 /// The replicated clock, saved before the timers.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Clock {
-    /// Milliseconds that have passed, as far as they count.
+    /// Elapsed milliseconds, excluding leader changes and capped clock jumps.
     now: u64,
     /// The committed time of the latest command.
     seen: u64,
     /// The term of the latest command.
     term: u64,
-    /// The committed time of the first command.
+    /// The token base: the committed time of the first command, unless it was raised since.
     begun: u64,
 }
 
-/// The time since the group continued from a copy that may lack commands. Those may have granted
-/// leases, so new ones wait until they are over, and get higher tokens.
+/// The period since a recovery that may have lost commands. Lost commands may have granted leases,
+/// so new leases wait for those to expire and get higher tokens.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Epoch {
-    /// The index of its first command.
+    /// The index of the epoch's first command.
     start: u64,
-    /// Milliseconds since then, not counting changes of the leader.
+    /// Milliseconds since the epoch began, excluding leader changes.
     age: u64,
 }
 
@@ -100,7 +100,7 @@ impl Timers {
         self.by_key.get(key).copied()
     }
 
-    /// Milliseconds that are left, as of the latest command.
+    /// Returns the timer's remaining milliseconds, as of the latest command.
     pub(crate) fn left(&self, key: &[u8]) -> Option<u64> {
         self.get(key)
             .map(|timer| timer.due.saturating_sub(self.clock.now))
@@ -119,7 +119,7 @@ impl Timers {
         begun.saturating_add(given)
     }
 
-    /// Makes all tokens from now on greater than this one.
+    /// Makes all future tokens greater than `token`.
     pub(super) fn raise_tokens(&mut self, token: u64) {
         self.clock.begun = self.clock.begun.max(token / TOKENS + 1);
     }
@@ -129,14 +129,13 @@ impl Timers {
         Term(term).epoch() > Term(self.clock.term).epoch()
     }
 
-    /// The first command of this epoch, while a lease of so many milliseconds from before it could
-    /// still be running.
+    /// Returns the epoch's first command if an earlier lease of `lease` ms could still be active.
     pub(crate) fn waiting_since(&self, lease: u64) -> Option<u64> {
         let epoch = self.epoch.filter(|epoch| epoch.age < lease)?;
         Some(epoch.start)
     }
 
-    /// Begins or ages the epoch. Called before the clock moves on to the command.
+    /// Starts a new epoch or ages the current one. Call this before advancing the clock.
     fn pass_epoch(&mut self, cx: Cx) {
         if self.is_new_epoch(cx.term) {
             self.epoch = Some(Epoch {
@@ -166,7 +165,7 @@ impl Timers {
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Timer> {
-        // Most collections have none.
+        // Fast path: most collections have no timers.
         if self.by_key.is_empty() {
             return None;
         }
@@ -180,7 +179,7 @@ impl Timers {
         (self.by_key, self.due) = Default::default();
     }
 
-    /// Milliseconds until the next one is due.
+    /// Returns the milliseconds until the next deadline.
     fn next(&self) -> Option<u64> {
         let (due, _) = self.due.get_min()?;
         Some(due.saturating_sub(self.clock.now))
@@ -242,7 +241,7 @@ impl Timers {
         self.clock
     }
 
-    /// Each timer in bytes, in an order that is the same on every member.
+    /// Encodes the timers in key order.
     pub(crate) fn saved(&self) -> impl Iterator<Item = Vec<u8>> {
         self.by_key.iter().map(|(key, timer)| {
             let saved = Saved { timer: *timer, key };
@@ -301,7 +300,7 @@ mod tests {
         }
     }
 
-    /// Timers whose time goes on from this committed time of the first leader.
+    /// Creates timers whose first command was committed at `time` in term 1.
     fn begun(time: u64) -> Timers {
         let mut timers = Timers::default();
         timers.pass(at(1, time));

@@ -21,7 +21,7 @@ use {
     core::{future::Future, marker::PhantomData},
 };
 
-/// A replicated value, or none.
+/// A replicated optional value.
 ///
 /// ```no_run
 /// use mosaik::collections::Cell;
@@ -30,7 +30,7 @@ use {
 /// let limit = Cell::<u32>::writer(network, "api.limit");
 /// limit.when().online().await;
 /// limit.write(100).await?;
-/// // Only if nobody has changed it meanwhile.
+/// // Raise the limit only if it is still 100.
 /// let is_raised = limit.compare_exchange(Some(100), Some(200)).await?.applied();
 /// # Ok(())
 /// # }
@@ -75,8 +75,8 @@ impl<T: Value> Cell<T, WRITER> {
         self.write(value)
     }
 
-    /// Sets or removes the value if the current one is as expected. `None` stands for no value.
-    /// [`Version::applied`] tells whether it was.
+    /// Sets or removes the value if it equals `current`. `None` stands for no value.
+    /// [`Version::applied`] tells whether the comparison succeeded.
     pub fn compare_exchange(
         &self,
         current: Option<T>,

@@ -24,7 +24,7 @@ use {
 
 /// The default lease.
 pub(in crate::collections) const LEASE: Duration = Duration::from_secs(10);
-/// The shortest lease: several messages have to get through in that time.
+/// The shortest lease, which leaves time for several renewal attempts.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
 /// Renewals per lease period.
 const RENEWALS: u32 = 4;
@@ -38,18 +38,18 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 ///
 /// # async fn bill_customers(_: &Map<String, u64>) {}
 /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// // Of the three nodes that open the lock, two must have met before anybody gets it.
+/// // Require two of the three nodes, so that a partition cannot create two holders.
 /// let consensus = ConsensusConfig::builder().with_min_voters(2).build()?;
 /// let config = CollectionConfig::default().with_consensus(consensus);
 /// let lock = Lock::new_with_config(network, "billing", config);
 /// let bills = Map::<String, u64>::writer(network, "bills");
 ///
 /// let guard = lock.acquire().await?;
-/// // What is written carries the token, and has no effect once the next holder has written.
+/// // Fenced writes have no effect once the next holder has written.
 /// let bills = bills.fenced(guard.token());
 /// tokio::select! {
 ///     () = bill_customers(&bills) => guard.release().await?,
-///     () = guard.lost() => eprintln!("this node was cut off, and another one goes on"),
+///     () = guard.lost() => eprintln!("lost the lock; another node takes over"),
 /// }
 /// # Ok(())
 /// # }
@@ -59,17 +59,18 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// the lease expires, and [`Guard::lost`] resolves before that. A paused process cannot notice the
 /// loss, so fence its writes with a [`Token`].
 ///
-/// If the group continues from a copy that may lack commands, nobody new gets the lock for one lease.
+/// After a recovery that may have lost commands, no new holder is admitted for one lease period.
 ///
 /// Nodes that wait for the lock get it in no particular order.
 ///
-/// **With the default settings, two nodes that cannot see each other can both have the lock.** Set
-/// `min_voters` to more than half of all nodes that open it, see [`CollectionConfig::with_consensus`].
-/// A group that is restored from a backup may give tokens again that it gave after the backup.
+/// **With the default settings, two partitioned nodes can both hold the lock.** Set `min_voters` to
+/// more than half of all nodes that open it, see [`CollectionConfig::with_consensus`]. A group
+/// restored from a backup may reissue tokens that it issued after the backup.
 ///
-/// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or user, use
-/// [`Locks`](crate::collections::Locks). A node with a data directory erases a free lock when its last handle is
-/// dropped, unless another node has ever joined it or `min_voters` is set. Its tokens keep growing.
+/// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or
+/// user, use [`Locks`](crate::collections::Locks). A node with a data directory erases a free lock
+/// when its last handle is dropped, unless another node has ever joined it or `min_voters` is set.
+/// Tokens keep increasing if the lock is opened again.
 #[derive(Clone)]
 pub struct Lock {
     disposal: Option<Disposal>,
@@ -131,7 +132,7 @@ impl Lock {
             .await
     }
 
-    /// Takes the lock if nobody has it.
+    /// Acquires the lock if it is free.
     pub async fn try_acquire(&self) -> Result<Option<Guard>, Error<()>> {
         self.attempt().once().await
     }
@@ -141,15 +142,13 @@ impl Lock {
         Attempt::new(target, self.local, self.lease)
     }
 
-    /// The node that has the lock, as far as this one knows. For a lock that stands for leadership,
-    /// this is the leader.
+    /// Returns the holder according to the local replica. In leader election, this is the leader.
     pub fn holder(&self) -> Option<PeerId> {
         let held = self.shared.store.read().state.held.clone()?;
         PeerId::try_from(held.value()).ok()
     }
 
-    /// Futures that wait for a condition. [`When::updated`] also resolves when the lock has another
-    /// holder.
+    /// Returns futures that wait for a condition. [`When::updated`] also covers holder changes.
     pub const fn when(&self) -> &When {
         &self.shared.when
     }
@@ -159,7 +158,7 @@ impl Lock {
         self.shared.id()
     }
 
-    /// How this node sees the group that keeps the lock.
+    /// Returns this node's view of the group that replicates the lock.
     pub fn status(&self) -> GroupStatus {
         self.shared.status()
     }
@@ -178,7 +177,7 @@ pub(in crate::collections) struct Attempt {
     is_on: bool,
 }
 
-/// Resolves when the lock was given back.
+/// Resolves with the outcome of a release command.
 type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
 
 /// The fencing token and the lease deadline.
@@ -195,7 +194,7 @@ impl Attempt {
         }
     }
 
-    /// Tries whenever the lock is free, until it succeeds. `shared` is the target's collection.
+    /// Tries to acquire the lock each time it is free. `shared` is the target's collection.
     pub(in crate::collections) async fn wait<S: State>(
         mut self,
         shared: &Replicated<S>,
@@ -205,7 +204,7 @@ impl Attempt {
             if self.target.is_free() || self.target.token(self.name().0).is_some() {
                 match self.acquire().await {
                     Ok(Some(held)) => return Ok(Guard::new(self, held)),
-                    // Free, but leases from before a recovery are still being waited out.
+                    // The lock looks free, but a lease lost in a recovery may still be active.
                     Ok(None) if shared.is_waiting_out(self.lease) => {
                         tokio::time::sleep(RETRY_DELAY).await;
                         continue;
@@ -260,7 +259,7 @@ impl Attempt {
             lease: timers::millis(self.lease),
         });
         acquired.await?;
-        // Its lease may be over already.
+        // The lease may have expired already.
         let token = self.target.token(self.name().0);
         self.is_on = token.is_some();
         if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
@@ -278,7 +277,7 @@ impl Attempt {
         }
     }
 
-    /// Renews the lease until that is not possible any more.
+    /// Renews the lease until the lock is lost.
     async fn keep(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
         let attempt = &name.as_bytes()[..16];
         loop {

@@ -86,7 +86,7 @@ impl Locks {
             .await
     }
 
-    /// The node that holds the named lock, as far as this one knows.
+    /// Returns the named lock's holder according to the local replica.
     pub fn holder(&self, name: impl AsRef<[u8]>) -> Option<PeerId> {
         let id = self.group_id().derive(name.as_ref());
         let content = self.shared.store.read();
@@ -103,7 +103,7 @@ impl Locks {
         self.shared.id()
     }
 
-    /// How this node sees the group that keeps the locks.
+    /// Returns this node's view of the group that replicates the locks.
     pub fn status(&self) -> GroupStatus {
         self.shared.status()
     }

@@ -138,8 +138,8 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         left.map(Duration::from_millis)
     }
 
-    /// The value of this key, as of the latest write anywhere: the answer reflects every write that
-    /// had returned on any node before the call.
+    /// Returns the value of `key` with a linearizable read, which reflects every write that had
+    /// returned on any node before the call.
     pub async fn get_strong<Q>(&self, key: &Q) -> Result<Option<V>, Error<()>>
     where
         K: Borrow<Q>,
@@ -176,7 +176,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         self.shared.submit((), Ok(KeyedOperation::Clear))
     }
 
-    /// Sets the value of a key, whether it had one or not.
+    /// Inserts an entry, replacing any previous value.
     pub fn insert(
         &self,
         key: K,
@@ -275,8 +275,8 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         }
     }
 
-    /// Sets or removes the value of a key if the current one is as expected. `None` stands for no
-    /// value. [`Version::applied`] tells whether it was.
+    /// Sets or removes the value of a key if it equals `expected`. `None` stands for no value.
+    /// [`Version::applied`] tells whether the comparison succeeded.
     pub fn compare_exchange(
         &self,
         key: K,
@@ -347,8 +347,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .submit(key.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Removes the entries with these keys atomically. [`Version::applied`] tells whether there was
-    /// any.
+    /// Removes these keys atomically. [`Version::applied`] tells whether any of them existed.
     pub fn remove_many<I>(
         &self,
         keys: I,
@@ -374,7 +373,7 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
     /// ```no_run
     /// # use mosaik::collections::{Error, Map};
     /// # async fn example(stock: Map<String, u32>) -> Result<(), Error<String>> {
-    /// // Of those who want the last one, one gets it.
+    /// // If several buyers race for the last chair, only one succeeds.
     /// let is_mine = stock.add("chair".to_owned(), -1).await?.applied();
     /// # Ok(())
     /// # }

@@ -17,7 +17,7 @@ use {
     core::{future::Future, marker::PhantomData},
 };
 
-/// A replicated value that is written once and stays for ever.
+/// A replicated value that can be written only once.
 ///
 /// The first write wins. [`Version::applied`] tells each writer whether it won.
 ///
@@ -26,7 +26,7 @@ use {
 /// use mosaik::groups::ConsensusConfig;
 ///
 /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// // Of the three nodes that write, two must have met before anything is written.
+/// // Require two of the three writers, so that a partition cannot create two values.
 /// let consensus = ConsensusConfig::builder().with_min_voters(2).build()?;
 /// let config = CollectionConfig::default().with_consensus(consensus);
 /// let genesis = Once::<String>::writer_with_config(network, "ledger.genesis", config);
@@ -78,7 +78,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
 }
 
 impl<T: Value> Once<T, WRITER> {
-    /// Sets the value if there is none. [`Version::applied`] tells whether there was none.
+    /// Sets the value if there is none. [`Version::applied`] tells whether this write won.
     pub fn write(
         &self,
         value: T,

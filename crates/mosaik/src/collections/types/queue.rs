@@ -28,7 +28,7 @@ use {
     },
 };
 
-/// A replicated priority queue: entries with a key each, in the order of their priorities.
+/// A replicated queue of keyed entries, ordered by priority.
 ///
 /// Entries of equal priority are ordered by when that priority was assigned. A full queue rejects
 /// new entries, see [`Version::applied`].
@@ -41,7 +41,7 @@ use {
 /// let jobs = PriorityQueue::<u8, u64, String>::writer(network, "jobs");
 /// jobs.when().online().await;
 /// jobs.insert(1, 4711, "send the invoice".to_owned()).await?;
-/// // Of several workers, one gets it. If that one dies, another one does.
+/// // One worker claims the job. If that worker dies, another one takes over.
 /// if let Some(job) = jobs.claim(Duration::from_secs(30)).await? {
 ///     println!("{}", job.value());
 ///     job.done().await?;
@@ -232,8 +232,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .submit((priority, key, value), operation.map_err(Refusal::clone))
     }
 
-    /// Adds several entries atomically. Has no effect if there is no room for all of them, see
-    /// [`Version::applied`].
+    /// Adds several entries atomically. Has no effect unless all fit, see [`Version::applied`].
     pub fn extend<I>(
         &self,
         items: I,
@@ -259,7 +258,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .submit_some(entries, operation.map_err(Refusal::clone))
     }
 
-    /// Changes the priority of a key. [`Version::applied`] tells whether it was there.
+    /// Changes the priority of a key. [`Version::applied`] tells whether the key existed.
     pub fn update_priority(
         &self,
         key: &K,
@@ -276,7 +275,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .submit(key.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Changes the value of a key. [`Version::applied`] tells whether it was there.
+    /// Changes the value of a key. [`Version::applied`] tells whether the key existed.
     pub fn update_value(
         &self,
         key: &K,
@@ -294,7 +293,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 
     /// Changes the value of a key, or removes the entry, if the current value is as expected.
-    /// [`Version::applied`] tells whether it was.
+    /// [`Version::applied`] tells whether the comparison succeeded.
     pub fn compare_exchange_value(
         &self,
         key: &K,
@@ -344,8 +343,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .submit(key.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Removes the entries with these keys atomically. [`Version::applied`] tells whether there was
-    /// any.
+    /// Removes these keys atomically. [`Version::applied`] tells whether any of them existed.
     pub fn remove_keys<I>(
         &self,
         keys: I,
@@ -366,8 +364,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             .submit_some(keys, operation.map_err(Refusal::clone))
     }
 
-    /// Removes the entries whose priorities are in this range. [`Version::applied`] tells whether
-    /// there was any.
+    /// Removes the entries in a priority range. [`Version::applied`] tells whether any existed.
     pub fn remove_range<R>(
         &self,
         range: R,

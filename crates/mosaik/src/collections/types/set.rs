@@ -26,7 +26,7 @@ use {
 /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// let taken = Set::<u32>::writer(network, "seats.taken");
 /// taken.when().online().await;
-/// // Of all who ask for a seat at the same time, one gets it.
+/// // If several nodes race for a seat, only one succeeds.
 /// let is_mine = taken.insert(17).await?.applied();
 /// # Ok(())
 /// # }
@@ -105,7 +105,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         left.map(Duration::from_millis)
     }
 
-    /// Returns `true` if the set has this value, as of the latest write anywhere. See
+    /// Returns `true` if the set contains `value`, with a linearizable read. See
     /// [`Map::get_strong`](crate::collections::Map::get_strong).
     pub async fn contains_strong<Q>(&self, value: &Q) -> Result<bool, Error<()>>
     where
@@ -138,7 +138,7 @@ impl<T: Key> Set<T, WRITER> {
         self.shared.submit((), Ok(KeyedOperation::Clear))
     }
 
-    /// Adds a value. [`Version::applied`] tells whether it was not there before.
+    /// Adds a value. [`Version::applied`] tells whether it was new.
     pub fn insert(
         &self,
         value: T,
@@ -184,8 +184,7 @@ impl<T: Key> Set<T, WRITER> {
             .submit(value.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Adds several values atomically. [`Version::applied`] tells whether any of them was not there
-    /// before.
+    /// Adds several values atomically. [`Version::applied`] tells whether any of them was new.
     pub fn extend<I>(
         &self,
         values: I,
@@ -202,7 +201,7 @@ impl<T: Key> Set<T, WRITER> {
             .submit_some(values, operation.map_err(Refusal::clone))
     }
 
-    /// Removes a value. [`Version::applied`] tells whether it was there.
+    /// Removes a value. [`Version::applied`] tells whether it was present.
     pub fn remove<Q: Borrow<T>>(
         &self,
         value: &Q,
@@ -216,7 +215,7 @@ impl<T: Key> Set<T, WRITER> {
             .submit(value.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Removes several values atomically. [`Version::applied`] tells whether any of them was there.
+    /// Removes several values atomically. [`Version::applied`] tells whether any was present.
     pub fn remove_many<I>(
         &self,
         values: I,

@@ -140,7 +140,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 }
 
-/// Where a value is put.
 #[derive(Clone, Copy)]
 enum Place {
     Back,
@@ -223,8 +222,8 @@ impl<T: Value> Vec<T, WRITER> {
         self.shared.submit((), Ok(ListOperation::PopFront))
     }
 
-    /// Removes the value at this index and moves those that follow. [`Version::applied`] tells whether
-    /// there was one.
+    /// Removes the value at `index` and shifts the following values. [`Version::applied`] tells
+    /// whether the index was in range.
     pub fn remove(
         &self,
         index: u64,
@@ -232,7 +231,7 @@ impl<T: Value> Vec<T, WRITER> {
         self.shared.submit(index, Ok(ListOperation::Remove(index)))
     }
 
-    /// Removes all values but the first `len`. [`Version::applied`] tells whether there were more.
+    /// Keeps only the first `len` values. [`Version::applied`] tells whether any were removed.
     pub fn truncate(
         &self,
         len: usize,

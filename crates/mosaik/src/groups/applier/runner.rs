@@ -36,7 +36,7 @@ pub(super) struct Runner<M: StateMachine> {
     /// Work deferred until the sync session finishes.
     held: VecDeque<Work<M>>,
     answers_held: usize,
-    /// Resolves when a copy of the state was saved.
+    /// Resolves when the background save finishes.
     saving: Option<oneshot::Receiver<()>>,
 }
 
@@ -313,10 +313,10 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Waits for a copy that is being saved.
+    /// Waits for the background save, if there is one.
     async fn saved(&mut self) {
         if let Some(end) = self.saving.take() {
-            // Nothing is ever sent: the other side is dropped at the end.
+            // The save signals completion by dropping the sender.
             drop(end.await);
         }
     }

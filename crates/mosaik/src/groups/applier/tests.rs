@@ -284,21 +284,21 @@ impl Node {
         settled
     }
 
-    /// Returns the commands sent to the driver, except progress reports.
+    /// Takes the commands sent to the driver.
     fn told(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         self.inbox.take(&mut commands);
         commands
     }
 
-    /// Begins a session up to the fifth command, and waits until it has the state half changed.
+    /// Starts a session up to command 5 and waits until it has partially updated the state.
     async fn tear(&self) {
         self.synchronise(5);
         self.say(&Say::Here(Vec::new()));
         self.is_torn().await;
     }
 
-    /// Waits until the state is half changed.
+    /// Waits until the state is partially updated.
     async fn is_torn(&self) {
         within("the session begins", async {
             while !matches!(self.weak().await, Err(QueryError::Offline(()))) {

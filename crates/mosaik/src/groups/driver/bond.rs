@@ -31,7 +31,7 @@ use {
     std::{collections::btree_map::Entry, sync::Arc},
 };
 
-/// A bond that is up.
+/// An established bond.
 pub(super) struct Up {
     /// The peer's slot for the group.
     pub(super) slot: Slot,
@@ -41,14 +41,14 @@ pub(super) struct Up {
     pub(super) has_tried: bool,
 }
 
-/// A group's relation to one peer.
+/// The handshake and bond state between one group and one peer.
 pub(super) struct Bond {
     pub(super) peer: PeerId,
     handshake: Handshake,
     pub(super) up: Option<Up>,
     /// When the handshake times out, the next attempt starts, or the peer's ticket expires.
     timer: Option<Instant>,
-    /// The last attempt has failed, and the timer says when the next one is due.
+    /// Whether the last attempt failed and `timer` is waiting out the retry delay.
     waits: bool,
     failures: u32,
     /// The peer's rights at the last ticket check.
@@ -246,7 +246,7 @@ impl Member {
         self.review_refusals(io);
     }
 
-    /// Whether a peer's tickets let it write when they were last checked.
+    /// Returns whether the peer's tickets allowed writes at the last check.
     pub(super) fn could_write(&self, peer: &PeerId) -> bool {
         let rights = self.bonds.get(&peer_key(peer)).and_then(|bond| bond.rights);
         rights.is_some_and(|rights| rights.may_write())
@@ -336,7 +336,7 @@ impl Member {
             return;
         };
         let lane = Arc::clone(lane);
-        // Both sides pick the same connection: that of the lane which the lower id writes.
+        // Derive the bond id from the lane that the lower peer id writes, so both sides agree.
         let named = if io.local() < peer {
             Some(link)
         } else {
@@ -466,7 +466,6 @@ impl Member {
         self.try_later(key, io);
     }
 
-    /// Ends a bond from this side.
     pub(super) fn say_bye(&mut self, key: PeerKey, code: u32, io: &mut Io) {
         self.end_bond(key, code, application_close(code), io);
     }
@@ -553,7 +552,6 @@ impl Member {
         }
     }
 
-    /// Returns whether this side maintains a bond with the peer.
     fn is_wanted(&self, key: PeerKey) -> bool {
         self.wanted.contains(&key)
     }

@@ -48,7 +48,7 @@ impl Listed {
     }
 }
 
-/// The result of the last catalog scan.
+/// Each peer's entry version at the last catalog scan.
 #[derive(Debug, Default)]
 pub(super) struct Seen(HashMap<PeerId, PeerEntryVersion>);
 

@@ -1,4 +1,4 @@
-//! The driver's part when a group loses its majority: stalls, continuations and restores.
+//! Handles stalls, continuations and restores after a group loses its majority.
 
 use {
     super::{
@@ -36,8 +36,8 @@ impl Member {
         Event::Stalled(stall)
     }
 
-    /// The member keeps its state in a lineage that continues its own. `complete`: the new lineage
-    /// certainly holds every acknowledged command.
+    /// Moves to a continuation of this member's lineage, keeping the state. `complete` means that
+    /// the new lineage is known to hold every acknowledged command.
     pub(super) fn continue_as(&mut self, from: Lineage, into: Lineage, complete: bool) -> Event {
         let group = self.config.group_id();
         if complete {
@@ -58,7 +58,7 @@ impl Member {
         let (from, into) = (Digest::from_bytes(from.0), Digest::from_bytes(into.0));
         self.machine.continue_lineage(into);
         if let Some(position) = self.cutting.want_nothing() {
-            // The snapshot belongs to the lineage that was left.
+            // The requested snapshot belongs to the old lineage.
             self.inputs.push_back(Input::SnapshotFailed(position));
         }
         Event::Continued { from, into }

@@ -26,7 +26,7 @@ use {
 /// Entries that may accumulate while another member fetches a snapshot. Beyond this the log is
 /// compacted, even if that member must restart its transfer.
 const HELD_ENTRIES: u64 = 262_144;
-/// The same in bytes.
+/// Bytes that may accumulate while another member fetches a snapshot.
 const HELD_BYTES: u64 = 64 << 20;
 /// Size at which a log that cannot be compacted is reported.
 const GROWN_BYTES: u64 = 64 << 20;
@@ -43,7 +43,7 @@ enum Stored {
         meta: Box<SnapshotMeta>,
         safe: Index,
     },
-    /// A state that came from other members.
+    /// A snapshot received from other members.
     Received { meta: Box<SnapshotMeta> },
 }
 
@@ -73,11 +73,10 @@ pub(super) struct Cutting {
     base: LogIndex,
     /// Commands covered by the latest snapshot.
     snapshot: consensus::Index,
-    /// Size of the latest state that was stored.
+    /// Size of the last stored snapshot.
     stored_bytes: u64,
-    /// Whether the machine has said that it cannot be saved.
+    /// Set once the state machine turns out not to support `save`.
     cannot_save: bool,
-    /// Whether the log's growth has been reported.
     told_growth: bool,
     /// When a member was last offered a snapshot.
     offered: Option<Instant>,
@@ -112,7 +111,6 @@ impl Cutting {
         };
     }
 
-    /// Commands covered by the latest snapshot.
     pub(super) const fn snapshot(&self) -> consensus::Index {
         self.snapshot
     }
@@ -251,7 +249,7 @@ impl Member {
         if !self.is_on_disk() {
             self.snapshot_taken(*meta, cut.index, io);
         } else if self.cutting.cannot_save {
-            // Recovery does not depend on the application's command store.
+            // The log must stay, but recovery does not need the application's command store.
             self.machine.cut(cut.commands.into());
             self.note_growth();
         } else {

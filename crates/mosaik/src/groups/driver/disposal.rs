@@ -3,8 +3,8 @@
 use super::member::Member;
 
 impl Member {
-    /// Whether the state is not worth keeping and no other node has ever been a member. A former
-    /// member could come back and wait for this node's vote.
+    /// Returns whether the state can be discarded and no other node has ever been a member. A
+    /// former member could come back and wait for this node's vote.
     pub(super) fn is_disposable(&self) -> bool {
         let Some(is_spent) = self.shared.is_spent.get() else {
             return false;

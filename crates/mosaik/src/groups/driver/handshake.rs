@@ -17,7 +17,7 @@ pub(super) struct Handshake {
     /// Our nonce, or 0 if no hello was sent on the current lanes.
     nonce: u64,
     theirs: Option<Theirs>,
-    /// They have accepted our hello.
+    /// Whether the peer has accepted our hello.
     heard: bool,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Heard {
 }
 
 impl Handshake {
-    /// Both sides have accepted each other's hello.
+    /// Returns whether both sides have accepted each other's hello.
     pub(super) const fn is_up(&self) -> bool {
         self.heard && self.theirs.is_some()
     }

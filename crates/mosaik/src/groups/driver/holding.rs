@@ -20,11 +20,10 @@ const SLOW_STORE: Duration = Duration::from_micros(500);
 pub(super) struct Batch {
     pub(super) calls: usize,
     pub(super) commands: usize,
-    /// Calls proposed before it and not answered yet.
+    /// Earlier calls that still await their outcome.
     pub(super) under_way: usize,
 }
 
-/// A group's linger state.
 #[derive(Debug, Default)]
 pub(super) struct Holding {
     /// When the current batch started lingering.
@@ -35,7 +34,7 @@ pub(super) struct Holding {
     store_time: Duration,
     /// Recent peak of concurrent calls.
     callers: usize,
-    /// When calls were answered last.
+    /// When a call was last answered.
     answered: Option<Instant>,
 }
 
@@ -120,7 +119,7 @@ mod tests {
         const STEP: Duration = Duration::from_micros(50);
         let mut holding = with_store(time);
         let (mut calls, mut under_way) = (0, 0);
-        // Half of them call at first, and the others a moment later.
+        // Half of the callers start immediately, and the rest slightly later.
         let mut returning = VecDeque::from([(at(0), callers / 2), (at(100), callers.div_ceil(2))]);
         let mut queued = VecDeque::new();
         let mut storing: Option<(Instant, usize)> = None;

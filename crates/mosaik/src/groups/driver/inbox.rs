@@ -56,12 +56,12 @@ pub(crate) struct Settled {
 /// What a proposal's caller waits for.
 #[derive(Debug)]
 pub(crate) enum Reply {
-    /// Committed and applied here.
+    /// Reply once the commands are committed and applied locally.
     Applied {
         to: oneshot::Sender<Settled>,
         accepted: Option<(Term, Index)>,
     },
-    /// In a leader's log.
+    /// Reply once a leader has appended the commands to its log.
     Accepted(oneshot::Sender<Settled>),
     /// No reply is expected.
     Nobody,
@@ -111,7 +111,6 @@ pub(crate) enum Wish {
     },
 }
 
-/// An event on a lane.
 #[derive(Debug)]
 pub(crate) enum LaneNews {
     /// The peer opened a lane.
@@ -124,7 +123,7 @@ pub(crate) enum LaneNews {
     },
     Frames {
         frames: Vec<Frame>,
-        /// Held until the frames are dealt with.
+        /// Counts against the peer's quota until the frames are processed.
         permit: OwnedSemaphorePermit,
     },
     /// An incoming lane ended.
@@ -176,13 +175,13 @@ pub(crate) enum Command {
         slot: Slot,
         why: Halted,
     },
-    /// A message of the state synchronisation.
+    /// Send a state sync message to a peer.
     Sync {
         slot: Slot,
         peer: PeerId,
         message: Bytes,
     },
-    /// The state synchronisation that the core asked for has ended.
+    /// The state sync that the core requested has ended.
     Synced {
         slot: Slot,
         position: Position,

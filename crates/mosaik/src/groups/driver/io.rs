@@ -23,7 +23,7 @@ use {
 
 #[derive(Debug)]
 pub(super) struct Io {
-    /// The time, as of this round.
+    /// The time at the start of this round.
     pub(super) now: Instant,
     origin: tokio::time::Instant,
     pub(super) inbox: Arc<Inbox>,
@@ -33,7 +33,7 @@ pub(super) struct Io {
     departure_window: Duration,
     pub(super) timers: Timers,
     pub(super) peers: Peers,
-    /// The node's store, where it has a data directory.
+    /// The node's store. `None` without a data directory.
     pub(super) disk: Option<Disk>,
     /// Scratch space for a core's outputs.
     pub(super) outputs: Outputs,
@@ -67,7 +67,7 @@ impl Io {
         }
     }
 
-    /// The id by which peers on this machine find out whether this node still runs.
+    /// Returns the id that peers on this machine use to check whether this node is running.
     pub(super) fn process(&mut self) -> ProcessId {
         /// One in this many nodes removes the stale presence records of others.
         const SWEEP_EVERY: u64 = 32;
@@ -82,7 +82,6 @@ impl Io {
         process
     }
 
-    /// Updates `now`.
     pub(super) fn look(&mut self) {
         self.now = Instant::ZERO + self.origin.elapsed();
     }
@@ -93,19 +92,19 @@ impl Io {
         move || Instant::ZERO + origin.elapsed()
     }
 
-    /// When the next timer is due, by the runtime's clock.
+    /// Returns the next timer's deadline as a Tokio instant.
     pub(super) fn wake_at(&self) -> Option<tokio::time::Instant> {
         let at = self.timers.next().filter(|at| *at < Instant::FAR_FUTURE)?;
         Some(self.runtime_time(at))
     }
 
-    /// Converts a driver instant to a Tokio instant. `at` must not be far enough ahead to overflow.
+    /// Converts a driver instant to a Tokio instant, capped at one year after startup.
     fn runtime_time(&self, at: Instant) -> tokio::time::Instant {
         let wait = at.since(Instant::ZERO).min(Duration::from_hours(24 * 365));
         self.origin + wait
     }
 
-    /// How long leaving may take.
+    /// Returns the timeout for leaving a group.
     pub(super) const fn departure_window(&self) -> Duration {
         self.departure_window
     }

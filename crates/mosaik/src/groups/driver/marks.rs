@@ -26,7 +26,7 @@ const STEP_ENTRIES: u64 = 128;
 /// A mark is also added after this many bytes.
 const STEP_BYTES: u64 = 64 << 10;
 
-/// A log position with cumulative counts of commands and bytes.
+/// A log position with cumulative command and byte counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) index: LogIndex,
@@ -163,7 +163,7 @@ mod tests {
         mosaik_protocol::consensus::{Entry, Term},
     };
 
-    /// Entries of three commands each.
+    /// Builds entries of three commands each.
     fn entries(range: core::ops::RangeInclusive<u64>, bytes: usize) -> Vec<CommittedEntry> {
         let body = Bytes::from(vec![0; bytes]);
         range

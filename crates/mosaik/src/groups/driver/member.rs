@@ -49,7 +49,7 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// Multiplies the departure timeout of the last two voters, because the others depend on them.
 pub(crate) const HAND_OVER_WINDOWS: u32 = 4;
 
-/// A proposal whose caller waits.
+/// A proposal that awaits its outcome.
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) reply: Reply,
@@ -58,7 +58,7 @@ pub(super) struct Waiting {
 
 #[derive(Debug)]
 pub(super) struct Leaving {
-    /// The member keeps its data, and may be back.
+    /// Whether the member keeps its data and membership, to resume after a restart.
     keeps_place: bool,
 }
 
@@ -89,7 +89,7 @@ pub(super) struct Member {
     pub(super) observes: bool,
     pub(super) proposals: Slab<Waiting>,
     pub(super) reads: Slab<Question>,
-    /// To be proposed at the end of the round.
+    /// Proposals to submit at the end of the round.
     batch: Vec<Proposal>,
     pub(super) holding: Holding,
     /// A completed write to confirm to the core at the end of the round.
@@ -99,7 +99,7 @@ pub(super) struct Member {
     /// The last entry sent to the applier.
     pub(super) handed_out: LogIndex,
     pub(super) applied: LogIndex,
-    /// How often the machine was told to start over.
+    /// Counts the state machine's resets.
     pub(super) epoch: u64,
     pub(super) cutting: Cutting,
     pub(super) carrying: Carrying,
@@ -111,7 +111,7 @@ pub(super) struct Member {
     clock_at: Option<Instant>,
     pub(super) leaving: Option<Leaving>,
     leave_timer: Option<Instant>,
-    /// The last leader, and its id.
+    /// The last known leader and its cached peer id.
     leader: Option<(consensus::Member, PeerId)>,
     pub(super) probing: Probing,
     pub(super) pacing: Pacing,
@@ -318,7 +318,6 @@ impl Member {
         }
     }
 
-    /// Handles the departure timeout.
     pub(super) fn on_leave_timer(&mut self) {
         self.leave_timer = None;
         self.over.get_or_insert(Over::Left);
@@ -531,7 +530,6 @@ impl Member {
         }
     }
 
-    /// Emits the queued events.
     fn emit_events(&mut self) {
         for event in self.news.drain(..) {
             self.shared.tell(event);

@@ -291,13 +291,12 @@ impl Member {
         }
     }
 
-    /// Handles a peer's protocol violation.
     fn on_violation(&mut self, key: consensus::PeerKey, what: &'static str, io: &Io) {
         let Ok(peer) = PeerId::from_bytes(&key.0) else {
             return;
         };
         self.report_violation(peer, what.to_owned());
-        // Bonds are ended between the core's steps.
+        // Deferred, because closing a bond feeds input to the core.
         io.close_bond(self.slot, peer, ProtocolViolation::REASON.code);
     }
 
@@ -392,7 +391,7 @@ impl Member {
         }
     }
 
-    /// Sends a message of this node's state synchronisation.
+    /// Sends a state sync message to a bonded peer.
     pub(super) fn send_sync(&self, peer: PeerId, message: Bytes, io: &mut Io) {
         let bond = self.bonds.get(&peer_key(&peer));
         let Some(up) = bond.and_then(|bond| bond.up.as_ref()) else {

@@ -16,7 +16,7 @@ use {
 
 /// Minimum catch-up rate, in bytes per second.
 const FLOOR: f64 = (12 << 20) as f64;
-/// Bytes caught up for each byte that is committed.
+/// Extra catch-up bytes allowed per committed byte.
 const FOR_EACH_COMMITTED: f64 = 2.0;
 /// Burst capacity, in seconds at the minimum rate.
 const BURST_S: f64 = 0.05;
@@ -25,7 +25,7 @@ const ACTIVE_WINDOW: Duration = Duration::from_millis(100);
 /// Maximum number of delayed messages per member. The core keeps fewer appends in flight, so a
 /// member that exceeds this is misbehaving and is not paced.
 const HELD: usize = 256;
-/// Maximum total size of those messages. Forwarded commands can be large and await no ack.
+/// Maximum delayed bytes per member. Forwarded commands can be large and await no ack.
 const HELD_BYTES: usize = 16 << 20;
 /// Maximum number of in-flight appends whose size is tracked.
 const SENT: usize = 256;
@@ -41,7 +41,7 @@ struct Paced {
     is_over: bool,
 }
 
-/// Holds acknowledgements back.
+/// A token bucket that delays acknowledgements from non-voters.
 #[derive(Debug)]
 pub(super) struct Pacing {
     peers: BTreeMap<PeerKey, Paced>,
@@ -157,7 +157,7 @@ impl Pacing {
 }
 
 impl Paced {
-    /// The bytes that a message acknowledges.
+    /// Returns the number of entry bytes that `message` acknowledges.
     fn cost(&self, message: &Message) -> usize {
         let Some(upto) = acknowledged(message) else {
             return 0;

@@ -41,7 +41,7 @@ const MAX_STASHED: usize = 16;
 /// A lane that this node writes.
 #[derive(Debug, Default)]
 pub(super) enum Out {
-    /// Not wanted.
+    /// No lane is needed.
     #[default]
     None,
     Opening(LaneId),
@@ -60,7 +60,7 @@ pub(super) struct In {
     pub(super) lane: LaneId,
     pub(super) link: Link,
     proven: Arc<AtomicBool>,
-    /// Its reader stops when this is dropped.
+    /// The lane's reader stops when this is dropped.
     _alive: oneshot::Sender<()>,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Peer {
     bulk: Out,
     incoming: Option<In>,
     bulk_incoming: Option<In>,
-    /// The peer's entry, for all bonds with it.
+    /// The peer's discovery entry, shared by all bonds with that peer.
     cell: Option<Arc<PeerCell>>,
     failures: u32,
     opened_at: Option<Instant>,
@@ -130,7 +130,7 @@ impl Peer {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Change {
     None,
-    /// The main lane to the peer can be written.
+    /// The outgoing main lane has opened.
     Opened,
     /// A main lane was lost, which invalidates the handshakes made on it.
     Lost,
@@ -160,7 +160,7 @@ impl Peers {
         }
     }
 
-    /// Writes what was queued for the peers.
+    /// Writes the frames queued in this round.
     pub(super) fn flush(&self) {
         self.flushes.flush();
     }
@@ -170,7 +170,7 @@ impl Peers {
         Arc::clone(&self.lanes)
     }
 
-    /// The main lane to a peer, if it can be written.
+    /// Returns the outgoing main lane, if it is open.
     pub(super) fn main(&self, peer: &PeerId) -> Option<(&Arc<LaneSender>, &Link)> {
         match &self.table.get(peer)?.out {
             Out::Open { sender, link, .. } => Some((sender, link)),
@@ -178,7 +178,7 @@ impl Peers {
         }
     }
 
-    /// The connection of the main lane from a peer.
+    /// Returns the connection that carries the incoming main lane.
     pub(super) fn incoming(&self, peer: &PeerId) -> Option<&Link> {
         Some(&self.table.get(peer)?.incoming.as_ref()?.link)
     }
@@ -191,7 +191,7 @@ impl Peers {
         })
     }
 
-    /// The groups that have, or want, a bond with a peer.
+    /// Returns the groups that have or want a bond with the peer.
     pub(super) fn slots(&self, peer: &PeerId) -> Vec<Slot> {
         self.table
             .get(peer)
@@ -245,7 +245,7 @@ impl Peers {
             return;
         };
         if let Out::Open { sender, .. } = &entry.out {
-            // A peer that asks faster than it reads is not answered.
+            // Drop the reply if the peer reads too slowly.
             let _ = sender.send(frame);
         } else if entry.stash.len() < MAX_STASHED {
             entry.stash.push(frame);
@@ -255,7 +255,7 @@ impl Peers {
         }
     }
 
-    /// The peer's entry, for all bonds with it.
+    /// Returns the peer's shared entry, initializing it with `entry` if needed.
     pub(super) fn cell(
         &mut self,
         peer: &PeerId,
@@ -346,7 +346,7 @@ impl Peers {
         }
     }
 
-    /// Opens a lane in a task of its own, which then writes it.
+    /// Spawns a task that opens a lane and writes its frames.
     fn open(&mut self, peer: PeerId, kind: LaneKind) {
         let Some(entry) = self.table.get_mut(&peer) else {
             return;

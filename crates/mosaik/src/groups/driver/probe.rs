@@ -27,7 +27,7 @@ const LONGEST: Duration = Duration::from_mins(1);
 /// Peers probed per round.
 const PEERS: usize = 16;
 
-/// Stands in for the id of a group in proofs that are made before any group is agreed upon.
+/// Replaces the group id in a probe's proof, because the two nodes' group ids may differ.
 static SUBJECT: LazyLock<Digest> = LazyLock::new(|| Digest::from("mosaik/groups/probe"));
 
 /// The probe schedule of a member without peers.
@@ -42,7 +42,7 @@ fn proof(key: &GroupKey, link: &Link, peer: PeerId) -> Digest {
 }
 
 impl Member {
-    /// Sets the time of the next round, if the member is alone.
+    /// Schedules the next round of probes if the member has no peers.
     pub(super) fn schedule_probe(&mut self, io: &mut Io) {
         let alone = self.listed.peers.is_empty() && self.leaving.is_none();
         let wait = Backoff::new(FIRST, LONGEST).after(self.probing.rounds);
@@ -56,7 +56,7 @@ impl Member {
         io.timers.set(timer, &mut self.probing.timer, None);
     }
 
-    /// Asks the peers that are in some group whether they hold the key.
+    /// Asks members of other groups whether they hold this group's key.
     pub(super) fn on_probe_timer(&mut self, io: &mut Io) {
         self.probing.timer = None;
         self.probing.rounds += 1;

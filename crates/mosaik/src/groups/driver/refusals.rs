@@ -1,8 +1,8 @@
-//! Members that refuse this node's tickets.
+//! Tracks whether other members refuse this node's tickets.
 //!
-//! A refused node must not found a private group beside the real one, or acknowledge writes in one
-//! that it founded earlier. Anybody can send a refusal, so one counts only if the peer's own hello
-//! has proven the key and its tickets pass our validators.
+//! A refused node must not bootstrap a second group, or acknowledge writes in one that it
+//! bootstrapped earlier. Any peer can send a refusal, so a refusal counts only if the peer's own
+//! hello has proven the key and its tickets pass our validators.
 
 use {
     super::{io::Io, member::Member},
@@ -10,21 +10,21 @@ use {
     mosaik_protocol::consensus::Input,
 };
 
-/// What a peer has shown on the current lanes.
+/// The results of handshakes with a peer on the current lanes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
-    /// We accepted its latest hello.
+    /// We accepted the peer's latest hello.
     pub(super) is_proven: bool,
-    /// Its latest answer was `NotAllowed`.
+    /// The peer's latest reply was `NotAllowed`.
     pub(super) refuses_us: bool,
-    /// We refused its proof or its tickets.
+    /// We rejected the peer's proof or tickets.
     pub(super) is_stranger: bool,
-    /// The nonce of its latest attempt that we refused and sent our own proof for.
+    /// The nonce of the last hello whose tickets we refused, so that we send our proof only once.
     pub(super) answered: u64,
 }
 
 impl Member {
-    /// Tells the core and the program whether this node is refused.
+    /// Notifies the core and the application of whether this node is refused.
     pub(super) fn review_refusals(&mut self, io: &mut Io) {
         if !self.admission.needs_tickets() {
             return;
@@ -51,7 +51,7 @@ impl Member {
         self.shared.set_refused(refuser.filter(|_| is_shut_out));
     }
 
-    /// Any member keeps a newcomer from founding, but a reader cannot stop a running group.
+    /// Returns whether the peer's refusal counts. Readers can only prevent a bootstrap.
     fn heeds_refusal_of(&self, peer: &PeerId, io: &Io) -> bool {
         let Some(info) = io.discovery.entry(peer) else {
             return false;
@@ -59,7 +59,7 @@ impl Member {
         let may_write = match self.admission.of(&info) {
             Some(Ok(rights)) => rights.may_write(),
             Some(Err(_)) => return false,
-            // The validators' answer is out of date; the latest one stands.
+            // The cached validation has expired, so use the last known rights.
             None => self.could_write(peer),
         };
         may_write && !info.observes(self.config.group_id()) || self.core.status().lineage.is_none()

@@ -30,7 +30,7 @@ use {
     tokio::sync::{oneshot, watch},
 };
 
-/// The driver yields to other tasks after a round with this much work.
+/// The driver yields to other tasks after a round with at least this many commands.
 const YIELD_THRESHOLD: usize = 8;
 
 /// Commands and reads kept for a group that has not started yet. More are refused.
@@ -65,7 +65,7 @@ pub(crate) struct Driver {
     opening: HashMap<Slot, Opening>,
     /// Groups that received input in this round.
     pub(super) dirty: BTreeSet<Slot>,
-    /// Slots handed out so far.
+    /// The number of slots assigned so far.
     pub(super) slots: Arc<AtomicU32>,
     pub(super) seen: Seen,
     catalog: watch::Receiver<Catalog>,
@@ -285,7 +285,7 @@ impl Driver {
         }
     }
 
-    /// Starts a group, or keeps it until the one of the same id has left.
+    /// Starts a group, or queues the join until the previous member of that group has left.
     fn join(&mut self, join: Box<Join>) {
         let id = *join.config.group_id();
         if !matches!(self.closing, Closing::No) {
@@ -374,7 +374,7 @@ impl Driver {
             Command::Read { question, .. } if is_full => {
                 machine.refuse(question, ReadOutcome::Overloaded);
             }
-            // Keep one leave request, even if the stash is full.
+            // Never drop a leave request, even if the stash is full.
             Command::Wish {
                 wish: Wish::Leave { .. },
                 ..
@@ -460,7 +460,6 @@ impl Driver {
         self.closing = Closing::Leaving(done);
     }
 
-    /// Handles expired timers.
     fn fire(&mut self) {
         while let Some(timer) = self.io.timers.pop(self.io.now) {
             match timer {

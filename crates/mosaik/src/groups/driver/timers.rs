@@ -40,7 +40,6 @@ impl Timers {
         *at = next;
     }
 
-    /// The earliest deadline.
     pub(super) fn next(&self) -> Option<Instant> {
         self.0.first().map(|(at, _)| *at)
     }

@@ -25,7 +25,7 @@ const BYE: u8 = 3;
 const SYNC: u8 = 4;
 const PROBE: u8 = 5;
 
-/// Length and kind.
+/// Size of a frame's length and kind fields.
 pub(super) const PREFIX: usize = 5;
 /// Header size of a core or sync frame.
 const SLOTTED: usize = PREFIX + 4;
@@ -49,7 +49,7 @@ pub(crate) struct Hello {
     pub(crate) proof: Digest,
 }
 
-/// What members must agree on besides the key, as digests.
+/// Digests of the settings that members must agree on, apart from the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Facets {
     pub(crate) consensus: Digest,
@@ -87,7 +87,7 @@ pub(crate) enum Frame {
         slot: u32,
         code: u32,
     },
-    /// A message between state synchronisations.
+    /// A state sync message.
     Sync {
         slot: u32,
         message: Bytes,
@@ -112,7 +112,7 @@ impl Frame {
         matches!(kind, CORE | SYNC)
     }
 
-    /// Decodes what follows the length. Payloads share the memory of `body`.
+    /// Decodes a frame without its length prefix. Payloads share the memory of `body`.
     pub(super) fn decode(mut body: Bytes) -> Result<Self, FrameError> {
         let len = body.len();
         if len == 0 {
@@ -221,7 +221,7 @@ impl Frame {
         (bytes.freeze(), payload)
     }
 
-    /// Returns the frame's size on the wire.
+    /// Returns the frame's size on the wire, or an upper bound for control frames.
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Core { message, .. } | Self::Sync { message, .. } => SLOTTED + message.len(),

@@ -1,4 +1,4 @@
-//! The reading side of a lane: from the transport's chunks to frames.
+//! The reading side of a lane: parses QUIC stream chunks into frames.
 
 use {
     super::frame::{CONTROL_BYTES, Frame, FrameError, PREFIX},
@@ -7,7 +7,7 @@ use {
     mosaik_protocol::consensus::limits,
 };
 
-/// Chunks taken from the transport at a time; each is at most a packet's payload.
+/// Maximum chunks per read. Each is at most one packet's payload.
 const CHUNKS: usize = 64;
 /// Frames up to this size are copied, so that a long-lived frame does not pin the receive buffer.
 /// Larger frames share that buffer.
@@ -40,7 +40,6 @@ impl ReaderError {
     }
 }
 
-/// What one read yielded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Frames,
@@ -50,7 +49,6 @@ pub(crate) enum Read {
     Finished,
 }
 
-/// Reads one lane.
 #[derive(Debug)]
 pub(crate) struct Reader {
     recv: RecvStream,
@@ -97,7 +95,7 @@ impl Reader {
         }
     }
 
-    /// Tells the peer to stop.
+    /// Asks the peer to stop sending.
     pub(crate) fn stop(&mut self, code: u32) {
         // Fails only when the stream has ended already.
         let _ = self.recv.stop(VarInt::from_u32(code));

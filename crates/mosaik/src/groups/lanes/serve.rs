@@ -17,11 +17,10 @@ use {
 
 /// The revision of the group protocol that this node reads.
 const REVISION: u8 = 1;
-/// As the resource of a lane, asks the peer to reply with its revision. Earlier versions ignore the
-/// resource, and reply with nothing.
+/// The resource id in a lane's header that requests the peer's protocol revision. Older versions
+/// ignore it and send an empty reply.
 const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);
 
-/// What a lane is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum LaneKind {
     /// Regular traffic of all groups.
@@ -93,7 +92,7 @@ pub(crate) async fn serve(incoming: Incoming) -> Option<(Reader, Link)> {
         &[]
     };
     let (mut send, recv, link) = incoming.accept(Bytes::from_static(reply)).await?;
-    // A lane goes one way. Fails only when the peer has gone.
+    // Lanes are one-way, so close our half. This fails only if the peer is gone.
     let _ = send.finish();
     Some((Reader::new(recv), Link::new(link)))
 }

@@ -15,8 +15,7 @@ use {
     tokio::sync::Notify,
 };
 
-/// Payloads up to this size are copied next to each other, so that many small frames leave in
-/// one write; larger ones are handed to the transport as they are.
+/// Payloads up to this size are coalesced into one write. Larger ones are passed on uncopied.
 const COPY_BYTES: usize = 16 << 10;
 /// Size at which the buffer of coalesced frames becomes a chunk.
 const SEAL_BYTES: usize = 64 << 10;
@@ -29,7 +28,7 @@ pub(crate) struct Full;
 struct Queue {
     sealed: Vec<Bytes>,
     open: BytesMut,
-    /// Bytes queued and not yet taken by the transport.
+    /// Bytes queued but not yet written to the stream.
     bytes: usize,
     /// New frames are rejected, but queued frames are still written.
     finished: bool,
@@ -80,7 +79,7 @@ struct Pipe {
 #[derive(Debug)]
 struct Shared {
     queue: Mutex<Queue>,
-    /// Locked before the queue.
+    /// Lock order: `pipe`, then `queue`.
     pipe: Mutex<Pipe>,
     wake: Notify,
     max_bytes: usize,
@@ -176,7 +175,7 @@ impl LaneSender {
         )
     }
 
-    /// Whether the peer runs a version that knows no continuations, and rejects their messages.
+    /// Returns whether the peer runs an older version that rejects continuation messages.
     pub(crate) const fn is_legacy(&self) -> bool {
         self.is_legacy
     }
@@ -212,7 +211,7 @@ impl LaneSender {
         Ok(())
     }
 
-    /// Ends the lane at once.
+    /// Resets the stream, discarding queued frames.
     pub(crate) fn cut(&self, code: u32) {
         self.shared.queue.lock().cut = Some(code);
         self.shared.wake.notify_one();

@@ -1,4 +1,4 @@
-//! The memory store against a model: a list of all commands ever appended, and what was pruned.
+//! Model tests of the in-memory command store.
 
 use {super::*, proptest::prelude::*};
 
@@ -20,7 +20,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     proptest::collection::vec(op, 0..60)
 }
 
-/// Every command by index, `None` where it is not held; index 0 is before the log.
+/// The stored commands, and the term and index that precede them.
 #[derive(Debug, Default)]
 struct Model {
     base: (u64, u64),

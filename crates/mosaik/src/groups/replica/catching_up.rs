@@ -172,7 +172,7 @@ impl<M: StateMachine> Replica<M> {
         } = self;
         let reached = guarded("state synchronisation", || {
             if !is_torn {
-                // Ready or not, the provider is polled again.
+                // Ignore the result: the provider is polled again either way.
                 let _: Poll<()> = provider.poll(cx, parts);
             }
             match catching_up {

@@ -17,7 +17,7 @@ use {
     std::collections::BTreeMap,
 };
 
-/// Own digests that are kept for members that lag.
+/// Number of local digests retained for comparison with lagging members.
 const KEPT: usize = 64;
 
 /// A member's state digest at one command.

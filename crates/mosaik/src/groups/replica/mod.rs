@@ -50,7 +50,7 @@ enum End {
     Before,
     /// The run starts with `count` commands to skip, ending at `last`.
     Unreadable { last: Cursor, count: u64 },
-    /// The next one cannot be decoded.
+    /// The next command cannot be decoded.
     Undecodable(String),
 }
 
@@ -122,7 +122,7 @@ impl<M: StateMachine> Replica<M> {
         self
     }
 
-    /// The last command whose effect the state holds.
+    /// Returns the position of the last applied command.
     pub(super) fn committed(&self) -> Cursor {
         self.parts.applying.committed()
     }
@@ -295,7 +295,7 @@ impl<M: StateMachine> Replica<M> {
         let term = shared.leadership.borrow().term;
         self.parts.applying.set_member(log, term);
         let (machine, applying) = (&mut self.parts.machine, &self.parts.applying);
-        // After a panic the machine is not used again, or used as it is on every member.
+        // After a panic, the group halts or all members continue from the same partial state.
         catch_unwind(AssertUnwindSafe(|| applying.apply(machine, commands))).map_err(|panic| {
             Halted::Panicked {
                 index: self.committed().index(),

@@ -28,7 +28,7 @@ pub(in crate::groups) struct Outlet {
     pub(in crate::groups) shared: Arc<Shared>,
 }
 
-/// Everything of a replica but its synchronisation.
+/// The parts of a replica that sync providers and sessions can access.
 pub(super) struct Parts<M: StateMachine> {
     pub(super) machine: M,
     pub(super) log: Box<dyn Storage<M::Command>>,

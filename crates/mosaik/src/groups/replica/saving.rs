@@ -22,10 +22,10 @@ use {
 /// Maximum size of the initial state that is kept for resets.
 const INITIAL_BYTES: usize = 64 << 10;
 
-/// Makes a machine in the state before the first command.
+/// Creates a state machine in its initial state.
 pub(in crate::groups) type Remake<M> = Box<dyn Fn() -> M + Send + Sync>;
 
-/// The state before the first command.
+/// The means to reset a machine to its initial state.
 pub(super) struct Initial<M> {
     can_save: bool,
     pub(super) remake: Option<Remake<M>>,
@@ -43,7 +43,6 @@ impl<M> Default for Initial<M> {
 }
 
 impl<M: StateMachine> Initial<M> {
-    /// Whether the machine can be saved at all.
     pub(super) const fn can_save(&self) -> bool {
         self.can_save
     }
@@ -106,7 +105,7 @@ impl<W: Write, F: Fn() -> bool> Write for Stoppable<W, F> {
     }
 }
 
-/// A state to be put into the staging area of its group.
+/// A frozen copy of the machine, to be saved in the background.
 pub(in crate::groups) struct Snapshot<M> {
     machine: M,
     position: Cursor,
@@ -156,7 +155,7 @@ fn save<M: StateMachine>(
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// Finds out whether the machine can be saved, and keeps the state that it begins with.
+    /// Checks whether the machine supports saving, and stores its initial state if that is small.
     pub(in crate::groups) fn keep_initial(&mut self) -> Result<(), Halted> {
         let mut little = Little::default();
         let machine = &self.parts.machine;

@@ -30,7 +30,7 @@ use {
     std::sync::Arc,
 };
 
-/// Notes every command; panics at 13, and starts over if it may.
+/// Records every command and panics on command 13. Supports resets if `starts_over` is set.
 #[derive(Default)]
 struct Notes {
     seen: Vec<(u32, Cursor)>,
@@ -312,7 +312,7 @@ async fn what_a_session_reached_of_another_lineage_is_forgotten() {
             .replica
             .synchronise(&target, member(&source))
             .unwrap();
-        // The source has not got all of it.
+        // The source has only 300 of the 500 commands.
         assert_eq!(talk(&mut joiner, &mut source, true).await, None);
         assert_eq!(joiner.replica.committed().index(), 300);
         let changed = joiner.replica.change_lineage(UniqueId::zero());
@@ -366,7 +366,7 @@ fn a_store_that_knows_another_life_of_the_group_keeps_nothing_of_it() {
     let all = entries(3, 1_000);
     let mut log = Kept::default();
     for index in 1..=40u32 {
-        // The first ten are the same.
+        // Only the first ten stored commands match the committed ones.
         let other = if index <= 10 { 0 } else { 5_000 };
         log.append(1_000 + index + other, Term::from(1u64));
     }

@@ -19,12 +19,11 @@ const HEADER_BYTES: usize = 17;
 /// The size of a stored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Saved {
-    /// Chunks, numbered from 0.
     pub(crate) chunks: u32,
     pub(crate) bytes: u64,
 }
 
-/// Writes a state into the staging area of a group.
+/// Writes a snapshot to a group's staging area.
 ///
 /// There must be only one writer per group at a time.
 #[derive(Debug)]
@@ -107,7 +106,7 @@ impl<S: LogStore> Write for ChunkWriter<'_, S> {
     }
 }
 
-/// Reads the state that is installed for a group.
+/// Reads a group's installed snapshot.
 #[derive(Debug)]
 pub(crate) struct ChunkReader<'s, S> {
     store: &'s mut S,

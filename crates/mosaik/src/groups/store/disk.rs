@@ -17,7 +17,7 @@ use {
 /// Bytes of a log read at a time when a member starts.
 const READ_BYTES: usize = 8 << 20;
 
-/// What a batch was for.
+/// The reason for a write batch, reported with its completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A step of the core. Only its last batch carries the token.
@@ -35,7 +35,7 @@ pub(crate) struct Done {
     pub(crate) took: Duration,
 }
 
-/// A batch under way.
+/// A write batch in flight.
 #[derive(Debug)]
 struct Waiting {
     group: Digest,
@@ -50,7 +50,7 @@ pub(crate) struct Disk {
     waiting: HashMap<u64, Waiting>,
     /// Batches waiting for capacity in the store's queue.
     overflow: VecDeque<(WriteBatch, Waiting)>,
-    /// Batches that were refused at once.
+    /// Batches that the store rejected on submission.
     refused: Vec<Done>,
     /// Groups for which another handle is staging a snapshot.
     saving: Vec<Digest>,
@@ -232,7 +232,7 @@ pub(crate) struct DiskLog {
 pub(crate) struct Opened {
     pub(crate) log: DiskLog,
     pub(crate) restored: Restored,
-    /// Chunks of the state that goes with the snapshot.
+    /// The number of chunks in the stored snapshot.
     pub(crate) chunks: u32,
 }
 
@@ -299,7 +299,7 @@ fn read_all(
     Ok(entries)
 }
 
-/// Reads entries back. May block.
+/// Reads log entries. May block.
 pub(crate) fn fetch(
     store: &mut DiskStore,
     group: Digest,
@@ -317,7 +317,7 @@ pub(crate) fn fetch(
     })
 }
 
-/// Makes the staged chunks a group's snapshot.
+/// Builds the batch that installs the staged chunks as a group's snapshot.
 fn installation(group: Digest, meta: &consensus::SnapshotMeta, chunks: u32) -> WriteBatch {
     WriteBatch::new(group).install(SnapshotMeta {
         last: mosaik_storage::Position {
@@ -397,8 +397,8 @@ impl DiskLog {
                     None => batch,
                 }
             }
-            // Installing the snapshot that ends there has emptied the log.
             Write::Compact(upto) => batch.compact_through(upto.0),
+            // A reset to a snapshot needs no write: installing the snapshot emptied the log.
             _ => batch,
         }
     }

@@ -7,7 +7,7 @@ use {
 
 #[derive(Debug, Default)]
 pub(crate) struct MemoryLog {
-    /// The entry before the first.
+    /// The index just before the first entry.
     base: LogIndex,
     entries: VecDeque<Entry>,
 }
@@ -44,7 +44,7 @@ impl MemoryLog {
         self.base.plus(self.entries.len() as u64 + 1)
     }
 
-    /// Entries from `from` to `upto`, of at most `max_bytes` unless the first alone is larger.
+    /// Reads `from..=upto`, limited to `max_bytes`. The first entry is exempt from the limit.
     pub(super) fn read(&self, from: LogIndex, upto: LogIndex, max_bytes: usize) -> Vec<Entry> {
         let Some(start) = from.0.checked_sub(self.base.0 + 1) else {
             return Vec::new();

@@ -35,8 +35,6 @@ impl MemoryLog {
         }
     }
 
-    /// Reads entries back: from `from` to `upto`, of at most `max_bytes` unless the first alone
-    /// is larger.
     pub(crate) fn fetch(&self, from: LogIndex, upto: LogIndex, max_bytes: usize) -> Vec<Entry> {
         self.read(from, upto, max_bytes)
     }

@@ -1,4 +1,4 @@
-//! What providers and sessions can see and do in their group.
+//! The interface that a group offers to sync providers and sessions.
 
 use {
     super::traits::{Machine, StateSync},
@@ -10,7 +10,7 @@ use {
     mosaik_primitives::UniqueId,
 };
 
-/// Contexts are the group's alone to implement.
+/// Prevents other crates from implementing the context traits.
 pub trait Sealed {}
 
 /// The group, as both providers and sessions see it.
@@ -18,21 +18,20 @@ pub trait SyncContext<S: StateSync>: Sealed {
     /// The state machine.
     fn state_machine(&self) -> &S::Machine;
 
-    /// The state machine, to bring it up to date.
+    /// Returns the state machine for modification.
     fn state_machine_mut(&mut self) -> &mut S::Machine;
 
     /// The committed commands that this member keeps.
     fn log(&self) -> &dyn Storage<<Machine<S> as StateMachine>::Command>;
 
-    /// The committed commands that this member keeps, to bring them up to date.
+    /// Returns the command store for modification.
     fn log_mut(&mut self) -> &mut dyn Storage<<Machine<S> as StateMachine>::Command>;
 
     /// The last command that the state machine's state includes.
     fn committed(&self) -> Cursor;
 
-    /// The lineage whose log this member follows, if it follows one yet. If a group has formed
-    /// twice, each side has its own lineage until they merge, and commands or states of one are of
-    /// no use to the other.
+    /// Returns this member's lineage, if it has one yet. Each fork of a group has its own lineage,
+    /// and cannot use the commands or snapshots of another.
     fn lineage(&self) -> Option<UniqueId>;
 
     /// This node's id.
@@ -51,7 +50,7 @@ pub trait SyncContext<S: StateSync>: Sealed {
     /// Sends a message to every member that this node has a bond with, and returns their ids.
     fn broadcast(&mut self, message: S::Message) -> Result<Vec<PeerId>, EncodeError>;
 
-    /// This node's bonds at the moment.
+    /// Returns this node's bonds.
     fn bonds(&self) -> Bonds<S::Machine>;
 }
 
@@ -79,8 +78,8 @@ pub trait SyncProviderContext<S: StateSync>: SyncContext<S> {
         self.leader() == Some(self.local_id())
     }
 
-    /// Proposes a command, as the program could. Returns the command if too many are waiting
-    /// already. Otherwise there is no way to learn the outcome.
+    /// Proposes a command without reporting its outcome. Returns the command if it cannot be
+    /// encoded or queued.
     fn feed_command(
         &mut self,
         command: <Machine<S> as StateMachine>::Command,

@@ -53,9 +53,9 @@ pub trait StateSync: Sized + Send + 'static {
     type Machine: StateMachine;
     /// The messages that sessions and providers exchange.
     type Message: StateSyncMessage;
-    /// The side that answers.
+    /// Serves lagging members.
     type Provider: StateSyncProvider<Owner = Self>;
-    /// The side that asks.
+    /// Catches up on a lagging member.
     type Session: StateSyncSession<Owner = Self>;
 
     /// Identifies the protocol and everything that members must agree on to use it. Part of the
@@ -110,13 +110,12 @@ pub trait StateSyncProvider: Send + 'static {
         cx: &mut dyn SyncProviderContext<Self::Owner>,
     ) -> Result<(), Message<Self::Owner>>;
 
-    /// The last command up to which the log may be compacted, because members that are behind can
-    /// catch up without the commands before it. `None`: the log must be kept. Called now and then,
-    /// see [`StateSync`].
+    /// Returns the last command that lagging members no longer need, up to which the log may be
+    /// compacted. `None` keeps the whole log. See [`StateSync`] for when this is called.
     ///
-    /// The answer commits all members, not only this one. A session may ask any of them, and each
-    /// must be able to bring it to the position for which it was created. A member that has not
-    /// reached that position itself will do so shortly.
+    /// The result must hold for all members: a session may ask any of them, and each must be able
+    /// to bring the session to its target. A member that has not reached that target will do so
+    /// shortly.
     fn safe_to_prune_prefix(&self, _: &mut dyn SyncProviderContext<Self::Owner>) -> Option<Index> {
         None
     }

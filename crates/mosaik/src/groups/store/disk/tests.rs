@@ -1,4 +1,4 @@
-//! What members find in their store after a crash at any point.
+//! Tests the stored state that members recover after a crash.
 
 use {
     super::*,
@@ -26,7 +26,7 @@ fn log() -> DiskLog {
     }
 }
 
-/// What a store holds after these writes.
+/// Applies the writes to a new store. Returns its state and the terms of its entries.
 fn stored(log: &mut DiskLog, steps: Vec<Vec<Write>>) -> (GroupState, Vec<u64>) {
     let mut store = MemoryStore::default();
     store.open(log.group, log.incarnation).expect("opened");
@@ -96,7 +96,7 @@ fn alone() -> Membership {
     Membership::new(vec![me()], vec![], vec![]).expect("one member is a membership")
 }
 
-/// A genesis, and a command in every entry that follows.
+/// Builds a log of a genesis entry followed by entries with one command each.
 fn member_log(entries: u64) -> Vec<Entry> {
     let genesis = EntryBody::Genesis(Genesis {
         group: GroupKeyId([1; 32]),
@@ -125,7 +125,7 @@ fn member_log(entries: u64) -> Vec<Entry> {
         .collect()
 }
 
-/// A store that holds such a log, up to entry `entries`, all of it known to be committed.
+/// Builds a store that holds a fully committed `member_log`.
 fn holding(entries: u64) -> (MemoryStore, DiskLog) {
     let (mut store, mut log) = (MemoryStore::default(), log());
     store.open(log.group, log.incarnation).expect("opened");
@@ -213,7 +213,7 @@ fn a_crash_while_a_state_of_others_is_taken_over_leaves_the_old_or_the_new() {
         .expect("installed");
     assert_eq!(restarted(&mut store, &log).0, [90, 90, 90]);
     assert_eq!(open(&mut store, log.group, 1).expect("opened").chunks, 1);
-    // What is appended next follows the snapshot.
+    // The log continues after the snapshot.
     let mut log = log;
     let next = Entry {
         index: LogIndex(91),

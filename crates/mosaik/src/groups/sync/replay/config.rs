@@ -41,7 +41,7 @@ use {
 pub struct LogReplaySync<M: StateMachine> {
     pub(super) batch_size: NonZero<u64>,
     pub(super) fetch_timeout: Duration,
-    /// `None`: `fetch_timeout`.
+    /// Defaults to `fetch_timeout`.
     state_timeout: Option<Duration>,
     state_kept: Duration,
     /// Called when a session begins.
@@ -51,50 +51,48 @@ pub struct LogReplaySync<M: StateMachine> {
 }
 
 impl<M: StateMachine> LogReplaySync<M> {
-    /// Whether it is how members of the machine's groups catch up.
+    /// Returns whether `M` uses `LogReplaySync` as its state sync.
     pub(crate) fn is_that_of_machine() -> bool {
         TypeId::of::<M::StateSync>() == TypeId::of::<Self>()
     }
 
-    /// Maximum number of commands to request from one member at a time. Members send fewer if the
-    /// commands are large. Default: 2,000.
+    /// Sets the maximum number of commands per request. Members send fewer if the commands are
+    /// large. Default: 2,000.
     #[must_use]
     pub const fn with_batch_size(mut self, batch_size: NonZero<u64>) -> Self {
         self.batch_size = batch_size;
         self
     }
 
-    /// How long to wait for an answer before asking another member. If the connection to a member
-    /// is lost, another one is asked at once. Default: 25 s.
+    /// Sets how long to wait for a reply before asking another member. A disconnected member is
+    /// replaced immediately. Default: 25 s.
     #[must_use]
     pub const fn with_fetch_timeout(mut self, fetch_timeout: Duration) -> Self {
         self.fetch_timeout = fetch_timeout;
         self
     }
 
-    /// How long to wait for a member to save its state before asking another one. Default: as
-    /// [`LogReplaySync::with_fetch_timeout`].
+    /// Sets how long to wait for a member to save a snapshot before asking another one. Defaults to
+    /// the [fetch timeout](LogReplaySync::with_fetch_timeout).
     #[must_use]
     pub const fn with_state_timeout(mut self, state_timeout: Duration) -> Self {
         self.state_timeout = Some(state_timeout);
         self
     }
 
-    /// How long to keep a saved state in memory after another member last fetched a part of it.
-    /// Default: 30 s.
+    /// Sets how long a snapshot stays in memory after a part of it was last fetched. Default: 30 s.
     #[must_use]
     pub const fn with_state_kept(mut self, state_kept: Duration) -> Self {
         self.state_kept = state_kept;
         self
     }
 
-    /// Sets what is called when a session begins.
+    /// Sets a callback that runs when a session begins.
     pub(crate) fn on_session(mut self, call: impl Fn() + Send + Sync + 'static) -> Self {
         self.on_session = Some(Arc::new(call));
         self
     }
 
-    /// How long members are waited for: for their states, and for parts of them.
     pub(super) fn timeouts(&self) -> Timeouts {
         Timeouts {
             state: self.state_timeout.unwrap_or(self.fetch_timeout),

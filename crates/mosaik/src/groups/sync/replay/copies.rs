@@ -36,7 +36,7 @@ pub(super) struct SavedState {
 }
 
 impl SavedState {
-    /// The hashes of its parts, in order.
+    /// Returns the hashes of the snapshot's parts, in order.
     pub(super) fn parts(&self) -> Vec<UniqueId> {
         self.parts.iter().map(|(hash, _)| *hash).collect()
     }
@@ -45,7 +45,7 @@ impl SavedState {
 /// A snapshot's parts, or `None` if saving failed.
 type Saved = Option<Vec<(UniqueId, Bytes)>>;
 
-/// A state that is being saved in another thread.
+/// A snapshot being saved on a blocking thread.
 struct Saving {
     position: Cursor,
     lineage: Option<UniqueId>,
@@ -56,7 +56,7 @@ struct Saving {
 /// The result of a snapshot lookup.
 pub(super) enum Copy<'a> {
     State(&'a SavedState),
-    /// It is being saved: see [`Copies::poll`].
+    /// A snapshot is being saved, see [`Copies::poll`].
     Soon,
     None,
 }

@@ -23,9 +23,9 @@ use {
     tokio::time::Instant,
 };
 
-/// Parts that one member is asked for at one time: 2 MiB.
+/// Maximum outstanding part requests per member (2 MiB).
 const IN_FLIGHT: usize = 8;
-/// Members that are asked for the same state, besides the first.
+/// Maximum number of additional members to download the same snapshot from.
 const HELPERS: usize = 3;
 /// Snapshots with fewer parts come from one member, to spare the others from saving.
 const SHARED_PARTS: usize = 16;
@@ -51,9 +51,9 @@ impl Left {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeouts {
-    /// For a snapshot, which the member may have to save first.
+    /// Timeout for a snapshot offer, including the time to save the snapshot.
     pub(super) state: Duration,
-    /// For a part.
+    /// Timeout for one part.
     pub(super) part: Duration,
 }
 
@@ -68,7 +68,7 @@ enum Stage {
     Parts(Parts),
 }
 
-/// A state that is being fetched.
+/// The progress of a snapshot download.
 #[derive(Debug)]
 struct Parts {
     /// The member that was asked first.
@@ -77,22 +77,22 @@ struct Parts {
     all: Vec<UniqueId>,
     /// Parts not yet requested.
     missing: VecDeque<UniqueId>,
-    /// Members that have this state.
+    /// Members that serve this snapshot.
     sources: BTreeMap<PeerId, Source>,
     /// Additional members asked for the same snapshot.
     invited: Option<BTreeSet<PeerId>>,
-    /// Whether the group commits meanwhile.
+    /// Whether requests are rate-limited because the group is still committing.
     is_paced: bool,
     since: Instant,
     asked: usize,
 }
 
-/// A member that has the state.
+/// A member that serves the snapshot.
 #[derive(Debug)]
 struct Source {
     /// Outstanding part requests.
     under_way: HashSet<UniqueId>,
-    /// When it last sent a part, or was first asked for one.
+    /// When the member last sent a part or stopped being idle.
     since: Instant,
 }
 
@@ -121,7 +121,7 @@ impl Parts {
         }
     }
 
-    /// How many parts may be asked for now.
+    /// Returns how many parts the rate limit allows requesting now.
     fn allowed(&self, now: Instant) -> usize {
         let earned = now.duration_since(self.since).as_secs_f64() * PACE;
         if self.is_paced {
@@ -162,7 +162,6 @@ impl Parts {
     }
 }
 
-/// What to ask a member for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
     State,
@@ -183,7 +182,7 @@ pub(super) struct Fetch {
     tried_at: Option<Instant>,
     /// Members whose snapshots failed to restore.
     unreadable: BTreeSet<PeerId>,
-    /// Whether members can save a state without a pause.
+    /// Whether members save snapshots in the background, so that asking several is cheap.
     is_shared: bool,
     left: Arc<Left>,
 }
@@ -213,7 +212,7 @@ impl Fetch {
         }
     }
 
-    /// Whether several members may be asked for their states at the same time.
+    /// Sets whether the download may use several members at once.
     pub(super) const fn shared(mut self, is_shared: bool) -> Self {
         self.is_shared = is_shared;
         self

@@ -11,11 +11,11 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Bytes of commands in one answer at most, unless one command alone is larger.
+/// Maximum command bytes per response. A single larger command is sent alone.
 pub(super) const RESPONSE_BYTES: usize = 2 << 20;
-/// Commands in one answer at most.
+/// Maximum commands per response.
 pub(super) const RESPONSE_COMMANDS: u64 = 65_536;
-/// Bytes of each part of a state but the last.
+/// The size of a snapshot part. The last part may be smaller.
 pub(super) const PART_BYTES: usize = 256 << 10;
 /// Maximum parts per snapshot. This allows 16 GiB, with a 2 MiB list of hashes.
 pub(super) const PARTS: usize = 65_536;
@@ -45,9 +45,9 @@ pub enum LogReplaySyncMessage<C: Command> {
     StateResponse {
         /// The last command that the snapshot covers.
         position: Cursor,
-        /// The snapshot's lineage, if known. Sides of a group that formed separately differ in it.
+        /// The snapshot's lineage, if known. Each fork of a group has its own.
         lineage: Option<UniqueId>,
-        /// The hashes of its parts, in order.
+        /// The hashes of the snapshot's parts, in order.
         parts: Vec<UniqueId>,
     },
     /// The sender cannot currently provide such a snapshot.

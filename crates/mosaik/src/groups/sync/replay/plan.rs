@@ -22,11 +22,11 @@ const WINDOW: u64 = 16;
 struct Source {
     held: IndexRange,
     in_flight: usize,
-    /// Requests it has left unanswered.
+    /// Consecutive requests that timed out.
     unanswered: u32,
 }
 
-/// A range that a member was asked for.
+/// An outstanding request for a range of commands.
 #[derive(Debug)]
 struct Fetch {
     peer: PeerId,
@@ -41,7 +41,7 @@ pub(super) struct Plan {
     timeout: Duration,
     /// The last command wanted.
     last: Index,
-    /// The first command that was never asked for.
+    /// The first command not yet requested.
     unasked: Index,
     /// Ranges to request again, as first and last index.
     again: BTreeMap<Index, Index>,
@@ -112,7 +112,7 @@ impl Plan {
         }
     }
 
-    /// When [`Plan::expire`] is due.
+    /// Returns when the oldest request times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let since = self.fetches.values().map(|fetch| fetch.since).min()?;
         since.checked_add(self.timeout)

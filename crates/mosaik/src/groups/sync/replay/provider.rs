@@ -73,7 +73,7 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
         while self.copies.poll(cx).is_ready() {
             for (peer, least) in core::mem::take(&mut self.waiting) {
                 if let Some(answer) = self.state(peer, least, group) {
-                    // Numbers and hashes always encode.
+                    // Sending fails only on encoding errors, which this message cannot have.
                     drop(group.send_to(peer, answer));
                 }
             }
@@ -119,7 +119,7 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
             other => return Err(other),
         };
         if let Err(error) = cx.send_to(sender, answer) {
-            // The other side asks someone else when no answer comes.
+            // The requester times out and asks another member.
             tracing::warn!(%error, peer = %sender, "committed commands cannot be encoded");
         }
         Ok(())

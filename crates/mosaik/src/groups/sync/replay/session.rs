@@ -46,7 +46,7 @@ pub struct LogReplaySession<M: StateMachine> {
     plan: Plan,
     /// The position to catch up to, fixed when the session starts.
     target: Cursor,
-    /// Commands up to here are committed, and so are applied.
+    /// The commit index. Later commands are stored but not applied.
     commit: Index,
     /// Commands that follow the target.
     tail: Vec<(M::Command, Term)>,
@@ -197,7 +197,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         let stuck = self.plan.is_stuck();
         for peer in peers {
             if stuck || !self.plan.knows(&peer) {
-                // A request without contents always encodes.
+                // Encoding this request cannot fail.
                 drop(driver.send_to(peer, Message::<M>::AvailabilityRequest));
             }
         }
@@ -207,7 +207,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.plan.expire(now.into_std());
         let applied = position(driver).index();
         for (peer, range) in self.plan.requests(applied, now.into_std()) {
-            // A request without contents always encodes.
+            // Encoding this request cannot fail.
             drop(driver.send_to(peer, Message::<M>::FetchEntriesRequest(range)));
         }
     }
@@ -233,7 +233,7 @@ impl<M: StateMachine> LogReplaySession<M> {
                 Wanted::State => Message::<M>::StateRequest(self.target.index()),
                 Wanted::Part(part) => Message::<M>::PartRequest(part),
             };
-            // Numbers and hashes always encode.
+            // Encoding these requests cannot fail.
             drop(driver.send_to(peer, request));
         }
         let Some((from, at, state)) = self.state.complete() else {
@@ -293,7 +293,7 @@ fn restore<M: StateMachine>(machine: &mut M, mut state: State) -> Result<bool, S
     }
 }
 
-/// The last command that this member has: in its log, or in its state where no log is kept.
+/// Returns the position of the last command that this member has stored or applied.
 fn position<M: StateMachine>(driver: &dyn SyncSessionContext<LogReplaySync<M>>) -> Cursor {
     let (log, state) = (driver.log().last(), driver.committed());
     if log.index() < state.index() {

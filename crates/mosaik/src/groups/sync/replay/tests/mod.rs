@@ -1,4 +1,4 @@
-//! A member that replays the log of others, on a network of plain queues and on virtual time.
+//! Tests log replay over an in-memory network with virtual time.
 
 mod catching_up;
 mod states;

@@ -33,7 +33,7 @@ fn cut_after(commands: u8, manners: &[Manner]) -> World {
     world
 }
 
-/// The joiner's state is that of the others.
+/// Asserts that the joiner has reached the other members' state.
 fn check(world: &World) {
     assert_eq!(world.joiner.failed, None);
     assert!(world.joiner.machine == world.others[0].machine);
@@ -121,7 +121,7 @@ async fn a_session_goes_on_with_what_the_one_before_has_left() {
     let sync = batches_of(100);
     let mut session = world.session(&sync);
     half(&mut world, &mut session).await;
-    // The group offers a later position.
+    // The group replaces a session like this when a newer snapshot is offered.
     drop(session);
     let mut session = world.session(&sync);
     world.run(&mut session).await;

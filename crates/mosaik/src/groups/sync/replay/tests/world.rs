@@ -37,7 +37,6 @@ pub(super) type Message = LogReplaySyncMessage<Vec<u8>>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Notes(
     pub(super) Vec<(Vec<u8>, Cursor, SystemTime)>,
-    /// Whether it can be saved.
     pub(super) Saves,
 );
 
@@ -47,7 +46,7 @@ pub(super) enum Saves {
     #[default]
     Not,
     Yes,
-    /// Only a copy of it can be saved.
+    /// Saves only through `freeze`.
     Copied,
     /// Saves but does not restore.
     Only,
@@ -120,15 +119,15 @@ pub(super) enum Manner {
     Honest,
     /// Reports its availability, then stops answering.
     Silent,
-    /// Says it holds everything, and sends nothing of it.
+    /// Advertises commands but sends empty responses.
     Refuses,
-    /// Sends fewer commands than it says.
+    /// Sends fewer commands than its response's range covers.
     Miscounts,
-    /// Sends other commands than it was asked for.
+    /// Shifts the response's range by one.
     Shifts,
     /// Sends more than it was asked for.
     Overdoes,
-    /// Sends commands whose terms fall.
+    /// Sends commands with decreasing terms.
     TermsFall,
     /// Sends terms that are later than the log's.
     TermsRise,
@@ -136,7 +135,7 @@ pub(super) enum Manner {
     TimesMiscount,
     /// Sends everything twice.
     Repeats,
-    /// Sends other parts of its state than it was asked for.
+    /// Sends corrupt snapshot parts.
     Garbles,
     /// Offers a snapshot of another lineage.
     Strays,
@@ -214,7 +213,7 @@ impl BondControl for NoControl {
     }
 }
 
-/// One member's side of the group.
+/// A simulated group member.
 pub(super) struct Member {
     entry: SignedPeerEntry,
     pub(super) machine: Notes,
@@ -223,14 +222,14 @@ pub(super) struct Member {
     pub(super) outbox: Vec<(PeerId, Message)>,
     bonds: BondsSender,
     pub(super) manner: Manner,
-    /// Commands it was asked for and sent.
+    /// Number of commands sent.
     pub(super) served: usize,
-    /// Times it was asked for commands.
+    /// Number of command requests received.
     pub(super) asked: usize,
-    /// Length of the largest message it sent, bytes.
+    /// Size of the largest message sent, in bytes.
     pub(super) largest: usize,
     provider: Option<LogReplayProvider<Notes>>,
-    /// Parts of its state that it sent.
+    /// Number of snapshot parts sent.
     pub(super) parts: usize,
     /// Why its session gave up.
     pub(super) failed: Option<String>,
@@ -349,7 +348,7 @@ impl SyncProviderContext<Sync> for Member {
 pub(super) struct World {
     pub(super) joiner: Member,
     pub(super) others: Vec<Member>,
-    /// Answers under way to the joiner.
+    /// Responses in flight to the joiner.
     pub(super) answers: VecDeque<(PeerId, Message)>,
     /// Whether the latest answer arrives first.
     pub(super) reordered: bool,
@@ -379,7 +378,7 @@ impl World {
         world
     }
 
-    /// One more member, bonded with the joiner.
+    /// Adds a member and bonds it with the joiner.
     pub(super) fn meet(&mut self, manner: Manner) -> &mut Member {
         let mut other = Member::new(2 + self.others.len() as u8);
         other.manner = manner;
@@ -408,13 +407,13 @@ impl World {
         }
     }
 
-    /// The bond with a member is lost.
+    /// Removes the joiner's bond with a member.
     pub(super) fn lose(&mut self, other: usize) {
         let id = self.others[other].id();
         self.joiner.bonds.remove(&id).unwrap();
     }
 
-    /// A session that brings the joiner to where the first of the others is.
+    /// Creates a session that targets the first peer's committed position.
     pub(super) fn session(&mut self, sync: &Sync) -> LogReplaySession<Notes> {
         let target = self.others[0].committed;
         sync.create_session(&mut self.joiner, target, target.index(), Vec::new())
@@ -472,7 +471,7 @@ impl World {
         }
         for other in &mut self.others {
             if let Some(mut provider) = other.provider.take() {
-                // Ready or not, it is polled again.
+                // Ignore the result: the provider is polled again either way.
                 let _: Poll<()> = provider.poll(cx, other);
                 other.provider = Some(provider);
             }
