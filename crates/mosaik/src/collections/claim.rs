@@ -3,9 +3,9 @@
 use {
     super::{
         Error, Key, OrderedKey, PriorityQueue, Token, Value, Version, WRITER,
-        config::warn_if_it_can_form_twice,
+        config::warn_if_split_brain_possible,
         error::Refusal,
-        give_back::give_back_aside,
+        give_back::release_in_background,
         replicated::Replicated,
         state::{Queue, QueueOperation, timers::millis},
     },
@@ -52,10 +52,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// **With the default settings, two partitioned workers can claim the same entry**, see
     /// [`CollectionConfig::with_consensus`](super::CollectionConfig::with_consensus).
     pub async fn claim(&self, lease: Duration) -> Result<Option<Claim<P, K, V>>, Error<()>> {
-        static TOLD: Once = Once::new();
+        static WARNED: Once = Once::new();
         let consensus = self.shared.group.config().consensus();
-        TOLD.call_once(|| {
-            warn_if_it_can_form_twice(consensus, "two workers can have the same job");
+        WARNED.call_once(|| {
+            warn_if_split_brain_possible(consensus, "two workers can have the same job");
         });
         let has_free = || self.shared.store.read().state.has_free();
         if !has_free() {
@@ -86,7 +86,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             let token = Token { lock, number };
             let Some(entry) = Self::entry(&shared, 0, &item) else {
                 let tasks = shared.tasks.clone();
-                give_back_aside(&tasks, move || settle(&shared, claim, token, false));
+                release_in_background(&tasks, move || settle(&shared, claim, token, false));
                 return Err(Error::Encoding((), EncodeError::SerdeSerCustom));
             };
             return Ok(Some(Claim {
@@ -166,17 +166,17 @@ pub struct Claim<P: OrderedKey, K: Key, V: Value> {
 }
 
 impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
-    /// The entry's priority at the time of the claim.
+    /// Returns the entry's priority at the time of the claim.
     pub const fn priority(&self) -> &P {
         &self.entry.0
     }
 
-    /// The entry's key.
+    /// Returns the entry's key.
     pub const fn key(&self) -> &K {
         &self.entry.1
     }
 
-    /// The entry's value at the time of the claim.
+    /// Returns the entry's value at the time of the claim.
     pub const fn value(&self) -> &V {
         &self.entry.2
     }
@@ -226,7 +226,7 @@ impl<P: OrderedKey, K: Key, V: Value> Drop for Claim<P, K, V> {
     fn drop(&mut self) {
         if !mem::replace(&mut self.is_settled, true) {
             let (shared, claim, token) = (self.shared.clone(), self.command, self.token);
-            give_back_aside(&self.shared.tasks, move || {
+            release_in_background(&self.shared.tasks, move || {
                 settle(&shared, claim, token, false)
             });
         }

@@ -76,7 +76,7 @@ impl CollectionConfig {
 }
 
 /// Warns of the consequence `what` if `consensus` allows a split brain.
-pub(super) fn warn_if_it_can_form_twice(consensus: &ConsensusConfig, what: &str) {
+pub(super) fn warn_if_split_brain_possible(consensus: &ConsensusConfig, what: &str) {
     if consensus.min_voters < 2 {
         tracing::warn!(
             "{what}: set `min_voters` to more than half of all writers' nodes, so that writers that \

@@ -25,7 +25,7 @@ pub struct Displaced<T> {
 }
 
 impl<S: State> Replicated<S> {
-    /// The latest displaced writes. `read` decodes an item.
+    /// Returns the latest displaced writes. `read` decodes an item.
     pub(super) fn displaced<T>(
         &self,
         read: impl Fn(&Self, u64, &Item) -> Option<T>,

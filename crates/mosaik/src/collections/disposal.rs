@@ -16,7 +16,7 @@ use {
 };
 
 /// How far ahead of the current token the floor is raised, to save disk writes.
-const RESERVED: u64 = 1 << 10;
+const RESERVED_TOKENS: u64 = 1 << 10;
 
 /// A lock's use of its node's [`TokenFloor`].
 #[derive(Clone)]
@@ -67,12 +67,12 @@ impl Disposal {
 
     /// Persists a floor above `token`, with a margin for later commands. Call after acquiring.
     pub(super) async fn cover(&self, token: u64) {
-        if self.floor.get() >= token.saturating_add(RESERVED / 2) {
+        if self.floor.get() >= token.saturating_add(RESERVED_TOKENS / 2) {
             return;
         }
         let floor = Arc::clone(&self.floor);
         let raised =
-            tokio::task::spawn_blocking(move || floor.raise(token.saturating_add(RESERVED)));
+            tokio::task::spawn_blocking(move || floor.raise(token.saturating_add(RESERVED_TOKENS)));
         if let Err(error) = raised
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))

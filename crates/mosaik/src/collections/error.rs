@@ -160,7 +160,7 @@ impl Mismatch {
 
     /// Describes two different collections that share a store id.
     pub(super) fn of_collections(ours: String, theirs: String) -> Self {
-        let why = "they are two collections, each with a content of its own".to_owned();
+        let why = "they are two collections with separate contents".to_owned();
         Self(Arc::new((ours, theirs, why)))
     }
 

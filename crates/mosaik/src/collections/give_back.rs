@@ -13,22 +13,22 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Retries an idempotent command until it commits. The first attempt is submitted eagerly.
-pub(super) fn give_back<F>(
+pub(super) fn release_with_retry<F>(
     submit: impl Fn() -> F + Send + 'static,
 ) -> impl Future<Output = Result<Version, Error<()>>> + Send + 'static
 where
     F: Future<Output = Result<Version, Error<()>>> + Send + 'static,
 {
     let until = Instant::now() + RETRY_TIMEOUT;
-    let mut given_back = submit();
+    let mut released = submit();
     async move {
         loop {
-            match given_back.await {
+            match released.await {
                 Err(Error::Offline(()) | Error::Unknown(()) | Error::Overloaded(()))
                     if Instant::now() < until =>
                 {
                     tokio::time::sleep(RETRY_DELAY).await;
-                    given_back = submit();
+                    released = submit();
                 }
                 outcome => return outcome,
             }
@@ -36,14 +36,14 @@ where
     }
 }
 
-/// Runs [`give_back`] in the background, for use in `Drop`.
-pub(super) fn give_back_aside<F>(tasks: &Tasks, submit: impl Fn() -> F + Send + 'static)
+/// Runs [`release_with_retry`] in the background, for use in `Drop`.
+pub(super) fn release_in_background<F>(tasks: &Tasks, submit: impl Fn() -> F + Send + 'static)
 where
     F: Future<Output = Result<Version, Error<()>>> + Send + 'static,
 {
-    let given_back = give_back(submit);
+    let released = release_with_retry(submit);
     tasks.spawn(async move {
-        if let Err(error) = given_back.await {
+        if let Err(error) = released.await {
             tracing::debug!(%error, "release failed; leaving the lease to expire");
         }
     });
@@ -77,13 +77,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_is_dropped_while_there_is_no_leader_is_given_back_to_the_next_one() {
         let attempts = Arc::<AtomicU32>::default();
-        let given_back = give_back(answers(&attempts, 7));
-        assert_eq!(attempts.load(Ordering::SeqCst), 1, "it is on its way");
-        assert!(given_back.await.expect("it is taken").applied());
+        let released = release_with_retry(answers(&attempts, 7));
+        assert_eq!(attempts.load(Ordering::SeqCst), 1, "the first attempt is eager");
+        assert!(released.await.expect("a retry succeeds").applied());
         assert_eq!(attempts.load(Ordering::SeqCst), 8);
 
-        let given_back = give_back(answers(&attempts, u32::MAX));
-        assert!(given_back.await.is_err(), "the lease ends by itself");
+        let released = release_with_retry(answers(&attempts, u32::MAX));
+        assert!(released.await.is_err(), "retries time out");
     }
 
     #[test]
@@ -96,7 +96,7 @@ mod tests {
         let attempts = Arc::<AtomicU32>::default();
         let submit = answers(&attempts, 2);
         let aside = tasks.clone();
-        let dropped = std::thread::spawn(move || give_back_aside(&aside, submit));
+        let dropped = std::thread::spawn(move || release_in_background(&aside, submit));
         dropped.join().expect("no runtime is needed there");
         runtime.block_on(async {
             while attempts.load(Ordering::SeqCst) < 3 {

@@ -5,17 +5,17 @@
 macro_rules! handle {
     ($name:ident [$($generics:tt)*] [$($args:tt)*] $entry:ty) => {
         impl<$($generics)*, const IS_WRITER: bool> $name<$($args)*, IS_WRITER> {
-            /// Futures that wait for a condition, such as this replica having caught up.
+            /// Returns futures that wait for a condition, such as this replica having caught up.
             pub const fn when(&self) -> &$crate::collections::When {
                 &self.shared.when
             }
 
-            /// The version of this replica.
+            /// Returns the version of this replica.
             pub fn version(&self) -> $crate::collections::Version {
                 self.shared.version()
             }
 
-            /// The id of the group that replicates the collection.
+            /// Returns the id of the group that replicates the collection.
             pub fn group_id(&self) -> &$crate::util::GroupId {
                 self.shared.id()
             }
@@ -33,13 +33,13 @@ macro_rules! handle {
                 self.shared.mismatch()
             }
 
-            /// The writes that merges could not carry over, oldest first. The collection keeps the
-            /// latest 65,536 of them, up to 24 MiB, and every replica returns them.
+            /// Returns the writes that merges could not carry over, oldest first. The collection
+            /// keeps the latest 65,536 of them, up to 24 MiB, and every replica returns them.
             pub fn displaced(&self) -> std::vec::Vec<$crate::collections::Displaced<$entry>> {
                 self.shared.displaced(Self::entry)
             }
 
-            /// The number of writes that merges could not carry over, including those that
+            /// Returns the number of writes that merges could not carry over, including those that
             /// `displaced` no longer returns.
             pub fn displaced_count(&self) -> u64 {
                 self.shared.store.read().reports.total
@@ -172,7 +172,7 @@ macro_rules! single {
                 config: CollectionConfig,
                 role: Role,
             ) -> Self {
-                $kind::tell(role, &config);
+                $kind::check_config(role, &config);
                 let opening = Opening::new(store, config);
                 let of = (type_names::rough::<T>(), Schema::of::<T>());
                 Self {
@@ -199,7 +199,7 @@ macro_rules! single {
                 $name::open(network, store_id.into(), config.into(), Role::Reader)
             }
 
-            /// The value, if there is one.
+            /// Returns the value, if there is one.
             pub fn read(&self) -> Option<T> {
                 let item = self.shared.store.read().state.item.clone()?;
                 Self::entry(&self.shared, 0, &item)

@@ -43,7 +43,7 @@ impl Target {
         }
     }
 
-    /// The token of this attempt, if it holds the lock.
+    /// Returns the token of this attempt, if it holds the lock.
     pub(super) fn token(&self, attempt: &[u8]) -> Option<u64> {
         match self {
             Self::Single(shared, _) => shared.store.read().state.token(attempt),

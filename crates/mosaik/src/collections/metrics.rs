@@ -25,7 +25,7 @@ const GAUGES: &[(&str, &str)] = &[
 const COUNTERS: &[(&str, &str)] = &[
     (
         "mosaik.collections.syncs.started",
-        "Times that this node began to get a collection's content from others",
+        "State syncs started by this node",
     ),
     (
         "mosaik.collections.writes.displaced",

@@ -27,7 +27,7 @@ struct Order<K> {
 
 /// A handle's lazily built key index.
 #[derive(Default)]
-pub(super) struct Kept(Mutex<Option<Box<dyn Any + Send>>>);
+pub(super) struct IndexCache(Mutex<Option<Box<dyn Any + Send>>>);
 
 impl<S: State + Tabled> Replicated<S> {
     /// Updates and returns the sorted index.
@@ -132,8 +132,8 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         // A key that cannot be encoded matches no entry.
         let wanted = Encoded::default().key(key).ok();
         Changes::new(self.shared.clone(), None, move |shared, index, item| {
-            let is_it = wanted.as_ref().is_some_and(|key| key.nth(0) == item.key());
-            is_it.then(|| Self::entry(shared, index, item)).flatten()
+            let is_match = wanted.as_ref().is_some_and(|key| key.nth(0) == item.key());
+            is_match.then(|| Self::entry(shared, index, item)).flatten()
         })
     }
 }

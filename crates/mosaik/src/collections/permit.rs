@@ -38,8 +38,8 @@ impl Permit {
         if !self.policy.needs_tickets() {
             return true;
         }
-        let is_good = |at: &Instant| at.elapsed() < CACHE_TTL;
-        if self.granted.lock().as_ref().is_some_and(is_good) {
+        let is_fresh = |at: &Instant| at.elapsed() < CACHE_TTL;
+        if self.granted.lock().as_ref().is_some_and(is_fresh) {
             return true;
         }
         let is_granted = self.policy.admit_now(&self.discovery.my_info()).is_ok();

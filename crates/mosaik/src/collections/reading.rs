@@ -4,7 +4,7 @@ use {
     super::{
         Key, Mismatch, Value,
         error::Refusal,
-        ordered::Kept,
+        ordered::IndexCache,
         replicated::Replicated,
         state::{Fingerprint, Item, Schema, State, Tabled},
         value::Encoded,
@@ -28,8 +28,8 @@ pub(super) struct Reader {
     readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
     /// The number of declared schemas at the last successful compatibility check.
     checked: AtomicUsize,
-    has_complained: AtomicBool,
-    pub(super) order: Kept,
+    error_logged: AtomicBool,
+    pub(super) order: IndexCache,
 }
 
 impl Reader {
@@ -39,8 +39,8 @@ impl Reader {
             schema,
             readings: Mutex::default(),
             checked: AtomicUsize::new(0),
-            has_complained: AtomicBool::new(false),
-            order: Kept::default(),
+            error_logged: AtomicBool::new(false),
+            order: IndexCache::default(),
         }
     }
 }
@@ -79,7 +79,7 @@ impl<S: State> Replicated<S> {
             let value = reading.decode(bytes);
             value.map_err(|why| why.to_string())
         });
-        value.inspect_err(|why| self.complain(why)).ok()
+        value.inspect_err(|why| self.log_decode_error(why)).ok()
     }
 
     fn reading(&self, written_as: Fingerprint) -> Result<Reading, String> {
@@ -104,14 +104,14 @@ impl<S: State> Replicated<S> {
         match K::decode(bytes) {
             Ok(key) => Some(key),
             Err(why) => {
-                self.complain(&why.to_string());
+                self.log_decode_error(&why.to_string());
                 None
             }
         }
     }
 
-    fn complain(&self, why: &str) {
-        if !self.reader.has_complained.swap(true, Ordering::Relaxed) {
+    fn log_decode_error(&self, why: &str) {
+        if !self.reader.error_logged.swap(true, Ordering::Relaxed) {
             tracing::error!(
                 collection = %self.group, kind = S::KIND, type = self.reader.schema.name, %why,
                 "entries cannot be read as this program's type, and are left out",
@@ -119,11 +119,11 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Encodes the expected value of a compare-exchange. If `there` holds an equal value written
+    /// Encodes the expected value of a compare-exchange. If `stored` holds an equal value written
     /// with another schema, returns its stored bytes instead.
     pub(super) fn expected<V: Value>(
         &self,
-        there: Option<(Fingerprint, &[u8])>,
+        stored: Option<(Fingerprint, &[u8])>,
         value: Option<&V>,
     ) -> Result<Option<Vec<u8>>, Refusal> {
         let Some(value) = value else {
@@ -131,7 +131,7 @@ impl<S: State> Replicated<S> {
         };
         let expected = Encoded::default().value(value)?;
         let expected = expected.nth(0);
-        let theirs = there.filter(|(written_as, _)| *written_as != self.schema());
+        let theirs = stored.filter(|(written_as, _)| *written_as != self.schema());
         let is_same = |(written_as, bytes): &(Fingerprint, &[u8])| {
             let read = self.value::<V>(*written_as, bytes);
             let again = read.and_then(|value| Encoded::default().value(&value).ok());

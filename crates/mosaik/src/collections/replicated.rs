@@ -112,7 +112,7 @@ impl<S: State> Replicated<S> {
         if votes && !permit.is_granted() {
             tracing::warn!(
                 collection = %description,
-                "opened to write without a ticket for it: this node does not vote, and can only read until \
+                "writer opened without a ticket: this node does not vote, and can only read until \
                  it has one"
             );
         }

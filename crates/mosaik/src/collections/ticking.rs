@@ -115,7 +115,7 @@ impl Ticker {
 }
 
 async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
-    let tick = encode::<()>(&Command::Tick).expect("a name can be encoded");
+    let tick = encode::<()>(&Command::Tick).expect("a tick always encodes");
     let tick = Packed(tick.into());
     let mut due = store.time.due.subscribe();
     loop {

@@ -107,11 +107,11 @@ impl<K: Key, V: Value> Transaction<K, V> {
 
     fn encode(&self) -> Result<Encodings, Refusal> {
         let expected = self.expected.iter().map(|(key, value)| {
-            let there = self.map.find::<K, K>(key);
-            let there = there.as_ref().map(|item| (item.schema(), item.value()));
+            let stored = self.map.find::<K, K>(key);
+            let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
             Ok((
                 Encoded::default().key(key)?,
-                self.map.expected(there, value.as_ref())?,
+                self.map.expected(stored, value.as_ref())?,
             ))
         });
         let expected = expected.collect::<Result<_, _>>()?;

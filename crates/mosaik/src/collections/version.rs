@@ -25,7 +25,7 @@ impl Version {
         Self { index, applied }
     }
 
-    /// Whether the write that returned this version had an effect.
+    /// Returns whether the write that returned this version had an effect.
     ///
     /// `false` means that the write was committed but its condition failed: a compare-exchange did
     /// not match, a [`Once`](super::Once) already had a value, a key or index was missing, a queue

@@ -129,11 +129,11 @@ impl<T> Changes<T> {
         let mut watcher = Watcher::new(shared, since);
         let next = move |cx: &mut Context<'_>| {
             for _ in 0..MAX_SKIPPED {
-                let Some(told) = ready!(watcher.poll(cx)) else {
+                let Some(raw) = ready!(watcher.poll(cx)) else {
                     return Poll::Ready(None);
                 };
                 let read = |index: u64, item: &Item| read(&watcher.shared, index, item);
-                let update = told.update(read);
+                let update = raw.update(read);
                 let is_empty =
                     matches!(&update, Update::Changed { changes, .. } if changes.is_empty());
                 if !is_empty {
@@ -179,12 +179,12 @@ impl<T> fmt::Debug for Changes<T> {
 }
 
 /// An update whose items are not decoded yet.
-enum Told<S> {
+enum RawUpdate<S> {
     Content(S, u64, bool),
     Changed(std::sync::Arc<[Noted]>, u64),
 }
 
-impl<S: State> Told<S> {
+impl<S: State> RawUpdate<S> {
     fn update<T>(self, read: impl Fn(u64, &Item) -> Option<T>) -> Update<T> {
         let version = |index: u64| Version::new(index.into(), true);
         match self {
@@ -246,23 +246,23 @@ impl<S: State> Watcher<S> {
     }
 
     /// Returns the next update, if one is ready.
-    fn now(&mut self) -> Option<Told<S>> {
+    fn now(&mut self) -> Option<RawUpdate<S>> {
         if self.steps.as_slice().is_empty() {
             match self.shared.store.after(self.seen) {
                 Ok(steps) => self.steps = steps.into_iter(),
                 Err((state, version, epoch)) => {
                     self.seen = Some((version, epoch));
                     let has_missed = !core::mem::take(&mut self.is_first);
-                    return Some(Told::Content(state, version, has_missed));
+                    return Some(RawUpdate::Content(state, version, has_missed));
                 }
             }
         }
         let (version, changes) = self.steps.next()?;
         self.seen = self.seen.map(|(_, epoch)| (version, epoch));
-        Some(Told::Changed(changes, version))
+        Some(RawUpdate::Changed(changes, version))
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Told<S>>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<RawUpdate<S>>> {
         loop {
             if let Some(waiting) = &mut self.waiting {
                 let applied = ready!(waiting.as_mut().poll(cx));
@@ -271,8 +271,8 @@ impl<S: State> Watcher<S> {
             if let Some(applied) = &mut self.applied {
                 applied.mark_unchanged();
             }
-            if let Some(told) = self.now() {
-                return Poll::Ready(Some(told));
+            if let Some(raw) = self.now() {
+                return Poll::Ready(Some(raw));
             }
             let Some(mut applied) = self.applied.take() else {
                 return Poll::Ready(None);

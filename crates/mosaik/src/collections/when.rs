@@ -11,7 +11,7 @@ use {
 };
 
 /// A read barrier. Yields `true` if this replica has applied all earlier commits.
-pub(super) type Current = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
+pub(super) type ReadBarrier = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
 
 /// Retry delay after a read barrier fails.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -25,7 +25,7 @@ pub struct When {
     group: groups::When,
     /// For voting writers: how long `online` waits for a ticket once this node is refused.
     refusal_grace: Option<Duration>,
-    current: Arc<dyn Fn() -> Current + Send + Sync>,
+    read_barrier: Arc<dyn Fn() -> ReadBarrier + Send + Sync>,
 }
 
 impl fmt::Debug for When {
@@ -38,12 +38,12 @@ impl When {
     pub(super) fn new(
         group: groups::When,
         refusal_grace: Option<Duration>,
-        current: impl Fn() -> Current + Send + Sync + 'static,
+        read_barrier: impl Fn() -> ReadBarrier + Send + Sync + 'static,
     ) -> Self {
         Self {
             group,
             refusal_grace,
-            current: Arc::new(current),
+            read_barrier: Arc::new(read_barrier),
         }
     }
 
@@ -96,7 +96,7 @@ impl When {
             loop {
                 this.group.online().await;
                 // A node that can write may still lag behind other nodes' writes.
-                if (this.current)().await {
+                if (this.read_barrier)().await {
                     return;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;

@@ -60,7 +60,7 @@ impl Admission {
 
     /// Returns the delay until the next validation. It is capped because clocks jump, machines
     /// sleep and tickets are revoked.
-    pub(crate) fn look_again(&self, rights: &Rights) -> Option<Duration> {
+    pub(crate) fn revalidate_after(&self, rights: &Rights) -> Option<Duration> {
         if !self.needs_tickets() {
             return None;
         }

@@ -13,7 +13,7 @@ mod tests;
 use {
     super::{
         carrier::Carrier,
-        driver::{Inbox, Question, Reply, Slot},
+        driver::{Inbox, ErasedQuery, Reply, Slot},
         error::QueryError,
         index::Index,
         machine::StateMachine,
@@ -40,21 +40,21 @@ use {
 };
 
 /// Maximum number of queued weak queries.
-const QUERIES: usize = 65_536;
+const MAX_QUERIES: usize = 65_536;
 /// Maximum total size of queued state sync messages.
-const SYNC_BYTES: usize = 64 << 20;
+const MAX_SYNC_BYTES: usize = 64 << 20;
 /// Overhead counted for each queued state sync message, in bytes.
 const SYNC_OVERHEAD: usize = 128;
 
 pub(super) type Answer<M> = Result<QueryResultAt<M>, QueryError<M>>;
 
 /// A query and its reply channel.
-pub(super) struct Asked<M: StateMachine> {
+pub(super) struct PendingQuery<M: StateMachine> {
     pub(super) query: M::Query,
     pub(super) reply: oneshot::Sender<Answer<M>>,
 }
 
-impl<M: StateMachine> Asked<M> {
+impl<M: StateMachine> PendingQuery<M> {
     pub(super) fn fail(self, error: impl FnOnce(M::Query) -> QueryError<M>) {
         // The caller may have stopped waiting.
         let _ = self.reply.send(Err(error(self.query)));
@@ -66,16 +66,16 @@ enum Work<M: StateMachine> {
     StartOver,
     Resolve(Reply, Outcome),
     /// A weak query.
-    Query(Asked<M>),
+    Query(PendingQuery<M>),
     /// A strong query, queued after all entries that it must reflect.
-    Answer(Asked<M>),
-    Refuse(Asked<M>, ReadOutcome),
+    Answer(PendingQuery<M>),
+    Refuse(PendingQuery<M>, ReadOutcome),
     Receive(PeerId, Bytes),
     Synchronise(Box<SnapshotMeta>, consensus::Member),
     ChangeLineage(Digest),
     ContinueLineage(Digest),
-    AskToCut(u64),
-    Cut(Index),
+    CheckCompaction(u64),
+    Compact(Index),
     Save(SaveRequest),
     Restore(StoredState),
     Close,
@@ -96,7 +96,7 @@ struct Applied {
     epoch: u64,
     /// Bytes applied since the driver last checked.
     unseen: usize,
-    told: bool,
+    notified: bool,
 }
 
 /// The queue of a group's state machine.
@@ -108,7 +108,7 @@ pub(super) struct Applier<M: StateMachine> {
     wake: Notify,
     applied: Mutex<Applied>,
     /// Set when work in progress may be abandoned.
-    is_over: AtomicBool,
+    is_cancelled: AtomicBool,
     tasks: Tasks,
     carrier: Option<Arc<dyn Carrier>>,
 }
@@ -127,7 +127,7 @@ impl<M: StateMachine> Applier<M> {
             }),
             wake: Notify::new(),
             applied: Mutex::default(),
-            is_over: AtomicBool::new(false),
+            is_cancelled: AtomicBool::new(false),
             tasks,
             carrier: None,
         }
@@ -155,12 +155,12 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Queues a weak query.
-    pub(super) fn query(&self, asked: Asked<M>) {
+    pub(super) fn query(&self, asked: PendingQuery<M>) {
         let mut queue = self.queue.lock();
         if queue.closed {
             drop(queue);
             asked.fail(|_| QueryError::GroupTerminated);
-        } else if queue.queries >= QUERIES {
+        } else if queue.queries >= MAX_QUERIES {
             drop(queue);
             asked.fail(QueryError::Overloaded);
         } else {
@@ -206,21 +206,21 @@ impl<M: StateMachine> Machine for Applier<M> {
         self.push(Work::Resolve(reply, outcome));
     }
 
-    fn answer(&self, question: Question) {
-        if let Ok(asked) = question.downcast::<Asked<M>>() {
+    fn answer(&self, question: ErasedQuery) {
+        if let Ok(asked) = question.downcast::<PendingQuery<M>>() {
             self.push(Work::Answer(*asked));
         }
     }
 
-    fn refuse(&self, question: Question, outcome: ReadOutcome) {
-        if let Ok(asked) = question.downcast::<Asked<M>>() {
+    fn refuse(&self, question: ErasedQuery, outcome: ReadOutcome) {
+        if let Ok(asked) = question.downcast::<PendingQuery<M>>() {
             self.push(Work::Refuse(*asked, outcome));
         }
     }
 
     fn applied(&self, epoch: u64) -> LogIndex {
         let mut applied = self.applied.lock();
-        (applied.unseen, applied.told) = (0, false);
+        (applied.unseen, applied.notified) = (0, false);
         if applied.epoch == epoch {
             applied.upto
         } else {
@@ -229,12 +229,12 @@ impl<M: StateMachine> Machine for Applier<M> {
     }
 
     fn receive(&self, peer: PeerId, message: Bytes) {
-        let room = {
+        let fits = {
             let mut queue = self.queue.lock();
             queue.sync_bytes += message.len() + SYNC_OVERHEAD;
-            queue.sync_bytes <= SYNC_BYTES
+            queue.sync_bytes <= MAX_SYNC_BYTES
         };
-        if room {
+        if fits {
             self.push(Work::Receive(peer, message));
         } else {
             self.shared.metrics.messages_dropped.increment(1);
@@ -253,12 +253,12 @@ impl<M: StateMachine> Machine for Applier<M> {
         self.push(Work::ContinueLineage(lineage));
     }
 
-    fn ask_to_cut(&self, epoch: u64) {
-        self.push(Work::AskToCut(epoch));
+    fn check_compaction(&self, epoch: u64) {
+        self.push(Work::CheckCompaction(epoch));
     }
 
-    fn cut(&self, upto: Index) {
-        self.push(Work::Cut(upto));
+    fn compact(&self, upto: Index) {
+        self.push(Work::Compact(upto));
     }
 
     fn save(&self, request: SaveRequest) {
@@ -271,7 +271,7 @@ impl<M: StateMachine> Machine for Applier<M> {
     }
 
     fn close(&self) {
-        self.is_over.store(true, Ordering::Release);
+        self.is_cancelled.store(true, Ordering::Release);
         self.push(Work::Close);
     }
 }

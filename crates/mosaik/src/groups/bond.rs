@@ -116,23 +116,23 @@ impl<M: StateMachine> Bond<M> {
         drop(ended.await);
     }
 
-    /// The peer's latest entry.
+    /// Returns the peer's latest entry.
     pub fn peer(&self) -> SignedPeerEntry {
         SignedPeerEntry::clone(&self.state.peer.get())
     }
 
-    /// The bond's id, which is the same on both sides. It is derived from the connection's secrets,
-    /// so a new connection gives a new id.
+    /// Returns the bond's id, which is the same on both sides. It is derived from the connection's
+    /// secrets, so a new connection gives a new id.
     pub fn id(&self) -> Digest {
         self.state.id
     }
 
-    /// The measured round-trip time to the peer, if there is one.
+    /// Returns the measured round-trip time to the peer, if there is one.
     pub fn rtt(&self) -> Option<Duration> {
         self.state.control.rtt()
     }
 
-    /// Whether the bond has ended.
+    /// Returns whether the bond has ended.
     pub fn is_terminated(&self) -> bool {
         self.state.closed.borrow().is_some()
     }
@@ -150,7 +150,7 @@ impl<M: StateMachine> Bond<M> {
             };
             // The sender lives in the state, which this future holds.
             drop(state);
-            reason.expect("a bond that is held ends with a reason")
+            reason.expect("the sender is alive until the bond closes")
         }
     }
 }
@@ -184,7 +184,7 @@ impl<M: StateMachine> fmt::Display for Bond<M> {
 type Map = BTreeMap<PeerId, Arc<BondState>>;
 
 /// Maximum number of disconnected peers whose disconnect time is kept.
-const ENDED: usize = 1_024;
+const MAX_DISCONNECTED: usize = 1_024;
 
 /// The driver's handle for adding and removing a group's bonds.
 pub(crate) struct BondsSender {
@@ -220,7 +220,7 @@ impl BondsSender {
         });
         if removed.is_some() {
             let mut ended = self.ended.lock();
-            if ended.len() >= ENDED {
+            if ended.len() >= MAX_DISCONNECTED {
                 let oldest = ended.iter().min_by_key(|(_, at)| **at);
                 if let Some(oldest) = oldest.map(|(peer, _)| *peer) {
                     ended.remove(&oldest);
@@ -264,22 +264,22 @@ pub struct Bonds<M: StateMachine> {
 }
 
 impl<M: StateMachine> Bonds<M> {
-    /// The number of bonds.
+    /// Returns the number of bonds.
     pub fn len(&self) -> usize {
         self.now().len()
     }
 
-    /// Whether there are no bonds.
+    /// Returns whether there are no bonds.
     pub fn is_empty(&self) -> bool {
         self.now().is_empty()
     }
 
-    /// Whether there is a bond with this peer.
+    /// Returns whether there is a bond with this peer.
     pub fn contains_peer(&self, peer_id: &PeerId) -> bool {
         self.now().contains_key(peer_id)
     }
 
-    /// All current bonds, ordered by peer id.
+    /// Returns all current bonds, ordered by peer id.
     pub fn iter(&self) -> impl Iterator<Item = Bond<M>> + use<M> {
         let states: Vec<_> = self.now().values().map(Arc::clone).collect();
         states.into_iter().map(|state| Bond {
@@ -289,7 +289,7 @@ impl<M: StateMachine> Bonds<M> {
     }
 
     /// Returns the ids of all bonded peers.
-    pub(crate) fn everyone(&self) -> Vec<PeerId> {
+    pub(crate) fn all_peers(&self) -> Vec<PeerId> {
         self.now().keys().copied().collect()
     }
 
@@ -321,7 +321,7 @@ impl<M: StateMachine> Bonds<M> {
         *self.bonds.lock() = bonds;
     }
 
-    /// The bond with this peer.
+    /// Returns the bond with this peer.
     pub fn get(&self, peer_id: &PeerId) -> Option<Bond<M>> {
         let state = self.now().get(peer_id).map(Arc::clone)?;
         Some(Bond {
@@ -341,7 +341,7 @@ impl<M: StateMachine> Clone for Bonds<M> {
 }
 
 impl<M: StateMachine> Default for Bonds<M> {
-    /// An empty set of bonds, which never changes.
+    /// Returns an empty set of bonds, which never changes.
     fn default() -> Self {
         Self {
             bonds: Mutex::new(watch::Sender::new(Arc::default()).subscribe()),

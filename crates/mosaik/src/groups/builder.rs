@@ -10,7 +10,7 @@ use {
         log_store::{InMemoryLogStore, Storage},
         machine::{NoOp, StateMachine},
         registry::Groups,
-        replica::Remake,
+        replica::MachineFactory,
     },
     crate::tickets::TicketValidator,
     core::fmt,
@@ -31,7 +31,7 @@ pub struct GroupBuilder<'g, S = (), M = ()> {
     writers: Vec<Arc<dyn TicketValidator>>,
     storage: S,
     machine: M,
-    remake: Option<Remake<M>>,
+    factory: Option<MachineFactory<M>>,
     view: Option<View>,
 }
 
@@ -54,7 +54,7 @@ impl<'g> GroupBuilder<'g> {
             writers: Vec::new(),
             storage: (),
             machine: (),
-            remake: None,
+            factory: None,
             view: None,
         }
     }
@@ -72,7 +72,7 @@ impl<'g> GroupBuilder<'g> {
             writers: self.writers,
             storage: InMemoryLogStore::default(),
             machine: state_machine,
-            remake: None,
+            factory: None,
             view: None,
         }
     }
@@ -96,7 +96,7 @@ impl<'g> GroupBuilder<'g> {
         make: impl Fn() -> SM + Send + Sync + 'static,
     ) -> GroupBuilder<'g, InMemoryLogStore<SM::Command>, SM> {
         let mut builder = self.with_state_machine(make());
-        builder.remake = Some(Box::new(make));
+        builder.factory = Some(Box::new(make));
         builder
     }
 
@@ -122,7 +122,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
             writers: self.writers,
             storage,
             machine: self.machine,
-            remake: self.remake,
+            factory: self.factory,
             view: self.view,
         }
     }
@@ -178,6 +178,6 @@ where
         let config = GroupConfig::new(self.key, self.consensus, &self.machine, self.auth)
             .with_writers(self.writers);
         self.groups
-            .join(config, self.machine, self.remake, self.storage, self.view)
+            .join(config, self.machine, self.factory, self.storage, self.view)
     }
 }

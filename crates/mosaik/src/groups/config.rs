@@ -29,7 +29,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// A builder that starts with the defaults.
+    /// Returns a builder that starts with the defaults.
     pub fn builder() -> ConfigBuilder {
         ConfigBuilder::default()
     }
@@ -168,7 +168,7 @@ impl GroupConfig {
         self
     }
 
-    /// The group's id.
+    /// Returns the group's id.
     pub const fn group_id(&self) -> &GroupId {
         &self.id
     }
@@ -183,32 +183,32 @@ impl GroupConfig {
         &self.consensus
     }
 
-    /// The validators that check members' tickets.
+    /// Returns the validators that check members' tickets.
     pub fn auth(&self) -> &[Arc<dyn TicketValidator>] {
         &self.auth
     }
 
-    /// The validators that check the tickets of members that write.
+    /// Returns the validators that check the tickets of members that write.
     pub fn writers(&self) -> &[Arc<dyn TicketValidator>] {
         &self.writers
     }
 
-    /// Whether this member keeps its log when the process ends.
+    /// Returns whether this member keeps its log when the process ends.
     pub const fn durability(&self) -> Durability {
         self.durability
     }
 
-    /// The signature of the state machine.
+    /// Returns the signature of the state machine.
     pub const fn machine_signature(&self) -> &UniqueId {
         &self.machine
     }
 
-    /// The signature of the state synchronisation.
+    /// Returns the signature of the state synchronisation.
     pub const fn sync_signature(&self) -> &UniqueId {
         &self.sync
     }
 
-    /// A signature of all ticket validators, in their order.
+    /// Returns a signature of all ticket validators, in their order.
     pub const fn auth_signature(&self) -> UniqueId {
         self.auth_signature
     }
@@ -222,7 +222,7 @@ impl GroupConfig {
         peer.validate_tickets(&self.auth)
     }
 
-    /// The summary of this group that the node publishes in its entry.
+    /// Returns the summary of this group that the node publishes in its entry.
     pub(crate) fn membership(&self) -> Membership {
         Membership::new(
             self.group_id(),

@@ -131,7 +131,7 @@ impl Default for ConsensusConfig {
 }
 
 impl ConsensusConfig {
-    /// A builder that starts with the defaults.
+    /// Returns a builder that starts with the defaults.
     pub fn builder() -> ConsensusConfigBuilder {
         ConsensusConfigBuilder::default()
     }
@@ -186,8 +186,8 @@ impl ConsensusConfig {
         core.merge = self.merge_policy.into();
     }
 
-    /// A digest of the settings that all members must share. The numbers of voters and the panic
-    /// policy are included only if they differ from the defaults.
+    /// Returns a digest of the settings that all members must share. The numbers of voters and the
+    /// panic policy are included only if they differ from the defaults.
     pub fn digest(&self) -> Digest {
         let mut bytes = Vec::with_capacity(56);
         for value in [

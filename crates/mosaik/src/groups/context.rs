@@ -10,8 +10,8 @@ use {
 
 /// The information available to a state machine while it applies a command.
 pub trait ApplyContext {
-    /// The index and term of the command being applied. In a batch, this is the last command that
-    /// the machine has taken from it.
+    /// Returns the index and term of the command being applied. In a batch, this is the last
+    /// command that the machine has taken from it.
     ///
     /// Members divide commands into batches differently. A machine that implements `apply_batch`
     /// must not let that influence its state.
@@ -20,13 +20,13 @@ pub trait ApplyContext {
     /// The end of this member's log. Differs between members, so it must not influence the state.
     fn log_position(&self) -> Cursor;
 
-    /// This member's term. Differs between members, so it must not influence the state.
+    /// Returns this member's term. Differs between members, so it must not influence the state.
     fn current_term(&self) -> Term;
 
-    /// The group's id.
+    /// Returns the group's id.
     fn group_id(&self) -> &GroupId;
 
-    /// The network's id.
+    /// Returns the network's id.
     fn network_id(&self) -> &NetworkId;
 
     /// When a leader accepted the command being applied, according to that leader's clock, in

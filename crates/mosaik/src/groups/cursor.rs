@@ -16,32 +16,32 @@ use {
 pub struct Cursor(Term, Index);
 
 impl Cursor {
-    /// The position of command `index`, accepted in `term`.
+    /// Returns the position of command `index`, accepted in `term`.
     pub const fn new(term: Term, index: Index) -> Self {
         Self(term, index)
     }
 
-    /// The position before the first command.
+    /// Returns the position before the first command.
     pub const fn zero() -> Self {
         Self(Term::zero(), Index::zero())
     }
 
-    /// Whether this is the zero cursor.
+    /// Returns whether this is the zero cursor.
     pub const fn is_zero(&self) -> bool {
         self.0.is_zero() && self.1.is_zero()
     }
 
-    /// The term in which the command was accepted.
+    /// Returns the term in which the command was accepted.
     pub const fn term(&self) -> Term {
         self.0
     }
 
-    /// The command's index.
+    /// Returns the command's index.
     pub const fn index(&self) -> Index {
         self.1
     }
 
-    /// Whether a log that ends here is less recent than one that ends at `other`.
+    /// Returns whether a log that ends here is less recent than one that ends at `other`.
     pub fn is_behind(&self, other: &Self) -> bool {
         self < other
     }

@@ -25,11 +25,11 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "mosaik.groups.bonds.refused",
-        "Bonds that could not be made, whoever refused",
+        "Bond handshakes refused by either side",
     ),
     (
         "mosaik.groups.writes.refused",
-        "Messages of members that tried to write, vote or lead without a ticket for it",
+        "Attempts to write, vote or lead without a writer ticket",
     ),
     (
         "mosaik.groups.raft.elections",
@@ -37,11 +37,11 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "mosaik.groups.raft.leader.changes",
-        "Leaders that this node has come to follow",
+        "Leader changes observed by this node",
     ),
     (
         "mosaik.groups.merges",
-        "Times that a side of the group which had formed apart was left for the other",
+        "Merges in which this node was on the losing side",
     ),
     (
         "mosaik.groups.quarantines",
@@ -49,23 +49,23 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "mosaik.groups.violations",
-        "Peers cut off for what no correct member sends",
+        "Peers disconnected for protocol violations",
     ),
     (
         "mosaik.groups.divergences",
-        "States of members that were found to differ after the same command",
+        "State digest mismatches between members",
     ),
     (
         "mosaik.groups.snapshots.taken",
-        "States saved, so that the log could be cut",
+        "Snapshots taken for log compaction",
     ),
     (
         "mosaik.groups.snapshots.installed",
-        "States taken over from other members",
+        "Snapshots installed from other members",
     ),
     (
         "mosaik.groups.snapshots.failed",
-        "States that could not be saved or taken over",
+        "Snapshots that could not be saved or installed",
     ),
 ];
 
@@ -74,7 +74,7 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("mosaik.groups.bonds.active", "Bonds with members"),
     (
         "mosaik.groups.raft.committed",
-        "Commands committed and handed out to be applied",
+        "Committed commands passed to the state machine",
     ),
     ("mosaik.groups.raft.committee.voters", "Voters of the group"),
     (
@@ -84,11 +84,11 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("mosaik.groups.raft.committee.size", "Members of the group"),
     (
         "mosaik.groups.snapshots.bytes",
-        "Size of the last state that was saved",
+        "Size of the last stored snapshot",
     ),
     (
         "mosaik.groups.log.entries",
-        "Entries of the log that are kept",
+        "Retained log entries",
     ),
 ];
 
@@ -96,12 +96,12 @@ pub(crate) const HISTOGRAMS: &[(&str, Unit, &str)] = &[
     (
         "mosaik.groups.commit.seconds",
         Unit::Seconds,
-        "From a proposal of this node to its commit",
+        "Commit latency of this node's proposals",
     ),
     (
         "mosaik.groups.proposal.commands",
         Unit::Count,
-        "Commands of this node proposed together",
+        "Commands per batch proposed by this node",
     ),
     (
         "mosaik.groups.apply.lag.commands",
@@ -111,11 +111,11 @@ pub(crate) const HISTOGRAMS: &[(&str, Unit, &str)] = &[
     (
         "mosaik.groups.store.seconds",
         Unit::Seconds,
-        "From handing something to the store until it is durable",
+        "Time from submitting a write until it is durable",
     ),
     (
         "mosaik.groups.store.sync.seconds",
         Unit::Seconds,
-        "Each time that the store waited for the disk to make what was written durable",
+        "Duration of each disk sync",
     ),
 ];

@@ -57,7 +57,7 @@ pub enum Halted {
     /// This durable member needs a snapshot because the others have compacted their logs, but its
     /// state machine cannot save one to disk.
     #[error(
-        "the others have cut their logs, and this state machine cannot be saved to catch up: \
+        "catching up requires a snapshot, but the state machine cannot be saved: \
          implement `StateMachine::save` and `StateMachine::restore`"
     )]
     CannotSave,

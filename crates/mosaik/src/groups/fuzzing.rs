@@ -26,9 +26,9 @@ pub(crate) fn replay(bytes: &[u8]) -> bool {
     let Ok(message) = deserialize::<Message>(bytes) else {
         return false;
     };
-    let encoded = try_serialize(&message).expect("what was decoded encodes");
-    let again = deserialize::<Message>(&encoded).expect("what was encoded is decoded");
-    let once_more = try_serialize(&again).expect("what was decoded encodes");
-    assert_eq!(encoded, once_more, "encoding and decoding changed it");
+    let encoded = try_serialize(&message).expect("a decoded message encodes");
+    let again = deserialize::<Message>(&encoded).expect("an encoded message decodes");
+    let once_more = try_serialize(&again).expect("a decoded message encodes");
+    assert_eq!(encoded, once_more, "the round trip changed the message");
     true
 }

@@ -2,13 +2,13 @@
 
 use {
     super::{
-        applier::{Answer, Applier, Asked},
+        applier::{Answer, Applier, PendingQuery},
         blocked::Hint,
         bond::Bonds,
         builder::View,
         config::GroupConfig,
         cursor::Cursor,
-        driver::{Command, Inbox, Propose, Question, Refusal, Reply, Settled, Slot, Wish},
+        driver::{Command, Inbox, Propose, ErasedQuery, Refusal, Reply, Settled, Slot, Wish},
         error::{CommandError, QueryError},
         event::Event,
         index::{Index, IndexRange},
@@ -32,7 +32,7 @@ use {
 };
 
 /// Maximum total size of the commands in one proposal.
-const COMMAND_BYTES: usize = 16 << 20;
+const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 
 /// State shared by a group's handles. Dropping it leaves the group.
 pub(super) struct Inner<M: StateMachine> {
@@ -84,27 +84,27 @@ impl<M: StateMachine> fmt::Debug for Group<M> {
 }
 
 impl<M: StateMachine> Group<M> {
-    /// The group's id.
+    /// Returns the group's id.
     pub fn id(&self) -> &GroupId {
         self.0.config.group_id()
     }
 
-    /// Whether this node leads the group, as far as it knows.
+    /// Returns whether this node leads the group, as far as it knows.
     pub fn is_leader(&self) -> bool {
         self.leader() == Some(self.0.local)
     }
 
-    /// The leader, if this node knows one.
+    /// Returns the leader, if this node knows one.
     pub fn leader(&self) -> Option<PeerId> {
         self.0.shared.leadership.borrow().leader
     }
 
-    /// The members that this node has a bond with.
+    /// Returns the members that this node has a bond with.
     pub fn bonds(&self) -> Bonds<M> {
         self.0.shared.bonds.bonds()
     }
 
-    /// The group's configuration.
+    /// Returns the group's configuration.
     pub fn config(&self) -> &GroupConfig {
         &self.0.config
     }
@@ -116,9 +116,9 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Erases the stored group when it stops, if this node was always its only member and
-    /// `is_spent` returns `true` for the index of the last command.
-    pub(crate) fn dispose_if(&self, is_spent: impl Fn(Index) -> bool + Send + Sync + 'static) {
-        self.0.shared.is_spent.get_or_init(|| Box::new(is_spent));
+    /// `can_discard` returns `true` for the index of the last command.
+    pub(crate) fn dispose_if(&self, can_discard: impl Fn(Index) -> bool + Send + Sync + 'static) {
+        self.0.shared.can_discard.get_or_init(|| Box::new(can_discard));
     }
 
     /// Returns the name of a different state machine that a peer runs with the same key.
@@ -126,17 +126,17 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.other_machine.lock().clone()
     }
 
-    /// Futures that wait for a condition, such as a leader being elected.
+    /// Returns futures that wait for a condition, such as a leader being elected.
     pub fn when(&self) -> &When {
         &self.0.when
     }
 
-    /// The index of the last command that is committed and applied on this node.
+    /// Returns the index of the last command that is committed and applied on this node.
     pub fn committed(&self) -> Index {
         self.0.shared.progress.borrow().committed
     }
 
-    /// The end of this member's log, including entries that are not committed yet.
+    /// Returns the end of this member's log, including entries that are not committed yet.
     pub fn log_position(&self) -> Cursor {
         self.0.shared.progress.borrow().log
     }
@@ -162,7 +162,7 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<Index, CommandError<M>>> + Send + Sync + 'static + use<M> {
-        let indices = self.propose(vec![command], Wanted::Applied);
+        let indices = self.propose(vec![command], WaitFor::Applied);
         async move { indices.await.map(|indices| *indices.start()) }
     }
 
@@ -173,7 +173,7 @@ impl<M: StateMachine> Group<M> {
         commands: I,
     ) -> impl Future<Output = Result<IndexRange, CommandError<M>>> + Send + Sync + 'static + use<M, I>
     {
-        self.propose(commands.into_iter().collect(), Wanted::Applied)
+        self.propose(commands.into_iter().collect(), WaitFor::Applied)
     }
 
     /// Sends a command to the leader without waiting for the commit. Resolves once the command is
@@ -183,7 +183,7 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<Index, CommandError<M>>> + Send + Sync + 'static + use<M> {
-        let indices = self.propose(vec![command], Wanted::Accepted);
+        let indices = self.propose(vec![command], WaitFor::Accepted);
         async move { indices.await.map(|indices| *indices.start()) }
     }
 
@@ -193,7 +193,7 @@ impl<M: StateMachine> Group<M> {
         commands: I,
     ) -> impl Future<Output = Result<IndexRange, CommandError<M>>> + Send + Sync + 'static + use<M, I>
     {
-        self.propose(commands.into_iter().collect(), Wanted::Accepted)
+        self.propose(commands.into_iter().collect(), WaitFor::Accepted)
     }
 
     /// Queries the state machine.
@@ -267,27 +267,27 @@ impl<M: StateMachine> Group<M> {
 
     fn ask(&self, query: M::Query, consistency: Consistency) -> oneshot::Receiver<Answer<M>> {
         let (reply, answer) = oneshot::channel();
-        let asked = Asked { query, reply };
+        let asked = PendingQuery { query, reply };
         match consistency {
             Consistency::Weak => self.0.applier.query(asked),
             Consistency::Strong if self.is_refused() => asked.fail(QueryError::NotAllowed),
             Consistency::Strong => {
-                let question: Question = Box::new(asked);
+                let question: ErasedQuery = Box::new(asked);
                 let slot = self.0.slot;
                 let command = Command::Read { slot, question };
                 if let Err((refusal, command)) = self.0.inbox.ask(command, 0) {
-                    Self::not_asked(refusal, *command);
+                    Self::fail_query(refusal, *command);
                 }
             }
         }
         answer
     }
 
-    fn not_asked(refusal: Refusal, command: Command) {
+    fn fail_query(refusal: Refusal, command: Command) {
         let Command::Read { question, .. } = command else {
             return;
         };
-        let Ok(asked) = question.downcast::<Asked<M>>() else {
+        let Ok(asked) = question.downcast::<PendingQuery<M>>() else {
             return;
         };
         asked.fail(|query| match refusal {
@@ -300,7 +300,7 @@ impl<M: StateMachine> Group<M> {
     fn propose(
         &self,
         commands: Vec<M::Command>,
-        wanted: Wanted,
+        wait_for: WaitFor,
     ) -> impl Future<Output = Result<IndexRange, CommandError<M>>> + Send + Sync + 'static + use<M>
     {
         let count = commands.len() as u64;
@@ -308,9 +308,9 @@ impl<M: StateMachine> Group<M> {
             Ok(_) if self.is_refused() => Err(NotSent::NotAllowed),
             Ok((encoded, bytes)) => {
                 let (to, settled) = oneshot::channel();
-                let reply = match wanted {
-                    Wanted::Applied => Reply::Applied { to, accepted: None },
-                    Wanted::Accepted => Reply::Accepted(to),
+                let reply = match wait_for {
+                    WaitFor::Applied => Reply::Applied { to, accepted: None },
+                    WaitFor::Accepted => Reply::Accepted(to),
                 };
                 let propose = Propose {
                     slot: self.0.slot,
@@ -349,7 +349,7 @@ impl<M: StateMachine> Group<M> {
 
 /// What the caller of a proposal waits for.
 #[derive(Clone, Copy)]
-enum Wanted {
+enum WaitFor {
     Applied,
     Accepted,
 }
@@ -377,7 +377,7 @@ impl NotSent {
             Self::TooLarge(bytes) => CommandError::TooLarge {
                 commands,
                 bytes,
-                max: COMMAND_BYTES,
+                max: MAX_PROPOSAL_BYTES,
             },
             Self::Encoding(error) => CommandError::Encoding(commands, error),
             Self::Unreadable(why) => CommandError::Unreadable(commands, why.into()),
@@ -418,7 +418,7 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
         ends.push(buffer.len());
     }
     let bytes = buffer.len() + OVERHEAD * commands.len();
-    if bytes > COMMAND_BYTES {
+    if bytes > MAX_PROPOSAL_BYTES {
         return Err(NotSent::TooLarge(bytes));
     }
     let all = buffer.freeze();
@@ -451,8 +451,8 @@ fn not_done<M: StateMachine>(
         Outcome::NotDone(NotDone::Overloaded) => CommandError::Overloaded(commands),
         Outcome::NotDone(NotDone::Size) => CommandError::TooLarge {
             commands,
-            bytes: COMMAND_BYTES + 1,
-            max: COMMAND_BYTES,
+            bytes: MAX_PROPOSAL_BYTES + 1,
+            max: MAX_PROPOSAL_BYTES,
         },
         Outcome::NotDone(_) => match shared.status.lock().halted.clone() {
             Some(why) => CommandError::Halted(commands, why),

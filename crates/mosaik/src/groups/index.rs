@@ -34,34 +34,34 @@ macro_rules! counter {
                 Self(1)
             }
 
-            /// Whether this is zero.
+            /// Returns whether this is zero.
             pub const fn is_zero(&self) -> bool {
                 self.0 == 0
             }
 
-            /// The previous value; zero stays zero.
+            /// Returns the previous value; zero stays zero.
             #[must_use]
             pub const fn prev(&self) -> Self {
                 Self(self.0.saturating_sub(1))
             }
 
-            /// The next value; saturates.
+            /// Returns the next value; saturates.
             #[must_use]
             pub const fn next(&self) -> Self {
                 Self(self.0.saturating_add(1))
             }
 
-            /// The value as a `usize`; saturates if `usize` is too small.
+            /// Returns the value as a `usize`; saturates if `usize` is too small.
             pub fn as_usize(&self) -> usize {
                 usize::try_from(self.0).unwrap_or(usize::MAX)
             }
 
-            /// The value as a `u64`.
+            /// Returns the value as a `u64`.
             pub const fn as_u64(&self) -> u64 {
                 self.0
             }
 
-            /// The absolute difference of the two values.
+            /// Returns the absolute difference of the two values.
             pub fn distance(&self, other: &Self) -> u64 {
                 self.0.abs_diff(other.0)
             }

@@ -40,7 +40,7 @@ impl GroupKey {
         Self::new(Digest::random())
     }
 
-    /// The secret.
+    /// Returns the secret.
     pub const fn secret(&self) -> &Digest {
         &self.secret
     }

@@ -20,13 +20,13 @@ impl Link {
         Self(link)
     }
 
-    /// The peer at the other end.
+    /// Returns the peer at the other end.
     pub fn remote_id(&self) -> PeerId {
         self.0.peer()
     }
 
-    /// A secret that only the two ends of this connection know, different for each `label`. It is
-    /// keying material exported from the connection's TLS session (RFC 8446, §7.5).
+    /// Returns a secret that only the two ends of this connection know, different for each `label`.
+    /// It is keying material exported from the connection's TLS session (RFC 8446, §7.5).
     pub fn shared_random(&self, label: impl AsRef<[u8]>) -> Digest {
         let mut bytes = [0; Digest::LEN];
         self.0

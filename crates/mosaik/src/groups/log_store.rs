@@ -31,27 +31,27 @@ pub trait Storage<C: Command>: Send + 'static {
     /// The first and last index held. If the store is empty, the first is one higher than the last.
     fn available(&self) -> IndexRange;
 
-    /// The command at `index` and its term, if it is held.
+    /// Returns the command at `index` and its term, if it is held.
     fn get(&self, index: Index) -> Option<(C, Term)>;
 
-    /// The commands in `range` that are held, in order.
+    /// Returns the commands in `range` that are held, in order.
     fn get_range(&self, range: &IndexRange) -> Vec<(Term, Index, C)>;
 
     /// Removes the command at `at` and all later ones. Indices of pruned commands are not used
     /// again.
     fn truncate(&mut self, at: Index);
 
-    /// The last command that was appended and not truncated, even if it has been pruned. Zero if
-    /// there is none.
+    /// Returns the last command that was appended and not truncated, even if it has been pruned.
+    /// Zero if there is none.
     fn last(&self) -> Cursor;
 
-    /// The term of the command at `index`, if it is held.
+    /// Returns the term of the command at `index`, if it is held.
     fn term_at(&self, index: Index) -> Option<Term> {
         self.get(index).map(|(_, term)| term)
     }
 
-    /// The committed time of the command at `index`, if the command is held and the store keeps
-    /// times.
+    /// Returns the committed time of the command at `index`, if the command is held and the store
+    /// keeps times.
     fn time_at(&self, _index: Index) -> Option<UnixMillis> {
         None
     }
@@ -75,13 +75,13 @@ pub trait Storage<C: Command>: Send + 'static {
 /// Keeps the commands in memory. They are lost when the process ends.
 #[derive(Debug)]
 pub struct InMemoryLogStore<C: Command> {
-    entries: VecDeque<Held<C>>,
+    entries: VecDeque<StoredCommand<C>>,
     /// The position just before the first stored command.
     base: Cursor,
 }
 
 #[derive(Debug)]
-struct Held<C> {
+struct StoredCommand<C> {
     command: C,
     term: Term,
     time: UnixMillis,
@@ -98,15 +98,15 @@ impl<C: Command> Default for InMemoryLogStore<C> {
 
 impl<C: Command> InMemoryLogStore<C> {
     /// Returns the offset of `index` in `entries`.
-    fn place(&self, index: Index) -> Option<usize> {
-        let place = index.as_u64().checked_sub(self.base.index().as_u64() + 1)?;
-        usize::try_from(place)
+    fn offset(&self, index: Index) -> Option<usize> {
+        let offset = index.as_u64().checked_sub(self.base.index().as_u64() + 1)?;
+        usize::try_from(offset)
             .ok()
-            .filter(|place| *place < self.entries.len())
+            .filter(|offset| *offset < self.entries.len())
     }
 
-    fn held(&self, index: Index) -> Option<&Held<C>> {
-        self.entries.get(self.place(index)?)
+    fn held(&self, index: Index) -> Option<&StoredCommand<C>> {
+        self.entries.get(self.offset(index)?)
     }
 
     fn last_index(&self) -> Index {
@@ -120,7 +120,7 @@ impl<C: Command> Storage<C> for InMemoryLogStore<C> {
     }
 
     fn append_at(&mut self, command: C, term: Term, time: UnixMillis) -> Index {
-        self.entries.push_back(Held {
+        self.entries.push_back(StoredCommand {
             command,
             term,
             time,
@@ -140,7 +140,7 @@ impl<C: Command> Storage<C> for InMemoryLogStore<C> {
     fn get_range(&self, range: &IndexRange) -> Vec<(Term, Index, C)> {
         let first = (*range.start()).max(self.base.index().next());
         let last = (*range.end()).min(self.last_index());
-        let (Some(from), Some(upto)) = (self.place(first), self.place(last)) else {
+        let (Some(from), Some(upto)) = (self.offset(first), self.offset(last)) else {
             return Vec::new();
         };
         if range.is_empty() {

@@ -53,7 +53,7 @@ pub enum LeadershipPreference {
 }
 
 impl LeadershipPreference {
-    /// A reluctant member that waits three times as long as the others.
+    /// Returns a reluctant member that waits three times as long as the others.
     pub const fn reluctant() -> Self {
         Self::Reluctant { factor: 3 }
     }
@@ -194,8 +194,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         Ok(false)
     }
 
-    /// A digest of the state, equal on all members that have applied the same commands. Called only
-    /// if members compare their states, see
+    /// Returns a digest of the state, equal on all members that have applied the same commands.
+    /// Called only if members compare their states, see
     /// [`ConsensusConfig::digest_interval`](super::ConsensusConfig::digest_interval). With `None`
     /// (the default), this member takes no part in the comparison.
     fn digest(&self) -> Option<UniqueId> {
@@ -205,7 +205,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// Creates the protocol by which members that have fallen behind catch up.
     fn state_sync(&self) -> Self::StateSync;
 
-    /// Whether this member takes part in elections. Called once, when it joins.
+    /// Returns whether this member takes part in elections. Called once, when it joins.
     fn leadership_preference(&self) -> LeadershipPreference {
         LeadershipPreference::Normal
     }

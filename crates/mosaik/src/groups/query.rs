@@ -31,12 +31,12 @@ impl<M: StateMachine> QueryResultAt<M> {
         self.result
     }
 
-    /// The answer.
+    /// Returns the answer.
     pub const fn result(&self) -> &M::QueryResult {
         &self.result
     }
 
-    /// The last command that the answer reflects.
+    /// Returns the last command that the answer reflects.
     pub const fn state_position(&self) -> Index {
         self.at_position
     }

@@ -15,8 +15,8 @@ use {
         manage::ManageError,
         managed::Managed,
         metrics::Metrics,
-        replica::{Outlet, Remake, Replica},
-        setup::{Driven, Join, Shared},
+        replica::{Outlet, MachineFactory, Replica},
+        setup::{SharedGuard, Join, Shared},
         status::is_forming,
         sync::LogReplaySync,
         token_floor::TokenFloor,
@@ -49,7 +49,7 @@ const CACHE_BYTES: usize = 24 << 20;
 
 /// How long two processes may share a key before the newer one's groups end. The older one may be
 /// about to exit, as in a rolling restart.
-const OVERLAP: Duration = Duration::from_secs(5);
+const DUPLICATE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 const OTHER_MACHINE: &str = "this node has joined the group with a state machine of another type";
 
@@ -65,7 +65,7 @@ fn core_config<M: StateMachine>(
         random(),
     );
     config.consensus().configure(&mut core);
-    if !LogReplaySync::<M>::is_that_of_machine() {
+    if !LogReplaySync::<M>::is_used_by_machine() {
         core.cache_bytes = CACHE_BYTES;
     }
     core.preference = machine.leadership_preference().into();
@@ -73,7 +73,7 @@ fn core_config<M: StateMachine>(
 }
 
 /// Ends this node's groups while an older process runs with the same key.
-async fn stay_out(mut place: watch::Receiver<Place>, inbox: Arc<Inbox>) {
+async fn watch_duplicate_identity(mut place: watch::Receiver<Place>, inbox: Arc<Inbox>) {
     let is_after = |place: &Place| matches!(place, Place::After(_));
     loop {
         let first = match place.wait_for(is_after).await.as_deref() {
@@ -83,14 +83,14 @@ async fn stay_out(mut place: watch::Receiver<Place>, inbox: Arc<Inbox>) {
             Err(_) => return,
         };
         let ended = place.wait_for(|place| !is_after(place));
-        if tokio::time::timeout(OVERLAP, ended).await.is_ok() {
+        if tokio::time::timeout(DUPLICATE_GRACE_PERIOD, ended).await.is_ok() {
             continue;
         }
-        inbox.tell(Command::Outranked(Some(first)));
+        inbox.tell(Command::DuplicateIdentity(Some(first)));
         if place.wait_for(|place| !is_after(place)).await.is_err() {
             return;
         }
-        inbox.tell(Command::Outranked(None));
+        inbox.tell(Command::DuplicateIdentity(None));
     }
 }
 
@@ -191,7 +191,7 @@ impl Groups {
         links.tasks().spawn(driver.run());
         links
             .tasks()
-            .spawn(stay_out(discovery.place(), Arc::clone(&inbox)));
+            .spawn(watch_duplicate_identity(discovery.place(), Arc::clone(&inbox)));
         Self(Arc::new(Inner {
             links: links.clone(),
             discovery: discovery.clone(),
@@ -218,7 +218,7 @@ impl Groups {
     /// Returns the groups that the application has handles to, including halted ones.
     pub(crate) fn overview(&self) -> Vec<Overview> {
         let joined = self.0.joined.lock();
-        let there = joined.values().filter_map(|joined| {
+        let existing = joined.values().filter_map(|joined| {
             Some(Overview {
                 config: Arc::clone(&joined.config),
                 shared: joined.shared.upgrade()?,
@@ -228,7 +228,7 @@ impl Groups {
                 inbox: Arc::clone(&self.0.inbox),
             })
         });
-        there.collect()
+        existing.collect()
     }
 
     /// Returns the token floor, or `None` if there is no data directory or the floor is unreadable.
@@ -245,7 +245,7 @@ impl Groups {
         // The driver enforces its own departure timeout. The extra window allows for high load.
         let wait_limit = self.0.departure_window * (super::driver::HAND_OVER_WINDOWS + 1);
         if tokio::time::timeout(wait_limit, left).await.is_err() {
-            tracing::debug!("some members may not know of the departure");
+            tracing::debug!("timed out leaving groups; some members may not be notified");
         }
     }
 
@@ -253,7 +253,7 @@ impl Groups {
         &self,
         config: GroupConfig,
         machine: M,
-        remake: Option<Remake<M>>,
+        factory: Option<MachineFactory<M>>,
         storage: S,
         view: Option<View>,
     ) -> Group<M>
@@ -265,19 +265,19 @@ impl Groups {
         let mut joined = self.0.joined.lock();
         let refusal = match joined.get(&id).and_then(Joined::live) {
             None => None,
-            Some(there) => match there.downcast::<GroupInner<M>>() {
-                Ok(there) => {
+            Some(existing) => match existing.downcast::<GroupInner<M>>() {
+                Ok(existing) => {
                     let preference = machine.leadership_preference();
                     if preference != LeadershipPreference::Observer {
                         joined
                             .entry(id)
                             .and_modify(|known| known.is_observer = false);
-                        there.inbox.tell(Command::Wish {
-                            slot: there.slot,
+                        existing.inbox.tell(Command::Wish {
+                            slot: existing.slot,
                             wish: Wish::Vote(preference),
                         });
                     }
-                    return Group(there);
+                    return Group(existing);
                 }
                 // The machine has the same signature but a different type.
                 Err(_) => Some(Halted::Other(OTHER_MACHINE.into())),
@@ -285,11 +285,11 @@ impl Groups {
         };
         let is_observer = machine.leadership_preference() == LeadershipPreference::Observer;
         let refused = refusal.is_some();
-        let group = Arc::new(self.start_group(config, machine, remake, storage, (view, refusal)));
+        let group = Arc::new(self.start_group(config, machine, factory, storage, (view, refusal)));
         if !refused {
             let known: Arc<dyn Any + Send + Sync> = Arc::clone(&group) as _;
             joined.retain(|_, joined| joined.group.strong_count() > 0);
-            let there = Joined {
+            let existing = Joined {
                 group: Arc::downgrade(&known),
                 managed: Arc::<GroupInner<M>>::downgrade(&group),
                 is_observer,
@@ -297,7 +297,7 @@ impl Groups {
                 slot: group.slot,
                 config: Arc::clone(&group.config),
             };
-            joined.insert(id, there);
+            joined.insert(id, existing);
             self.0.joins.send_replace(true);
         }
         Group(group)
@@ -307,7 +307,7 @@ impl Groups {
         &self,
         config: GroupConfig,
         machine: M,
-        remake: Option<Remake<M>>,
+        factory: Option<MachineFactory<M>>,
         storage: impl Storage<M::Command>,
         (view, refusal): (Option<View>, Option<Halted>),
     ) -> GroupInner<M> {
@@ -343,7 +343,7 @@ impl Groups {
             inbox: Arc::clone(inbox),
             shared: Arc::clone(&shared),
         };
-        let replica = Replica::new(machine, storage, network, &config, outlet).remade_by(remake);
+        let replica = Replica::new(machine, storage, network, &config, outlet).with_factory(factory);
         let running = Arc::clone(&applier).run(replica);
         links.tasks().spawn(running);
         let join = Join {
@@ -353,7 +353,7 @@ impl Groups {
             core,
             durable,
             machine: Arc::clone(&applier) as _,
-            shared: Driven::new(Arc::clone(&shared)),
+            shared: SharedGuard::new(Arc::clone(&shared)),
         };
         if let Some(why) = refusal {
             join.refuse(Some(why));

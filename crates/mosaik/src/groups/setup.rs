@@ -7,7 +7,7 @@ use {
         bond::BondsSender,
         carrier::Carrier,
         config::GroupConfig,
-        driver::{Command, Inbox, Question, Reply, Slot},
+        driver::{Command, Inbox, ErasedQuery, Reply, Slot},
         error::Halted,
         event::Event,
         index::Index,
@@ -45,10 +45,10 @@ pub(crate) trait Machine: Send + Sync {
     fn resolve(&self, reply: Reply, outcome: Outcome);
 
     /// Answers a strong read.
-    fn answer(&self, question: Question);
+    fn answer(&self, question: ErasedQuery);
 
     /// Fails a strong read.
-    fn refuse(&self, question: Question, outcome: ReadOutcome);
+    fn refuse(&self, question: ErasedQuery, outcome: ReadOutcome);
 
     /// Returns the last index applied in `epoch`, which counts the machine's resets.
     fn applied(&self, epoch: u64) -> LogIndex;
@@ -66,10 +66,10 @@ pub(crate) trait Machine: Send + Sync {
     fn continue_lineage(&self, lineage: Digest);
 
     /// Asks how far the log may be compacted. The reply is [`Command::MayCut`].
-    fn ask_to_cut(&self, epoch: u64);
+    fn check_compaction(&self, epoch: u64);
 
     /// Reports that the log was compacted up to command `upto`.
-    fn cut(&self, upto: Index);
+    fn compact(&self, upto: Index);
 
     /// Saves the state to the staging area.
     fn save(&self, request: SaveRequest);
@@ -98,7 +98,7 @@ pub(crate) enum SaveError {
 /// A request to stage a snapshot. The driver is always notified of the result.
 pub(crate) struct SaveRequest {
     slot: Slot,
-    name: u64,
+    attempt: u64,
     pub(crate) group: Digest,
     store: Option<DiskStore>,
     inbox: Arc<Inbox>,
@@ -107,14 +107,14 @@ pub(crate) struct SaveRequest {
 
 impl SaveRequest {
     pub(crate) const fn new(
-        (slot, name): (Slot, u64),
+        (slot, attempt): (Slot, u64),
         group: Digest,
         store: DiskStore,
         inbox: Arc<Inbox>,
     ) -> Self {
         Self {
             slot,
-            name,
+            attempt,
             group,
             store: Some(store),
             inbox,
@@ -139,7 +139,7 @@ impl Drop for SaveRequest {
         self.inbox.tell(Command::Saved {
             slot: self.slot,
             group: self.group,
-            name: self.name,
+            attempt: self.attempt,
             saved: self.saved.clone(),
         });
     }
@@ -167,7 +167,7 @@ pub(crate) struct Shared {
     /// The name of a different state machine that a peer runs with the same key.
     pub(crate) other_machine: Mutex<Option<String>>,
     /// See `Group::dispose_if`.
-    pub(crate) is_spent: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
+    pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
     /// Set when the group has ended on this node.
     pub(crate) ended: watch::Sender<bool>,
 }
@@ -183,7 +183,7 @@ impl Shared {
             status: Mutex::default(),
             metrics,
             other_machine: Mutex::default(),
-            is_spent: OnceLock::new(),
+            can_discard: OnceLock::new(),
             ended: watch::Sender::new(false),
         }
     }
@@ -238,15 +238,15 @@ impl Shared {
 }
 
 /// The driver's reference to [`Shared`]. Dropping it ends the group and wakes all waiters.
-pub(crate) struct Driven(Arc<Shared>);
+pub(crate) struct SharedGuard(Arc<Shared>);
 
-impl Driven {
+impl SharedGuard {
     pub(crate) const fn new(shared: Arc<Shared>) -> Self {
         Self(shared)
     }
 }
 
-impl Deref for Driven {
+impl Deref for SharedGuard {
     type Target = Arc<Shared>;
 
     fn deref(&self) -> &Arc<Shared> {
@@ -254,7 +254,7 @@ impl Deref for Driven {
     }
 }
 
-impl Drop for Driven {
+impl Drop for SharedGuard {
     fn drop(&mut self) {
         // Close any bonds that were not shut down cleanly.
         self.0.bonds.end(&Cancelled::REASON.into());
@@ -273,7 +273,7 @@ pub(crate) struct Join {
     /// Whether the group is persisted in the node's store.
     pub(crate) durable: bool,
     pub(crate) machine: Arc<dyn Machine>,
-    pub(crate) shared: Driven,
+    pub(crate) shared: SharedGuard,
 }
 
 impl Join {

@@ -38,7 +38,8 @@ impl TokenFloor {
         let stored = stored.inspect_err(|error| {
             tracing::error!(
                 file = %path.display(), %error,
-                "unreadable, so unused locks stay on disk: check the clock, then delete the file",
+                "unreadable token floor, so unused locks stay on disk: check the clock, then \
+                 delete the file",
             );
         });
         Some(Self {
@@ -49,7 +50,7 @@ impl TokenFloor {
         })
     }
 
-    /// The value on disk.
+    /// Returns the value on disk.
     pub(crate) fn get(&self) -> u64 {
         self.stored.load(Ordering::Acquire)
     }

@@ -11,7 +11,7 @@ use {
 };
 
 /// Maximum number of locks tracked. The least recently used is evicted first.
-const KEPT: usize = 16_384;
+const MAX_LOCKS: usize = 16_384;
 
 /// The highest token seen for each lock.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,7 @@ impl Fences {
                 used: command,
             },
         ));
-        if self.latest.len() > KEPT
+        if self.latest.len() > MAX_LOCKS
             && let Some((_, forgotten)) = self.used.get_min().copied()
         {
             self.remove(&forgotten);
@@ -109,14 +109,14 @@ mod tests {
             number,
         };
         let mut fences = Fences::default();
-        for lock in 0..KEPT {
+        for lock in 0..MAX_LOCKS {
             assert!(fences.admit(token(lock, 7), lock as u64 + 1));
         }
-        assert!(fences.admit(token(0, 8), KEPT as u64 + 1));
-        assert!(fences.admit(token(KEPT, 7), KEPT as u64 + 2));
-        assert_eq!((fences.latest.len(), fences.used.len()), (KEPT, KEPT));
-        assert!(!fences.admit(token(0, 7), KEPT as u64 + 3));
-        assert!(!fences.admit(token(2, 6), KEPT as u64 + 4));
-        assert!(fences.admit(token(1, 6), KEPT as u64 + 5), "forgotten");
+        assert!(fences.admit(token(0, 8), MAX_LOCKS as u64 + 1));
+        assert!(fences.admit(token(MAX_LOCKS, 7), MAX_LOCKS as u64 + 2));
+        assert_eq!((fences.latest.len(), fences.used.len()), (MAX_LOCKS, MAX_LOCKS));
+        assert!(!fences.admit(token(0, 7), MAX_LOCKS as u64 + 3));
+        assert!(!fences.admit(token(2, 6), MAX_LOCKS as u64 + 4));
+        assert!(fences.admit(token(1, 6), MAX_LOCKS as u64 + 5), "forgotten");
     }
 }

@@ -8,9 +8,9 @@ use {
 };
 
 /// Maximum number of commands retained.
-const COMMANDS: usize = 65_536;
+const MAX_COMMANDS: usize = 65_536;
 /// Maximum item bytes retained. The latest command is always kept.
-const BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// A change to one item. The index is 0 except in vectors.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Notes {
 }
 
 /// Maximum number of steps that a watcher fetches at once.
-const TAKEN: usize = 64;
+const STEPS_PER_FETCH: usize = 64;
 
 /// Some of the requested changes are no longer retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +132,7 @@ impl History {
         }
         self.bytes += notes.iter().map(Noted::bytes).sum::<usize>();
         self.changes.push_back((version, notes.into()));
-        while self.changes.len() > COMMANDS || self.bytes > BYTES && self.changes.len() > 1 {
+        while self.changes.len() > MAX_COMMANDS || self.bytes > MAX_BYTES && self.changes.len() > 1 {
             let Some((version, changes)) = self.changes.pop_front() else {
                 break;
             };
@@ -147,6 +147,6 @@ impl History {
         if version < self.since {
             return Err(Gap);
         }
-        Ok(self.changes.range(next..).take(TAKEN).cloned().collect())
+        Ok(self.changes.range(next..).take(STEPS_PER_FETCH).cloned().collect())
     }
 }

@@ -25,7 +25,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Raw<'a> {
 pub(crate) type Fingerprint = u32;
 
 /// Header size: the key's length and the value's fingerprint.
-const HEAD: usize = 8;
+const HEADER_BYTES: usize = 8;
 
 /// Maximum retained size of the thread-local scratch buffer.
 const SCRATCH_BYTES: usize = 4 << 10;
@@ -49,7 +49,7 @@ impl Serialize for Item {
 impl<'de> Deserialize<'de> for Item {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Raw(bytes) = Raw::deserialize(deserializer)?;
-        Self::from_bytes(bytes).ok_or_else(|| serde::de::Error::custom("not an item"))
+        Self::from_bytes(bytes).ok_or_else(|| serde::de::Error::custom("malformed collection item"))
     }
 }
 
@@ -78,7 +78,7 @@ impl Item {
     pub(crate) fn from_bytes(data: &[u8]) -> Option<Self> {
         let head = data.first_chunk::<4>()?;
         let key = u32::from_le_bytes(*head) as usize;
-        (data.len().checked_sub(HEAD)? >= key).then(|| Self(data.into()))
+        (data.len().checked_sub(HEADER_BYTES)? >= key).then(|| Self(data.into()))
     }
 
     /// Compares by pointer identity.
@@ -93,7 +93,7 @@ impl Item {
 
     fn number(&self, at: usize) -> u32 {
         let bytes = self.0[at..at + 4].try_into();
-        u32::from_le_bytes(bytes.expect("four bytes are four bytes"))
+        u32::from_le_bytes(bytes.expect("the slice has four bytes"))
     }
 
     pub(crate) fn schema(&self) -> Fingerprint {
@@ -101,10 +101,10 @@ impl Item {
     }
 
     pub(crate) fn key(&self) -> &[u8] {
-        &self.0[HEAD..HEAD + self.number(0) as usize]
+        &self.0[HEADER_BYTES..HEADER_BYTES + self.number(0) as usize]
     }
 
     pub(crate) fn value(&self) -> &[u8] {
-        &self.0[HEAD + self.number(0) as usize..]
+        &self.0[HEADER_BYTES + self.number(0) as usize..]
     }
 }

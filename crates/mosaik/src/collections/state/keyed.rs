@@ -174,7 +174,7 @@ impl<K: Kind> Keyed<K> {
         }
     }
 
-    fn is_so(&self, expected: &[Pair<'_>]) -> bool {
+    fn condition_holds(&self, expected: &[Pair<'_>]) -> bool {
         expected.iter().all(|(key, value)| {
             let current = self.table.get(key.0).map(Item::value);
             current == value.map(|value| value.0)
@@ -241,7 +241,7 @@ impl<K: Kind> State for Keyed<K> {
                 removed.fold(false, |any, one| any | one)
             }
             KeyedOperation::Exchange { key, expected, new } => {
-                if !self.is_so(&[(key, expected)]) {
+                if !self.condition_holds(&[(key, expected)]) {
                     return false;
                 }
                 match new {
@@ -251,13 +251,13 @@ impl<K: Kind> State for Keyed<K> {
                 true
             }
             KeyedOperation::Transact { expected, changes } => {
-                let is_so = self.is_so(&expected);
-                if is_so {
+                let condition_holds = self.condition_holds(&expected);
+                if condition_holds {
                     for edit in changes {
                         self.edit(edit, cx, notes);
                     }
                 }
-                is_so
+                condition_holds
             }
             KeyedOperation::SetTtl(key, ttl) => {
                 let Some(item) = self.table.get(key.0) else {

@@ -10,9 +10,9 @@ use {
 };
 
 /// Length of an attempt id.
-pub(super) const ATTEMPT: usize = 16;
+pub(super) const ATTEMPT_ID_BYTES: usize = 16;
 /// Length of a node id.
-pub(super) const HOLDER: usize = 32;
+pub(super) const HOLDER_ID_BYTES: usize = 32;
 
 /// An operation on a lock. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,8 +80,8 @@ impl State for Lease {
                 }
                 let is_free = self.held.is_none()
                     && self.timers.waiting_since(lease).is_none()
-                    && attempt.0.len() == ATTEMPT
-                    && holder.0.len() == HOLDER;
+                    && attempt.0.len() == ATTEMPT_ID_BYTES
+                    && holder.0.len() == HOLDER_ID_BYTES;
                 if is_free {
                     self.acquire(attempt.0, holder.0, lease, cx, notes);
                 }

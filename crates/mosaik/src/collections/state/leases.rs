@@ -3,7 +3,7 @@
 use {
     super::{
         Cx, Item, Lease, LeaseOperation, Noted, Notes, State, Timer, Timers,
-        lease::{ATTEMPT, HOLDER},
+        lease::{ATTEMPT_ID_BYTES, HOLDER_ID_BYTES},
     },
     imbl::OrdMap,
 };
@@ -20,19 +20,19 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    /// The id of the node that holds a lock.
+    /// Returns the id of the node that holds a lock.
     pub(crate) fn holder(&self, name: &Name) -> Option<&[u8]> {
-        self.held.get(name)?.value().get(ATTEMPT..)
+        self.held.get(name)?.value().get(ATTEMPT_ID_BYTES..)
     }
 
-    /// The token of this attempt, if it holds the lock.
+    /// Returns the token of this attempt, if it holds the lock.
     pub(crate) fn token(&self, name: &Name, attempt: &[u8]) -> Option<u64> {
         Some(self.timers.token(self.given(name, attempt)?))
     }
 
     /// Returns the index of the command that granted the lock, if `attempt` holds it.
     fn given(&self, name: &Name, attempt: &[u8]) -> Option<u64> {
-        let holds = self.held.get(name)?.value().get(..ATTEMPT) == Some(attempt);
+        let holds = self.held.get(name)?.value().get(..ATTEMPT_ID_BYTES) == Some(attempt);
         holds.then_some(self.timers.get(name)?.given)
     }
 
@@ -63,7 +63,7 @@ impl State for Leases {
                 holder,
                 lease,
             } => {
-                let is_valid = attempt.0.len() == ATTEMPT && holder.0.len() == HOLDER;
+                let is_valid = attempt.0.len() == ATTEMPT_ID_BYTES && holder.0.len() == HOLDER_ID_BYTES;
                 if !is_valid || self.timers.waiting_since(lease).is_some() {
                     return false;
                 }
@@ -150,10 +150,10 @@ mod tests {
 
     #[test]
     fn a_lease_belongs_to_one_name_and_attempt_until_it_expires() {
-        let (first, second) = (Raw(&[1; ATTEMPT]), Raw(&[2; ATTEMPT]));
+        let (first, second) = (Raw(&[1; ATTEMPT_ID_BYTES]), Raw(&[2; ATTEMPT_ID_BYTES]));
         let acquire = |attempt| LeaseOperation::Acquire {
             attempt,
-            holder: Raw(&[7; HOLDER]),
+            holder: Raw(&[7; HOLDER_ID_BYTES]),
             lease: 450,
         };
         let content = &mut Content::new(Leases::default());

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 /// Elements per page. Modifying a shared page copies it.
-const PAGE: usize = 16;
+const PAGE_LEN: usize = 16;
 /// Pages per copy-on-write group. Cloning is linear in the number of groups.
-const GROUP: usize = 64;
+const PAGES_PER_GROUP: usize = 64;
 
-type Page<T> = Arc<[T; PAGE]>;
+type Page<T> = Arc<[T; PAGE_LEN]>;
 
 /// A copy-on-write vector that grows and shrinks only at its end.
 #[derive(Clone, Debug, Default)]
@@ -22,21 +22,21 @@ impl<T: Clone + Default> Pages<T> {
     }
 
     pub(super) fn get(&self, at: usize) -> &T {
-        &self.groups[at / (PAGE * GROUP)][at / PAGE % GROUP][at % PAGE]
+        &self.groups[at / (PAGE_LEN * PAGES_PER_GROUP)][at / PAGE_LEN % PAGES_PER_GROUP][at % PAGE_LEN]
     }
 
     pub(super) fn get_mut(&mut self, at: usize) -> &mut T {
-        let group = Arc::make_mut(&mut self.groups[at / (PAGE * GROUP)]);
-        &mut Arc::make_mut(&mut group[at / PAGE % GROUP])[at % PAGE]
+        let group = Arc::make_mut(&mut self.groups[at / (PAGE_LEN * PAGES_PER_GROUP)]);
+        &mut Arc::make_mut(&mut group[at / PAGE_LEN % PAGES_PER_GROUP])[at % PAGE_LEN]
     }
 
     pub(super) fn push(&mut self, element: T) {
         let at = self.len;
-        if at.is_multiple_of(PAGE * GROUP) {
+        if at.is_multiple_of(PAGE_LEN * PAGES_PER_GROUP) {
             self.groups.push(Arc::default());
         }
-        if at.is_multiple_of(PAGE) {
-            let group = &mut self.groups[at / (PAGE * GROUP)];
+        if at.is_multiple_of(PAGE_LEN) {
+            let group = &mut self.groups[at / (PAGE_LEN * PAGES_PER_GROUP)];
             Arc::make_mut(group).push(Arc::new(core::array::from_fn(|_| T::default())));
         }
         self.len += 1;
@@ -47,10 +47,10 @@ impl<T: Clone + Default> Pages<T> {
         let last = self.len.checked_sub(1)?;
         let element = core::mem::take(self.get_mut(last));
         self.len = last;
-        if last.is_multiple_of(PAGE) {
-            Arc::make_mut(&mut self.groups[last / (PAGE * GROUP)]).pop();
+        if last.is_multiple_of(PAGE_LEN) {
+            Arc::make_mut(&mut self.groups[last / (PAGE_LEN * PAGES_PER_GROUP)]).pop();
         }
-        if last.is_multiple_of(PAGE * GROUP) {
+        if last.is_multiple_of(PAGE_LEN * PAGES_PER_GROUP) {
             self.groups.pop();
         }
         Some(element)
@@ -98,7 +98,7 @@ mod tests {
                 }
                 let unshared = pages.unshared(&before.0).count();
                 let added = size.saturating_sub(before.1.len());
-                prop_assert!(unshared <= added + (changed.len() + 2) * PAGE);
+                prop_assert!(unshared <= added + (changed.len() + 2) * PAGE_LEN);
                 for (pages, model) in [(&pages, &model), (&before.0, &before.1)] {
                     prop_assert!((0..pages.len()).map(|at| pages.get(at)).eq(model));
                 }

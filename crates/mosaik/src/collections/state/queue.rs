@@ -98,11 +98,11 @@ pub(crate) struct Queued<'a> {
 }
 
 /// Header size: `since` and the priority's length.
-const HEAD: usize = 16;
+const HEADER_BYTES: usize = 16;
 
 impl<'a> Queued<'a> {
     pub(crate) fn of(item: &'a Item) -> Option<Self> {
-        let (head, rest) = item.value().split_first_chunk::<HEAD>()?;
+        let (head, rest) = item.value().split_first_chunk::<HEADER_BYTES>()?;
         let four = |at: usize| head[at..at + 4].first_chunk().copied();
         let eight = head.first_chunk().copied()?;
         let priority = u32::from_le_bytes(four(12)?) as usize;
@@ -115,7 +115,7 @@ impl<'a> Queued<'a> {
     }
 
     pub(super) fn item(&self, schema: Fingerprint, key: &[u8]) -> Item {
-        let mut head = [0; HEAD];
+        let mut head = [0; HEADER_BYTES];
         head[..8].copy_from_slice(&self.since.0.to_le_bytes());
         head[8..12].copy_from_slice(&self.since.1.to_le_bytes());
         head[12..].copy_from_slice(&(self.priority.len() as u32).to_le_bytes());
@@ -138,7 +138,7 @@ pub(crate) struct Queue<P> {
 }
 
 /// Maximum entries scanned per claim while leases from an earlier epoch may still be active.
-const SEARCHED: usize = 1_024;
+const MAX_SCANNED: usize = 1_024;
 
 /// Decodes a priority. Every member rejects an undecodable one.
 fn read<P: OrderedKey>(bytes: &[u8]) -> Option<P> {
@@ -222,7 +222,7 @@ impl<P: OrderedKey> Queue<P> {
             // Entries pushed in this epoch cannot have a claim that the recovery lost.
             Some(start) => free
                 .iter()
-                .take(SEARCHED)
+                .take(MAX_SCANNED)
                 .find(|((_, (pushed, _)), _)| *pushed >= start)
                 .map(|(rank, item)| (rank.clone(), item.clone())),
         };

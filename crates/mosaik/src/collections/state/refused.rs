@@ -6,7 +6,7 @@ use {
 };
 
 /// Maximum number of indices retained.
-const KEPT: usize = 65_536;
+const MAX_INDICES: usize = 65_536;
 
 /// Indices of recent commands that had no effect. Replicated, so that a writer learns its outcome
 /// even after installing a snapshot.
@@ -20,7 +20,7 @@ pub(crate) struct Refused {
 impl Refused {
     /// Records a command without effect. Indices must increase.
     pub(crate) fn add(&mut self, index: u64) {
-        if self.indices.len() == KEPT {
+        if self.indices.len() == MAX_INDICES {
             self.forgotten = self.indices.pop_front().unwrap_or_default();
         }
         self.indices.push_back(index);
@@ -39,9 +39,9 @@ mod tests {
     #[test]
     fn what_had_no_effect_is_known_for_a_while_and_never_guessed() {
         let mut refused = Refused::default();
-        let last = KEPT as u64 * 2 + 20;
+        let last = MAX_INDICES as u64 * 2 + 20;
         (2..=last).step_by(2).for_each(|index| refused.add(index));
-        assert_eq!(refused.indices.len(), KEPT);
+        assert_eq!(refused.indices.len(), MAX_INDICES);
         assert_eq!(refused.had_effect(last), Some(false));
         assert_eq!(refused.had_effect(last - 1), Some(true));
         assert_eq!(refused.had_effect(22), Some(false));

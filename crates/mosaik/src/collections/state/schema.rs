@@ -18,7 +18,7 @@ use {
 /// The fingerprint of items without values.
 pub(crate) const NO_VALUES: Fingerprint = 0;
 /// Maximum number of value types per collection.
-const DECLARED: usize = 256;
+const MAX_SCHEMAS: usize = 256;
 /// Maximum length of a type name.
 const NAME_BYTES: usize = 256;
 
@@ -55,7 +55,7 @@ impl Schema {
         };
         let fingerprint = digest.as_bytes().first_chunk().copied();
         Self {
-            fingerprint: u32::from_le_bytes(fingerprint.expect("a digest is longer")),
+            fingerprint: u32::from_le_bytes(fingerprint.expect("a digest has 32 bytes")),
             name: name.chars().take(NAME_BYTES / 4).collect(),
             shape,
             wire,
@@ -85,7 +85,7 @@ impl Schema {
         match (&self.shape, &other.shape) {
             _ if self.fingerprint == other.fingerprint => Ok(Reading::default()),
             (Some(ours), Some(theirs)) => ours.reads(theirs).map_err(|why| why.to_string()),
-            _ => Err("their encodings are their own".to_owned()),
+            _ => Err("types with custom encodings cannot be converted".to_owned()),
         }
     }
 }
@@ -107,7 +107,7 @@ impl Schemas {
     /// Registers a type and returns `true` if it was added. An undecodable shape is omitted.
     pub(crate) fn declare(&mut self, declared: &Declared<'_>) -> bool {
         let is_known = self.get(declared.fingerprint).is_some();
-        if is_known || self.0.len() == DECLARED || declared.name.len() > NAME_BYTES {
+        if is_known || self.0.len() == MAX_SCHEMAS || declared.name.len() > NAME_BYTES {
             return false;
         }
         self.0.push(Arc::new(Schema {

@@ -21,7 +21,7 @@ const FORMAT: u8 = 1;
 /// Maximum size of a snapshot's header or of one item. Exceeds the largest command.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
-const IN_CACHES: usize = 4 << 10;
+const PREFETCH_MIN_ITEMS: usize = 4 << 10;
 
 /// The complete replicated state of a collection.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ fn read_part(from: &mut dyn Read, buffer: &mut Vec<u8>) -> io::Result<()> {
     from.read_exact(&mut len)?;
     let len = u32::from_le_bytes(len);
     if len > MAX_PART {
-        return Err(damaged("a part is larger than any can be"));
+        return Err(damaged("snapshot part exceeds the size limit"));
     }
     buffer.clear();
     let read = from.take(u64::from(len)).read_to_end(buffer)?;
@@ -118,7 +118,7 @@ impl<S: State> Content<S> {
 
     /// Prefetches the entries that `commands` modify, so that their cache misses overlap.
     pub(crate) fn touch<'a>(&self, commands: impl ExactSizeIterator<Item = &'a [u8]>) {
-        if commands.len() < 2 || self.state.len() < IN_CACHES {
+        if commands.len() < 2 || self.state.len() < PREFETCH_MIN_ITEMS {
             return;
         }
         let operations: Vec<S::Operation<'a>> = commands
@@ -170,7 +170,7 @@ impl<S: State> Content<S> {
         self.version = cx.index;
     }
 
-    /// Whether the command with this index had an effect; `None` if that is not known.
+    /// Returns whether the command with this index had an effect; `None` if that is not known.
     pub(crate) fn had_effect(&self, index: u64) -> Option<bool> {
         // An index beyond this version belongs to another history.
         let is_past = index <= self.version;
@@ -243,13 +243,13 @@ impl<S: State> Content<S> {
             read_part(from, &mut buffer)?;
             let item = Item::from_bytes(&buffer);
             if !item.is_some_and(|item| content.state.add(item)) {
-                return Err(damaged("an item is none of this collection"));
+                return Err(damaged("invalid item in snapshot"));
             }
         }
         for _ in 0..timers {
             read_part(from, &mut buffer)?;
             if !content.restore_timer(&buffer) {
-                return Err(damaged("a timer is none of this collection"));
+                return Err(damaged("invalid timer in snapshot"));
             }
         }
         if !appendix.is_empty() {

@@ -32,7 +32,7 @@ pub(crate) struct Places {
 impl Places {
     /// Creates a hasher for `K`, seeded from `secret`.
     pub(crate) fn of<K: Datum + Hash>(secret: &Digest) -> Self {
-        fn place<K: Datum + Hash>(seed: u64, key: &[u8]) -> u64 {
+        fn key_hash<K: Datum + Hash>(seed: u64, key: &[u8]) -> u64 {
             // User code may panic. Hash the raw bytes of a key that cannot be decoded.
             let read = catch_unwind(AssertUnwindSafe(|| {
                 K::decode(key).ok().map(|key| hash(seed, &key))
@@ -42,8 +42,8 @@ impl Places {
         let secret = secret.derive("mosaik.collections.places");
         let seed = secret.as_bytes().first_chunk().copied();
         Self {
-            seed: u64::from_le_bytes(seed.expect("a digest is longer")),
-            of: place::<K>,
+            seed: u64::from_le_bytes(seed.expect("a digest has 32 bytes")),
+            of: key_hash::<K>,
         }
     }
 }
@@ -62,17 +62,17 @@ fn hash<Q: Hash + ?Sized>(seed: u64, key: &Q) -> u64 {
 }
 
 /// Maximum average number of items per bucket. Small enough for a linear scan.
-const LOAD: usize = 8;
+const MAX_LOAD: usize = 8;
 /// Larger buckets, caused by hash collisions, use binary search.
-const LARGE: usize = 64;
+const MAX_LINEAR_SCAN: usize = 64;
 /// Maximum number of items to preallocate for.
-const RESERVED: usize = 4 << 20;
+const MAX_RESERVED: usize = 4 << 20;
 /// Number of keys whose buckets are prefetched together.
 pub(crate) const TOGETHER: usize = 32;
 
 #[derive(Clone, Debug)]
 struct Slot {
-    place: u64,
+    key_hash: u64,
     item: Item,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct Table {
     /// Never empty.
     buckets: Pages<Bucket>,
     len: usize,
-    places: Places,
+    hasher: Places,
 }
 
 /// A state that stores its items in a [`Table`].
@@ -94,13 +94,13 @@ pub(crate) trait Tabled {
 }
 
 impl Table {
-    pub(crate) fn new(places: Places) -> Self {
+    pub(crate) fn new(hasher: Places) -> Self {
         let mut buckets = Pages::default();
         buckets.push(Bucket::new());
         Self {
             buckets,
             len: 0,
-            places,
+            hasher,
         }
     }
 
@@ -114,14 +114,14 @@ impl Table {
 
     /// Returns an empty table with the same hasher.
     pub(crate) fn emptied(&self) -> Self {
-        Self::new(self.places)
+        Self::new(self.hasher)
     }
 
     /// Maps a hash to a bucket by its reversed leading bits, using one bit fewer if that bucket
     /// does not exist yet.
-    const fn bucket_of(&self, place: u64) -> usize {
+    const fn bucket_of(&self, key_hash: u64) -> usize {
         let all = self.buckets.len().next_power_of_two();
-        let bucket = place.reverse_bits() as usize & (all - 1);
+        let bucket = key_hash.reverse_bits() as usize & (all - 1);
         if bucket < self.buckets.len() {
             bucket
         } else {
@@ -139,7 +139,7 @@ impl Table {
     fn grow(&mut self) {
         let (origin, bit) = Self::origin(self.buckets.len());
         let old = self.buckets.get_mut(origin);
-        let first = old.partition_point(|slot| slot.place & bit == 0);
+        let first = old.partition_point(|slot| slot.key_hash & bit == 0);
         let moved = old.split_off(first);
         old.shrink_to_fit();
         self.buckets.push(moved);
@@ -147,7 +147,7 @@ impl Table {
 
     /// Reserves capacity. Inserting in [`Table::iter`] order gives the best memory locality.
     pub(crate) fn reserve(&mut self, items: usize) {
-        while self.buckets.len() * LOAD < items.min(RESERVED) {
+        while self.buckets.len() * MAX_LOAD < items.min(MAX_RESERVED) {
             self.grow();
         }
     }
@@ -191,18 +191,18 @@ impl Table {
     /// Iterates over the items that are not in `other`, skipping shared pages.
     pub(crate) fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Item> {
         let slots = self.buckets.unshared(&other.buckets).flatten();
-        let is_there = |slot: &&Slot| {
-            let bucket = other.bucket(slot.place);
-            let found = search(bucket, slot.place, slot.item.key());
+        let exists = |slot: &&Slot| {
+            let bucket = other.bucket(slot.key_hash);
+            let found = search(bucket, slot.key_hash, slot.item.key());
             found.is_ok_and(|at| bucket[at].item.is_same(&slot.item))
         };
         slots
-            .filter(move |slot| !is_there(slot))
+            .filter(move |slot| !exists(slot))
             .map(|slot| &slot.item)
     }
 
-    fn bucket(&self, place: u64) -> &Bucket {
-        self.buckets.get(self.bucket_of(place))
+    fn bucket(&self, key_hash: u64) -> &Bucket {
+        self.buckets.get(self.bucket_of(key_hash))
     }
 
     /// Looks up an item by a borrowed form of its decoded key.
@@ -211,61 +211,61 @@ impl Table {
         K: Datum + Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let place = hash(self.places.seed, key);
-        let bucket = self.bucket(place);
-        let first = first(bucket, place);
+        let key_hash = hash(self.hasher.seed, key);
+        let bucket = self.bucket(key_hash);
+        let first = first(bucket, key_hash);
         let here = bucket[first..]
             .iter()
-            .take_while(|slot| slot.place == place);
+            .take_while(|slot| slot.key_hash == key_hash);
         let mut here = here.map(|slot| &slot.item);
         here.find(|item| K::decode(item.key()).is_ok_and(|found| found.borrow() == key))
     }
 
-    fn place(&self, key: &[u8]) -> u64 {
-        (self.places.of)(self.places.seed, key)
+    fn key_hash(&self, key: &[u8]) -> u64 {
+        (self.hasher.of)(self.hasher.seed, key)
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Item> {
-        let place = self.place(key);
-        let bucket = self.bucket(place);
-        search(bucket, place, key).ok().map(|at| &bucket[at].item)
+        let key_hash = self.key_hash(key);
+        let bucket = self.bucket(key_hash);
+        search(bucket, key_hash, key).ok().map(|at| &bucket[at].item)
     }
 
     /// Prefetches the keys' buckets, overlapping the cache misses that dominate in large tables.
     pub(crate) fn touch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let buckets: Vec<&Bucket> = keys.map(|key| self.bucket(self.place(key))).collect();
+        let buckets: Vec<&Bucket> = keys.map(|key| self.bucket(self.key_hash(key))).collect();
         let slots = buckets.iter().flat_map(|bucket| bucket.iter().step_by(2));
-        black_box(slots.fold(0, |all, slot| all ^ slot.place));
+        black_box(slots.fold(0, |all, slot| all ^ slot.key_hash));
     }
 
     /// Inserts an item and returns the previous item with the same key.
     pub(crate) fn insert(&mut self, item: Item) -> Option<Item> {
-        let place = self.place(item.key());
-        let bucket = self.buckets.get_mut(self.bucket_of(place));
-        match search(bucket, place, item.key()) {
+        let key_hash = self.key_hash(item.key());
+        let bucket = self.buckets.get_mut(self.bucket_of(key_hash));
+        match search(bucket, key_hash, item.key()) {
             Ok(at) => return Some(core::mem::replace(&mut bucket[at].item, item)),
             Err(at) => {
                 if bucket.len() == bucket.capacity() {
                     // Grow in small steps to save memory.
                     bucket.reserve_exact(4.max(bucket.len() / 8));
                 }
-                bucket.insert(at, Slot { place, item });
+                bucket.insert(at, Slot { key_hash, item });
             }
         }
         self.len += 1;
-        if self.len > self.buckets.len() * LOAD {
+        if self.len > self.buckets.len() * MAX_LOAD {
             self.grow();
         }
         None
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Item> {
-        let place = self.place(key);
-        let at = search(self.bucket(place), place, key).ok()?;
-        let bucket = self.buckets.get_mut(self.bucket_of(place));
+        let key_hash = self.key_hash(key);
+        let at = search(self.bucket(key_hash), key_hash, key).ok()?;
+        let bucket = self.buckets.get_mut(self.bucket_of(key_hash));
         let removed = bucket.remove(at).item;
         self.len -= 1;
-        if self.buckets.len() > 1 && self.len < self.buckets.len() * LOAD / 4 {
+        if self.buckets.len() > 1 && self.len < self.buckets.len() * MAX_LOAD / 4 {
             self.shrink();
         }
         Some(removed)
@@ -273,19 +273,19 @@ impl Table {
 }
 
 /// Returns the index of the first slot whose hash is not less than the given one.
-fn first(bucket: &[Slot], place: u64) -> usize {
-    if bucket.len() > LARGE {
-        return bucket.partition_point(|slot| slot.place < place);
+fn first(bucket: &[Slot], key_hash: u64) -> usize {
+    if bucket.len() > MAX_LINEAR_SCAN {
+        return bucket.partition_point(|slot| slot.key_hash < key_hash);
     }
     // A branchless scan avoids pipeline stalls.
-    let before = bucket.iter().map(|slot| usize::from(slot.place < place));
+    let before = bucket.iter().map(|slot| usize::from(slot.key_hash < key_hash));
     before.sum()
 }
 
 /// Returns the key's index in the bucket, or its insertion point as the error.
-fn search(bucket: &[Slot], place: u64, key: &[u8]) -> Result<usize, usize> {
-    let first = first(bucket, place);
-    let same = bucket[first..].partition_point(|slot| slot.place == place);
+fn search(bucket: &[Slot], key_hash: u64, key: &[u8]) -> Result<usize, usize> {
+    let first = first(bucket, key_hash);
+    let same = bucket[first..].partition_point(|slot| slot.key_hash == key_hash);
     let same = &bucket[first..first + same];
     let found = same.binary_search_by(|slot| slot.item.key().cmp(key));
     found.map(|at| first + at).map_err(|at| first + at)
@@ -361,14 +361,14 @@ mod tests {
                 prop_assert_eq!(now, model.get(&key).copied());
                 prop_assert!(before.is_none_or(|before| before.key() == item(key, 0).key()));
             }
-            prop_assert!(table.buckets.len() <= 1 + 4 * table.len.div_ceil(LOAD));
+            prop_assert!(table.buckets.len() <= 1 + 4 * table.len.div_ceil(MAX_LOAD));
             for (table, model) in [(&table, &model), (&copy.0, &copy.1)] {
                 prop_assert_eq!(table.len(), model.len());
                 let mut again = super::tests::table();
                 for (key, value) in model.iter().rev() {
                     again.insert(item(*key, *value));
                 }
-                prop_assert!(table.iter().eq(again.iter()), "the order tells nothing of the past");
+                prop_assert!(table.iter().eq(again.iter()), "order depends on past writes");
                 prop_assert!(table.clone().into_items().eq(again.into_items()));
             }
             let mut changed = copy.0.clone();

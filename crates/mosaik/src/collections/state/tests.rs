@@ -47,7 +47,7 @@ pub(super) fn saved_and_restored<S: State>(content: &Content<S>, empty: &S) -> C
     }
     for cut in [0, 1, 4, saved.len() / 2, saved.len() - 1] {
         let cut = Content::restore(empty.clone(), &mut &saved[..cut]);
-        assert!(cut.is_err(), "half a state is none");
+        assert!(cut.is_err(), "a truncated snapshot was accepted");
     }
     restored
 }
@@ -128,10 +128,10 @@ proptest! {
                     (apply(&mut content, KeyedOperation::RemoveMany(all)), model.len() < before)
                 }
                 KeyedStep::Exchange(k, expected, new) => {
-                    let is_so = model.get(&k).copied() == expected;
+                    let condition_holds = model.get(&k).copied() == expected;
                     match new {
-                        Some(value) if is_so => drop(model.insert(k, value)),
-                        None if is_so => drop(model.remove(&k)),
+                        Some(value) if condition_holds => drop(model.insert(k, value)),
+                        None if condition_holds => drop(model.remove(&k)),
                         _ => {}
                     }
                     let (k, expected, new) = (key(k), expected.map(bytes), new.map(bytes));
@@ -140,7 +140,7 @@ proptest! {
                         expected: expected.as_deref().map(Raw),
                         new: new.as_deref().map(Raw),
                     };
-                    (apply(&mut content, operation), is_so)
+                    (apply(&mut content, operation), condition_holds)
                 }
             };
             prop_assert_eq!(effect, expected);
@@ -272,7 +272,7 @@ proptest! {
                 }
                 4 => {
                     let found = model.get_mut(&one);
-                    let is_there = found.is_some();
+                    let exists = found.is_some();
                     if let Some(it) = found {
                         (it.0, it.1) = (other, now);
                     }
@@ -280,19 +280,19 @@ proptest! {
                         key: Raw(&key),
                         priority: Raw(&priority),
                     };
-                    (operation, is_there)
+                    (operation, exists)
                 }
                 5 => {
                     let found = model.get_mut(&one);
-                    let is_there = found.is_some();
+                    let exists = found.is_some();
                     if let Some(it) = found {
                         it.2 = other;
                     }
-                    (QueueOperation::SetValue { key: Raw(&key), value: Raw(&value) }, is_there)
+                    (QueueOperation::SetValue { key: Raw(&key), value: Raw(&value) }, exists)
                 }
                 6 => {
-                    let is_so = model.get(&one).is_some_and(|it| it.2 == other);
-                    if is_so {
+                    let condition_holds = model.get(&one).is_some_and(|it| it.2 == other);
+                    if condition_holds {
                         model.remove(&one);
                     }
                     let operation = QueueOperation::Exchange {
@@ -300,7 +300,7 @@ proptest! {
                         expected: Raw(&value),
                         new: None,
                     };
-                    (operation, is_so)
+                    (operation, condition_holds)
                 }
                 7 => (QueueOperation::Remove(Raw(&key)), model.remove(&one).is_some()),
                 _ => {

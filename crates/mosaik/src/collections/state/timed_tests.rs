@@ -102,11 +102,11 @@ proptest! {
                 }
                 MapStep::SetTtl(k, ttl) => {
                     let found = model.get_mut(&k);
-                    let is_there = found.is_some();
+                    let exists = found.is_some();
                     if let Some((_, ends)) = found {
                         *ends = due(ttl);
                     }
-                    (map.apply(after, KeyedOperation::SetTtl(Raw(&key(k)), ttl)), is_there)
+                    (map.apply(after, KeyedOperation::SetTtl(Raw(&key(k)), ttl)), exists)
                 }
                 MapStep::Add(k, delta) => {
                     let (before, ends) = model.get(&k).copied().unwrap_or_default();
@@ -120,13 +120,13 @@ proptest! {
                 }
                 MapStep::Exchange(k, expected, new) => {
                     let current = model.get(&k).copied();
-                    let is_so = current.map(|(value, _)| value) == expected;
+                    let condition_holds = current.map(|(value, _)| value) == expected;
                     match new {
-                        Some(value) if is_so => {
+                        Some(value) if condition_holds => {
                             let ends = current.and_then(|(_, ends)| ends);
                             model.insert(k, (value, ends));
                         }
-                        None if is_so => drop(model.remove(&k)),
+                        None if condition_holds => drop(model.remove(&k)),
                         _ => {}
                     }
                     let (k, expected, new) = (key(k), expected.map(bytes), new.map(bytes));
@@ -135,11 +135,11 @@ proptest! {
                         expected: expected.as_deref().map(Raw),
                         new: new.as_deref().map(Raw),
                     };
-                    (map.apply(after, operation), is_so)
+                    (map.apply(after, operation), condition_holds)
                 }
                 MapStep::Transact(k, expected, other, ttl) => {
-                    let is_so = model.get(&k).map(|(value, _)| *value) == expected;
-                    if is_so {
+                    let condition_holds = model.get(&k).map(|(value, _)| *value) == expected;
+                    if condition_holds {
                         model.remove(&k);
                         model.insert(other, (9, due(ttl)));
                     }
@@ -150,7 +150,7 @@ proptest! {
                         expected: vec![(Raw(&k), expected.as_deref().map(Raw))],
                         changes: vec![Edit::Remove(Raw(&k)), Edit::Insert(entry)],
                     };
-                    (map.apply(after, operation), is_so)
+                    (map.apply(after, operation), condition_holds)
                 }
             };
             prop_assert_eq!(had_effect.is_some(), expected);
@@ -198,20 +198,20 @@ proptest! {
                 3 => (QueueOperation::Remove(Raw(&key)), model.remove(&one).is_some()),
                 4 => {
                     let found = model.get_mut(&one);
-                    let is_there = found.is_some();
+                    let exists = found.is_some();
                     if let Some(it) = found {
                         (it.0, it.1) = (other, index);
                     }
-                    (QueueOperation::SetPriority { key: Raw(&key), priority: Raw(&priority) }, is_there)
+                    (QueueOperation::SetPriority { key: Raw(&key), priority: Raw(&priority) }, exists)
                 }
                 5..=8 => {
                     let free = model.iter_mut().filter(|(_, it)| it.2.is_none());
                     let first = free.min_by_key(|(_, it)| (it.0, it.1));
-                    let is_there = first.is_some();
+                    let exists = first.is_some();
                     if let Some((_, it)) = first {
                         it.2 = Some((index, now + lease));
                     }
-                    (QueueOperation::Claim(lease), is_there)
+                    (QueueOperation::Claim(lease), exists)
                 }
                 9 => {
                     let held = holds(&model);

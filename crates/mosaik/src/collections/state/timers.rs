@@ -16,22 +16,22 @@ use {
     std::sync::Arc,
 };
 
-/// One command advances the clock by at most `1 / SHARE` of the time to the next deadline.
-const SHARE: u64 = 4;
+/// One command advances the clock by at most `1 / STEP_DIVISOR` of the time to the next deadline.
+const STEP_DIVISOR: u64 = 4;
 /// A clock step of this many milliseconds is always allowed.
-const LEAP: u64 = 250;
+const MIN_STEP_LIMIT_MS: u64 = 250;
 /// Maximum number of timers that expire per command.
-const BATCH: usize = 1_000;
+const MAX_EXPIRED_PER_COMMAND: usize = 1_000;
 /// Minimum milliseconds between ticks, unless timers are already due.
-const PAUSE: u64 = 50;
+const MIN_TICK_INTERVAL_MS: u64 = 50;
 /// Tokens start at the collection's creation time in milliseconds, multiplied by this.
 pub(crate) const TOKENS: u64 = 1 << 10;
 /// Minimum advance of the token base per epoch, in milliseconds, even if the clock is behind.
-const EPOCH_SKIP: u64 = 1 << 10;
+const EPOCH_SKIP_MS: u64 = 1 << 10;
 
 /// Returns the part of `time` that is guaranteed despite one clock jump.
-pub(crate) fn surely(time: Duration) -> Duration {
-    let leap = (time / SHARE as u32).max(Duration::from_millis(LEAP));
+pub(crate) fn guaranteed(time: Duration) -> Duration {
+    let leap = (time / STEP_DIVISOR as u32).max(Duration::from_millis(MIN_STEP_LIMIT_MS));
     time.saturating_sub(leap)
 }
 
@@ -124,7 +124,7 @@ impl Timers {
         self.clock.begun = self.clock.begun.max(token / TOKENS + 1);
     }
 
-    /// Whether a command of this term would begin a new epoch.
+    /// Returns whether a command of this term would begin a new epoch.
     pub(crate) const fn is_new_epoch(&self, term: u64) -> bool {
         Term(term).epoch() > Term(self.clock.term).epoch()
     }
@@ -146,7 +146,7 @@ impl Timers {
             self.clock.begun = self
                 .clock
                 .begun
-                .saturating_add(epochs * EPOCH_SKIP)
+                .saturating_add(epochs * EPOCH_SKIP_MS)
                 .max(cx.at);
         } else if let Some(epoch) = &mut self.epoch
             && cx.term == self.clock.term
@@ -186,8 +186,8 @@ impl Timers {
     }
 
     /// Returns the maximum clock step for one command.
-    fn allowance(&self) -> u64 {
-        self.next().map_or(LEAP, |left| (left / SHARE).max(LEAP))
+    fn max_step(&self) -> u64 {
+        self.next().map_or(MIN_STEP_LIMIT_MS, |left| (left / STEP_DIVISOR).max(MIN_STEP_LIMIT_MS))
     }
 
     fn pass(&mut self, cx: Cx) {
@@ -203,7 +203,7 @@ impl Timers {
             0
         };
         self.clock = Clock {
-            now: now.saturating_add(passed.min(self.allowance())),
+            now: now.saturating_add(passed.min(self.max_step())),
             seen: cx.at,
             term: cx.term,
             begun: if seen == 0 { cx.at } else { begun },
@@ -227,7 +227,7 @@ impl Timers {
         // Leave a margin so that a late tick stays within the maximum step.
         let wait = match left {
             0 => 0,
-            _ => left.min(self.allowance() / 4 * 3).max(PAUSE),
+            _ => left.min(self.max_step() / 4 * 3).max(MIN_TICK_INTERVAL_MS),
         };
         Some(Duration::from_millis(wait))
     }
@@ -260,7 +260,7 @@ impl<S: State> Content<S> {
             timers.pass_epoch(cx);
         }
         timers.pass(cx);
-        for _ in 0..BATCH {
+        for _ in 0..MAX_EXPIRED_PER_COMMAND {
             let over = self.state.timers_mut().and_then(Timers::take_due);
             let Some((key, timer)) = over else { return };
             self.state.end(&key, timer, notes);
@@ -319,7 +319,7 @@ mod tests {
         timers.pass(at(1, 1_000 + 99 * HOUR));
         assert_eq!(timers.left(b"second"), Some(750));
         timers.pass(at(1, 1_000 + 99 * HOUR + 10));
-        assert_eq!(timers.left(b"second"), Some(740), "and then it goes on");
+        assert_eq!(timers.left(b"second"), Some(740), "normal steps count in full");
     }
 
     // Guarantees: G7
@@ -340,12 +340,12 @@ mod tests {
         timers.set(b"key", HOUR, 0);
         let (mut time, mut ticks) = (0, 0);
         while timers.take_due().is_none() {
-            time += millis(timers.until_tick().expect("something will end"));
+            time += millis(timers.until_tick().expect("a timer is pending"));
             timers.pass(at(1, time));
             ticks += 1;
         }
         assert!(
-            (HOUR..HOUR + PAUSE).contains(&time),
+            (HOUR..HOUR + MIN_TICK_INTERVAL_MS).contains(&time),
             "it ends when it is due"
         );
         assert!(ticks < 60, "{ticks} ticks");

@@ -2,7 +2,7 @@
 
 #![allow(
     clippy::type_complexity,
-    reason = "an exchange gives back all that it was given"
+    reason = "compare-exchange errors return all arguments"
 )]
 
 use {
@@ -51,7 +51,7 @@ handle!(Cell [T: Value] [T] T);
 single!(Cell, CellReader, CellKind, "cell");
 
 impl CellKind {
-    const fn tell(_: Role, _: &CollectionConfig) {}
+    const fn check_config(_: Role, _: &CollectionConfig) {}
 }
 
 impl<T: Value> Cell<T, WRITER> {
@@ -86,9 +86,9 @@ impl<T: Value> Cell<T, WRITER> {
     + Sync
     + 'static
     + use<T> {
-        let there = self.shared.store.read().state.item.clone();
-        let there = there.as_ref().map(|item| (item.schema(), item.value()));
-        let expect = || self.shared.expected(there, current.as_ref());
+        let stored = self.shared.store.read().state.item.clone();
+        let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
+        let expect = || self.shared.expected(stored, current.as_ref());
         let encoded = Encoded::default()
             .option(new.as_ref())
             .and_then(|it| Ok((it, expect()?)));

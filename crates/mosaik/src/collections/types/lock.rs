@@ -4,9 +4,9 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, StoreId, Token, Version, When,
-            config::warn_if_it_can_form_twice,
+            config::warn_if_split_brain_possible,
             disposal::Disposal,
-            give_back::{give_back, give_back_aside},
+            give_back::{release_with_retry, release_in_background},
             lifecycle::lifecycle,
             lock_target::Target,
             replicated::{Opening, Replicated, Role},
@@ -23,11 +23,11 @@ use {
 };
 
 /// The default lease.
-pub(in crate::collections) const LEASE: Duration = Duration::from_secs(10);
+pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 /// The shortest lease, which leaves time for several renewal attempts.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
 /// Renewals per lease period.
-const RENEWALS: u32 = 4;
+const RENEWALS_PER_LEASE: u32 = 4;
 /// Retry delay after a rejected command.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -102,7 +102,7 @@ impl Lock {
         config: impl Into<CollectionConfig>,
     ) -> Self {
         let config = config.into();
-        warn_if_it_can_form_twice(&config.consensus, "two nodes can have the same lock");
+        warn_if_split_brain_possible(&config.consensus, "two nodes can have the same lock");
         let opening = Opening::new(store_id.into(), config);
         let of = ("one holder".to_owned(), Schema::none());
         let shared = Replicated::open(network, Role::Writer, opening, of, Lease::default());
@@ -110,7 +110,7 @@ impl Lock {
             disposal: Disposal::new(network, &shared),
             shared,
             local: network.local().id(),
-            lease: LEASE,
+            lease: DEFAULT_LEASE,
         }
     }
 
@@ -153,7 +153,7 @@ impl Lock {
         &self.shared.when
     }
 
-    /// The id of the group that keeps the lock.
+    /// Returns the id of the group that keeps the lock.
     pub fn group_id(&self) -> &GroupId {
         self.shared.id()
     }
@@ -174,7 +174,7 @@ pub(in crate::collections) struct Attempt {
     holder: PeerId,
     lease: Duration,
     /// Whether this attempt holds the lock or may still acquire it.
-    is_on: bool,
+    may_hold: bool,
 }
 
 /// Resolves with the outcome of a release command.
@@ -190,7 +190,7 @@ impl Attempt {
             name: Digest::random(),
             holder,
             lease,
-            is_on: false,
+            may_hold: false,
         }
     }
 
@@ -232,7 +232,7 @@ impl Attempt {
 
     /// Returns the deadline of a lease requested at `asked`, allowing for leader clock jumps.
     fn until(&self, asked: Instant) -> Instant {
-        asked + timers::surely(self.lease)
+        asked + timers::guaranteed(self.lease)
     }
 
     /// Takes the lock if it is free.
@@ -244,7 +244,7 @@ impl Attempt {
         let held = self.request().await?;
         // The lease counts from the request, which may have spent most of it waiting for a leader.
         // Asking again renews it.
-        if held.is_some() && asked.elapsed() > self.lease / RENEWALS {
+        if held.is_some() && asked.elapsed() > self.lease / RENEWALS_PER_LEASE {
             return self.request().await;
         }
         Ok(held)
@@ -252,7 +252,7 @@ impl Attempt {
 
     async fn request(&mut self) -> Result<Option<Held>, Error<()>> {
         let asked = Instant::now();
-        self.is_on = true;
+        self.may_hold = true;
         let acquired = self.target.submit(LeaseOperation::Acquire {
             attempt: self.name(),
             holder: Raw(self.holder.as_bytes()),
@@ -261,7 +261,7 @@ impl Attempt {
         acquired.await?;
         // The lease may have expired already.
         let token = self.target.token(self.name().0);
-        self.is_on = token.is_some();
+        self.may_hold = token.is_some();
         if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
             disposal.cover(token).await;
         }
@@ -278,11 +278,11 @@ impl Attempt {
     }
 
     /// Renews the lease until the lock is lost.
-    async fn keep(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
+    async fn keep_renewing(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
         let attempt = &name.as_bytes()[..16];
         loop {
             let until = *held.borrow();
-            let next = Instant::now() + lease / RENEWALS;
+            let next = Instant::now() + lease / RENEWALS_PER_LEASE;
             tokio::time::sleep_until(next.min(until)).await;
             let asked = Instant::now();
             if asked >= until {
@@ -292,7 +292,7 @@ impl Attempt {
             let renewed = target.submit(operation);
             match tokio::time::timeout_at(until, renewed).await {
                 Ok(Ok(version)) if version.applied() => {
-                    held.send_replace(asked + timers::surely(lease));
+                    held.send_replace(asked + timers::guaranteed(lease));
                 }
                 // The lock was lost, or the renewal timed out.
                 Ok(Ok(_)) | Err(_) => return,
@@ -305,9 +305,9 @@ impl Attempt {
 
 impl Drop for Attempt {
     fn drop(&mut self) {
-        if self.is_on {
+        if self.may_hold {
             // The release is queued behind any pending request.
-            give_back_aside(self.target.tasks(), self.release());
+            release_in_background(self.target.tasks(), self.release());
         }
     }
 }
@@ -325,7 +325,7 @@ pub struct Guard {
 impl Guard {
     fn new(attempt: Attempt, (number, until): Held) -> Self {
         let (keeps, held) = watch::channel(until);
-        let keeping = Attempt::keep(attempt.target.clone(), attempt.name, attempt.lease, keeps);
+        let keeping = Attempt::keep_renewing(attempt.target.clone(), attempt.name, attempt.lease, keeps);
         let keeping = attempt.target.tasks().spawn_owned(keeping);
         let lock = attempt.target.id();
         Self {
@@ -356,8 +356,8 @@ impl Guard {
 
     /// Releases the lock, unless it was already lost. On failure, the lease is left to expire.
     pub async fn release(mut self) -> Result<(), Error<()>> {
-        let released = give_back(self.attempt.release()).await;
-        self.attempt.is_on = false;
+        let released = release_with_retry(self.attempt.release()).await;
+        self.attempt.may_hold = false;
         released.map(drop)
     }
 }

@@ -1,11 +1,11 @@
 //! [`Locks`]: any number of named locks in one group.
 
 use {
-    super::lock::{Attempt, LEASE, MIN_LEASE},
+    super::lock::{Attempt, DEFAULT_LEASE, MIN_LEASE},
     crate::{
         collections::{
             CollectionConfig, Error, Guard, StoreId, When,
-            config::warn_if_it_can_form_twice,
+            config::warn_if_split_brain_possible,
             lifecycle::lifecycle,
             lock_target::Target,
             replicated::{Opening, Replicated, Role},
@@ -54,13 +54,13 @@ impl Locks {
         config: impl Into<CollectionConfig>,
     ) -> Self {
         let config = config.into();
-        warn_if_it_can_form_twice(&config.consensus, "two nodes can have the same lock");
+        warn_if_split_brain_possible(&config.consensus, "two nodes can have the same lock");
         let opening = Opening::new(store_id.into(), config);
         let of = ("one holder per name".to_owned(), Schema::none());
         Self {
             shared: Replicated::open(network, Role::Writer, opening, of, Leases::default()),
             local: network.local().id(),
-            lease: LEASE,
+            lease: DEFAULT_LEASE,
         }
     }
 
@@ -93,12 +93,12 @@ impl Locks {
         PeerId::try_from(content.state.holder(id.as_bytes())?).ok()
     }
 
-    /// Futures that wait for a condition.
+    /// Returns futures that wait for a condition.
     pub const fn when(&self) -> &When {
         &self.shared.when
     }
 
-    /// The id of the group that keeps the locks.
+    /// Returns the id of the group that keeps the locks.
     pub fn group_id(&self) -> &GroupId {
         self.shared.id()
     }

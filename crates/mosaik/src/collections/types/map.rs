@@ -2,7 +2,7 @@
 
 #![allow(
     clippy::type_complexity,
-    reason = "an exchange gives back all that it was given"
+    reason = "compare-exchange errors return all arguments"
 )]
 
 use {
@@ -117,7 +117,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.find::<K, Q>(key).is_some()
     }
 
-    /// The value of this key.
+    /// Returns the value of this key.
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -254,16 +254,16 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         F: FnMut(Option<V>) -> Option<V> + Send,
     {
         loop {
-            let there = self.shared.find::<K, K>(&key);
+            let stored = self.shared.find::<K, K>(&key);
             let read = |item: &Item| self.shared.value(item.schema(), item.value());
-            let new = change(there.as_ref().and_then(read));
+            let new = change(stored.as_ref().and_then(read));
             let encoded = Encoded::default()
                 .key(&key)
                 .and_then(|it| it.option(new.as_ref()));
             // Compare the stored bytes, because equal values may encode differently.
             let operation = encoded.as_ref().map(|it| KeyedOperation::Exchange {
                 key: Raw(it.nth(0)),
-                expected: there.as_ref().map(|item| Raw(item.value())),
+                expected: stored.as_ref().map(|item| Raw(item.value())),
                 new: new.is_some().then(|| Raw(it.nth(1))),
             });
             let exchanged = self.shared.submit((), operation.map_err(Refusal::clone));
@@ -287,9 +287,9 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     + Sync
     + 'static
     + use<K, V> {
-        let there = self.shared.find::<K, K>(&key);
-        let there = there.as_ref().map(|item| (item.schema(), item.value()));
-        let expect = || self.shared.expected(there, expected.as_ref());
+        let stored = self.shared.find::<K, K>(&key);
+        let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
+        let expect = || self.shared.expected(stored, expected.as_ref());
         let encoded = Encoded::default()
             .key(&key)
             .and_then(|it| it.option(new.as_ref()))

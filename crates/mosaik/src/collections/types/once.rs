@@ -4,7 +4,7 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
-            config::warn_if_it_can_form_twice,
+            config::warn_if_split_brain_possible,
             error::Refusal,
             handle::{handle, single},
             replicated::{Opening, Replicated, Role},
@@ -56,10 +56,10 @@ single!(Once, OnceReader, OnceKind, "value");
 
 impl OnceKind {
     /// Warns if the settings allow two different values to be written.
-    fn tell(role: Role, config: &CollectionConfig) {
+    fn check_config(role: Role, config: &CollectionConfig) {
         if role == Role::Writer {
             let what = "a value that is written once can be written twice";
-            warn_if_it_can_form_twice(&config.consensus, what);
+            warn_if_split_brain_possible(&config.consensus, what);
         }
     }
 }

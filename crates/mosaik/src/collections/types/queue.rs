@@ -2,7 +2,7 @@
 
 #![allow(
     clippy::needless_pass_by_value,
-    reason = "programs give the priorities and values away that they write"
+    reason = "write methods take priorities and values by value"
 )]
 #![allow(clippy::type_complexity, reason = "an entry has three parts")]
 
@@ -149,7 +149,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.shared.find::<K, Q>(key).is_some()
     }
 
-    /// The value of this key.
+    /// Returns the value of this key.
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -159,7 +159,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.shared.value(item.schema(), Queued::of(&item)?.value)
     }
 
-    /// The priority of this key.
+    /// Returns the priority of this key.
     pub fn get_priority<Q>(&self, key: &Q) -> Option<P>
     where
         K: Borrow<Q>,
@@ -181,12 +181,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         first.and_then(|item| Self::entry(&self.shared, 0, &item))
     }
 
-    /// The highest priority of any entry.
+    /// Returns the highest priority of any entry.
     pub fn max_priority(&self) -> Option<P> {
         self.get_max().map(|(priority, ..)| priority)
     }
 
-    /// The lowest priority of any entry.
+    /// Returns the lowest priority of any entry.
     pub fn min_priority(&self) -> Option<P> {
         self.get_min().map(|(priority, ..)| priority)
     }
@@ -301,9 +301,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         new: Option<V>,
     ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
     {
-        let there = self.shared.find::<K, K>(key);
-        let queued = there.as_ref().and_then(Queued::of);
-        let current = there.as_ref().zip(queued);
+        let stored = self.shared.find::<K, K>(key);
+        let queued = stored.as_ref().and_then(Queued::of);
+        let current = stored.as_ref().zip(queued);
         let current = current.map(|(item, queued)| (item.schema(), queued.value));
         let encoded = Encoded::default()
             .key(key)

@@ -116,7 +116,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         Ok(self.contains(value))
     }
 
-    /// Whether `other` has all values of this set.
+    /// Returns whether `other` has all values of this set.
     pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
         let (ours, theirs) = (self.shared.store.frozen(), other.shared.store.frozen());
         let has = |item: &Item| theirs.table.get(item.key()).is_some();

@@ -95,27 +95,27 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.len() == 0
     }
 
-    /// The last value.
+    /// Returns the last value.
     pub fn back(&self) -> Option<T> {
         self.item(|list| list.0.back())
     }
 
-    /// The last value.
+    /// Returns the last value.
     pub fn last(&self) -> Option<T> {
         self.back()
     }
 
-    /// The first value.
+    /// Returns the first value.
     pub fn front(&self) -> Option<T> {
         self.item(|list| list.0.front())
     }
 
-    /// The first value.
+    /// Returns the first value.
     pub fn head(&self) -> Option<T> {
         self.front()
     }
 
-    /// The value at this index.
+    /// Returns the value at this index.
     pub fn get(&self, index: u64) -> Option<T> {
         self.item(|list| list.0.get(usize::try_from(index).ok()?))
     }

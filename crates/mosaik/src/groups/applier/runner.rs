@@ -14,7 +14,7 @@ use {
             replica::{CaughtUp, Replica},
             setup::{SaveError, SaveRequest, StoredState},
         },
-        Applied, Applier, Asked, QUERIES, Work,
+        Applied, Applier, PendingQuery, MAX_QUERIES, Work,
     },
     core::{future::poll_fn, task::Poll},
     mosaik_protocol::consensus::{CommittedEntry, Outcome, ReadOutcome},
@@ -34,8 +34,8 @@ pub(super) struct Runner<M: StateMachine> {
     replica: Option<Replica<M>>,
     halted: Option<Halted>,
     /// Work deferred until the sync session finishes.
-    held: VecDeque<Work<M>>,
-    answers_held: usize,
+    deferred: VecDeque<Work<M>>,
+    deferred_queries: usize,
     /// Resolves when the background save finishes.
     saving: Option<oneshot::Receiver<()>>,
 }
@@ -46,8 +46,8 @@ impl<M: StateMachine> Runner<M> {
             applier,
             replica: Some(replica),
             halted: None,
-            held: VecDeque::new(),
-            answers_held: 0,
+            deferred: VecDeque::new(),
+            deferred_queries: 0,
             saving: None,
         }
     }
@@ -60,8 +60,8 @@ impl<M: StateMachine> Runner<M> {
 
     /// Runs until the group ends.
     pub(super) async fn run(mut self) {
-        let kept = self.replica().keep_initial();
-        self.heed(kept);
+        let kept = self.replica().save_initial();
+        self.halt_on_error(kept);
         let mut work = VecDeque::new();
         loop {
             {
@@ -73,18 +73,18 @@ impl<M: StateMachine> Runner<M> {
                 if matches!(work, Work::Close) {
                     return;
                 }
-                if let Some(work) = self.hold(work) {
+                if let Some(work) = self.defer(work) {
                     self.work(work).await;
                 }
                 tokio::task::coop::consume_budget().await;
             }
             work.shrink_to(16);
-            self.rest().await;
+            self.idle().await;
         }
     }
 
     /// Polls the state sync until other work arrives.
-    async fn rest(&mut self) {
+    async fn idle(&mut self) {
         let applier = Arc::clone(&self.applier);
         let mut woken = std::pin::pin!(applier.wake.notified());
         poll_fn(|cx| {
@@ -98,7 +98,7 @@ impl<M: StateMachine> Runner<M> {
                         }
                         Err(why) => self.halt(why),
                     }
-                    self.show();
+                    self.publish();
                 }
                 let is_idle = applier.queue.lock().work.is_empty() && !self.has_released();
                 return match woken.as_mut().poll(cx) {
@@ -109,7 +109,7 @@ impl<M: StateMachine> Runner<M> {
         })
         .await;
         while self.has_released()
-            && let Some(work) = self.held.pop_front()
+            && let Some(work) = self.deferred.pop_front()
         {
             self.work(work).await;
         }
@@ -117,7 +117,7 @@ impl<M: StateMachine> Runner<M> {
 
     /// Returns whether deferred work can run now.
     fn has_released(&mut self) -> bool {
-        !self.held.is_empty() && !self.is_torn()
+        !self.deferred.is_empty() && !self.is_torn()
     }
 
     fn is_torn(&mut self) -> bool {
@@ -125,14 +125,14 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Defers `work` if it must wait for the sync session, and returns it otherwise.
-    fn hold(&mut self, work: Work<M>) -> Option<Work<M>> {
+    fn defer(&mut self, work: Work<M>) -> Option<Work<M>> {
         let is_torn = self.is_torn();
-        if self.held.is_empty() && !is_torn {
-            self.answers_held = 0;
+        if self.deferred.is_empty() && !is_torn {
+            self.deferred_queries = 0;
             return Some(work);
         }
         match work {
-            Work::Answer(asked) if self.answers_held >= QUERIES => {
+            Work::Answer(asked) if self.deferred_queries >= MAX_QUERIES => {
                 asked.fail(QueryError::Overloaded);
             }
             Work::Query(asked) if is_torn => asked.fail(QueryError::Offline),
@@ -141,11 +141,11 @@ impl<M: StateMachine> Runner<M> {
                 return Some(Work::Resolve(reply, outcome));
             }
             Work::Apply(_) | Work::Resolve(..) | Work::Answer(_) => {
-                self.answers_held += usize::from(matches!(work, Work::Answer(_)));
-                self.held.push_back(work);
+                self.deferred_queries += usize::from(matches!(work, Work::Answer(_)));
+                self.deferred.push_back(work);
             }
             Work::StartOver => {
-                self.let_go();
+                self.discard_deferred();
                 return Some(work);
             }
             other => return Some(other),
@@ -154,8 +154,8 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Discards deferred entries of an abandoned lineage.
-    fn let_go(&mut self) {
-        for work in std::mem::take(&mut self.held) {
+    fn discard_deferred(&mut self) {
+        for work in std::mem::take(&mut self.deferred) {
             match work {
                 Work::Resolve(reply, Outcome::Committed { .. }) => reply.send(Outcome::Unknown),
                 Work::Resolve(reply, outcome) => reply.send(outcome),
@@ -179,28 +179,28 @@ impl<M: StateMachine> Runner<M> {
             _ if self.halted.is_some() => {}
             Work::Receive(peer, message) => {
                 let received = self.replica().receive(peer, &message);
-                self.heed(received);
+                self.halt_on_error(received);
             }
             Work::Synchronise(meta, source) => {
                 let begun = self.replica().synchronise(&meta, source);
-                self.heed(begun);
+                self.halt_on_error(begun);
             }
             Work::ChangeLineage(lineage) => {
                 let changed = self.replica().change_lineage(lineage);
-                self.heed(changed);
-                self.show();
+                self.halt_on_error(changed);
+                self.publish();
             }
             Work::ContinueLineage(lineage) => {
                 let continued = self.replica().continue_lineage(lineage);
-                self.heed(continued);
+                self.halt_on_error(continued);
             }
-            Work::AskToCut(epoch) => self.ask_to_cut(epoch),
-            Work::Cut(upto) => {
+            Work::CheckCompaction(epoch) => self.check_compaction(epoch),
+            Work::Compact(upto) => {
                 if let Some(carrier) = &self.applier.carrier {
                     carrier.forget(upto.as_u64());
                 }
-                let cut = self.replica().cut(upto);
-                self.heed(cut);
+                let compact = self.replica().compact(upto);
+                self.halt_on_error(compact);
             }
             Work::Save(request) => self.save(request).await,
             Work::Restore(state) => self.restore(state).await,
@@ -227,7 +227,7 @@ impl<M: StateMachine> Runner<M> {
 
     fn start_over(&mut self) {
         let started = self.replica().start_over();
-        self.heed(started);
+        self.halt_on_error(started);
         let mut applied = self.applier.applied.lock();
         *applied = Applied {
             epoch: applied.epoch + 1,
@@ -246,7 +246,7 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    fn query(&mut self, Asked { query, reply }: Asked<M>) {
+    fn query(&mut self, PendingQuery { query, reply }: PendingQuery<M>) {
         let answer = match &self.halted {
             Some(why) => Err(QueryError::Halted(query, why.clone())),
             None => self.replica().query(query),
@@ -255,13 +255,13 @@ impl<M: StateMachine> Runner<M> {
         let _ = reply.send(answer);
     }
 
-    fn ask_to_cut(&mut self, epoch: u64) {
+    fn check_compaction(&mut self, epoch: u64) {
         let slot = self.applier.slot;
-        match self.replica().safe_to_cut() {
+        match self.replica().safe_to_compact() {
             Ok(safe) => {
                 self.applier
                     .inbox
-                    .tell(Command::MayCut { slot, epoch, safe });
+                    .tell(Command::MayCompact { slot, epoch, safe });
             }
             Err(why) => self.halt(why),
         }
@@ -274,15 +274,15 @@ impl<M: StateMachine> Runner<M> {
             return;
         };
         let (applier, group) = (Arc::clone(&self.applier), request.group);
-        let is_over =
-            move || applier.is_over.load(Ordering::Acquire) || applier.tasks.is_cancelled();
+        let is_cancelled =
+            move || applier.is_cancelled.load(Ordering::Acquire) || applier.tasks.is_cancelled();
         match self.replica().freeze() {
             Ok(None) => {}
             Ok(Some(snapshot)) => {
                 let (done, end) = oneshot::channel::<()>();
                 self.saving = Some(end);
                 self.block(move || {
-                    let saved = snapshot.save(&mut store, group, is_over);
+                    let saved = snapshot.save(&mut store, group, is_cancelled);
                     drop((store, snapshot));
                     request.end(saved);
                     drop(done);
@@ -294,8 +294,8 @@ impl<M: StateMachine> Runner<M> {
                 return self.halt(why);
             }
         }
-        let halted = self.aside(move |replica| {
-            let saved = replica.save(&mut store, group, is_over);
+        let halted = self.with_replica_blocking(move |replica| {
+            let saved = replica.save(&mut store, group, is_cancelled);
             drop(store);
             match saved {
                 Ok(saved) => {
@@ -323,7 +323,7 @@ impl<M: StateMachine> Runner<M> {
 
     async fn restore(&mut self, state: StoredState) {
         self.saved().await;
-        let restored = self.aside(move |replica| {
+        let restored = self.with_replica_blocking(move |replica| {
             let StoredState {
                 mut store,
                 group,
@@ -333,12 +333,12 @@ impl<M: StateMachine> Runner<M> {
             replica.restore(&mut store, group, chunks)
         });
         let restored = restored.await;
-        self.heed(restored);
-        self.show();
+        self.halt_on_error(restored);
+        self.publish();
     }
 
     /// Runs a closure with the replica on a blocking thread.
-    async fn aside<T: Send + 'static>(
+    async fn with_replica_blocking<T: Send + 'static>(
         &mut self,
         what: impl FnOnce(&mut Replica<M>) -> T + Send + 'static,
     ) -> T {
@@ -387,7 +387,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     /// Publishes the applied position and any writes that a merge displaced.
-    fn show(&mut self) {
+    fn publish(&mut self) {
         let committed = self.replica().committed().index();
         let has_changed = self.applier.shared.progress.send_if_modified(|shown| {
             let changed = shown.committed != committed;
@@ -402,7 +402,7 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    fn heed(&mut self, result: Result<(), Halted>) {
+    fn halt_on_error(&mut self, result: Result<(), Halted>) {
         if let Err(why) = result {
             self.halt(why);
         }
@@ -413,12 +413,12 @@ impl<M: StateMachine> Runner<M> {
         let Some(last) = entries.last() else {
             return;
         };
-        self.show();
+        self.publish();
         let mut applied = self.applier.applied.lock();
         applied.upto = applied.upto.max(last.entry.index);
         applied.unseen += bytes;
-        let tell = applied.unseen >= REPORT_BYTES && !applied.told;
-        applied.told |= tell;
+        let tell = applied.unseen >= REPORT_BYTES && !applied.notified;
+        applied.notified |= tell;
         drop(applied);
         if tell {
             self.applier.inbox.tell(Command::Applied(self.applier.slot));

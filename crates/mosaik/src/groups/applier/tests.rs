@@ -28,15 +28,15 @@ use {
 
 /// Stores all numbers. A sync session clears them and adds those that it receives.
 #[derive(Default)]
-struct Sheet(Vec<u32>);
+struct Numbers(Vec<u32>);
 
 struct Replace;
 
 #[derive(Clone, Serialize, Deserialize)]
-enum Say {
+enum SyncMessage {
     /// A request to the provider.
-    Please,
-    Here(Vec<u32>),
+    Request,
+    State(Vec<u32>),
     Unreadable(Unreadable),
 }
 
@@ -46,20 +46,20 @@ struct Unreadable;
 
 impl<'de> Deserialize<'de> for Unreadable {
     fn deserialize<D: serde::Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
-        panic!("what cannot be read")
+        panic!("simulated decoding panic")
     }
 }
 
 #[derive(Default)]
-struct Asked(usize);
+struct SizeProvider(usize);
 
-struct Taker {
+struct ReplaceSession {
     target: Cursor,
     begun: bool,
     got: Option<Vec<u32>>,
 }
 
-impl StateMachine for Sheet {
+impl StateMachine for Numbers {
     type Command = u32;
     type Query = ();
     type QueryResult = Vec<u32>;
@@ -83,17 +83,17 @@ impl StateMachine for Sheet {
 }
 
 impl StateSync for Replace {
-    type Machine = Sheet;
-    type Message = Say;
-    type Provider = Asked;
-    type Session = Taker;
+    type Machine = Numbers;
+    type Message = SyncMessage;
+    type Provider = SizeProvider;
+    type Session = ReplaceSession;
 
     fn signature(&self) -> UniqueId {
         UniqueId::from("replace")
     }
 
-    fn create_provider(&self, _: &dyn SyncContext<Self>) -> Asked {
-        Asked::default()
+    fn create_provider(&self, _: &dyn SyncContext<Self>) -> SizeProvider {
+        SizeProvider::default()
     }
 
     fn create_session(
@@ -102,8 +102,8 @@ impl StateSync for Replace {
         target: Cursor,
         _: Index,
         _: Vec<(u32, Term)>,
-    ) -> Taker {
-        Taker {
+    ) -> ReplaceSession {
+        ReplaceSession {
             target,
             begun: false,
             got: None,
@@ -111,26 +111,26 @@ impl StateSync for Replace {
     }
 }
 
-impl StateSyncProvider for Asked {
+impl StateSyncProvider for SizeProvider {
     type Owner = Replace;
 
     fn receive(
         &mut self,
-        message: Say,
+        message: SyncMessage,
         _: PeerId,
         cx: &mut dyn SyncProviderContext<Replace>,
-    ) -> Result<(), Say> {
-        let Say::Please = message else {
+    ) -> Result<(), SyncMessage> {
+        let SyncMessage::Request = message else {
             return Err(message);
         };
         // Record the size of the state that the provider would have served.
         self.0 = cx.state_machine().0.len();
-        let said = u32::try_from(self.0).expect("few");
-        cx.feed_command(said).map_err(|_| Say::Please)
+        let payload = u32::try_from(self.0).expect("few");
+        cx.feed_command(payload).map_err(|_| SyncMessage::Request)
     }
 }
 
-impl StateSyncSession for Taker {
+impl StateSyncSession for ReplaceSession {
     type Owner = Replace;
 
     fn poll(
@@ -150,8 +150,8 @@ impl StateSyncSession for Taker {
         Poll::Ready(self.target)
     }
 
-    fn receive(&mut self, said: Say, _: PeerId, _: &mut dyn SyncSessionContext<Replace>) {
-        if let Say::Here(got) = said {
+    fn receive(&mut self, payload: SyncMessage, _: PeerId, _: &mut dyn SyncSessionContext<Replace>) {
+        if let SyncMessage::State(got) = payload {
             self.begun = true;
             self.got = (!got.is_empty()).then_some(got);
         }
@@ -171,14 +171,14 @@ impl BondControl for NoControl {
 }
 
 struct Node {
-    applier: Arc<Applier<Sheet>>,
+    applier: Arc<Applier<Numbers>>,
     running: tokio::task::JoinHandle<()>,
     inbox: Arc<Inbox>,
     peer: PeerId,
 }
 
 fn node() -> Node {
-    let (machine, network) = (Sheet::default(), NetworkId::from("net"));
+    let (machine, network) = (Numbers::default(), NetworkId::from("net"));
     let consensus = ConsensusConfig::default();
     let config = GroupConfig::new(GroupKey::from("k"), consensus, &machine, Vec::new());
     let inbox = Arc::<Inbox>::default();
@@ -186,7 +186,7 @@ fn node() -> Node {
     let secret = SecretKey::from_bytes(&[2; 32]);
     let peer = secret.public();
     let entry = PeerEntry::starting_now(network, EndpointAddr::new(peer));
-    let entry = PeerCell::new(Arc::new(entry.sign(&secret).expect("it is its own")));
+    let entry = PeerCell::new(Arc::new(entry.sign(&secret).expect("the key matches")));
     let bond = BondState::new(UniqueId::zero(), entry, NoControl);
     shared.bonds.insert(peer, bond);
     let outlet = Outlet {
@@ -243,9 +243,9 @@ impl Node {
         Machine::apply(&*self.applier, entries(indices));
     }
 
-    fn say(&self, said: &Say) {
+    fn deliver(&self, payload: &SyncMessage) {
         let mut message = vec![0];
-        message.extend_from_slice(&try_serialize(said).expect("encodes"));
+        message.extend_from_slice(&try_serialize(payload).expect("encodes"));
         self.applier.receive(self.peer, message.into());
     }
 
@@ -259,19 +259,19 @@ impl Node {
         Machine::synchronise(&*self.applier, meta, source);
     }
 
-    fn ask(&self) -> oneshot::Receiver<Answer<Sheet>> {
+    fn ask(&self) -> oneshot::Receiver<Answer<Numbers>> {
         let (reply, answer) = oneshot::channel();
-        self.applier.query(super::Asked { query: (), reply });
+        self.applier.query(PendingQuery { query: (), reply });
         answer
     }
 
-    async fn weak(&self) -> Answer<Sheet> {
+    async fn weak(&self) -> Answer<Numbers> {
         within("an answer", self.ask()).await.expect("an answer")
     }
 
-    fn strong(&self) -> oneshot::Receiver<Answer<Sheet>> {
+    fn strong(&self) -> oneshot::Receiver<Answer<Numbers>> {
         let (reply, answer) = oneshot::channel();
-        let asked = super::Asked::<Sheet> { query: (), reply };
+        let asked = PendingQuery::<Numbers> { query: (), reply };
         Machine::answer(&*self.applier, Box::new(asked));
         answer
     }
@@ -285,7 +285,7 @@ impl Node {
     }
 
     /// Takes the commands sent to the driver.
-    fn told(&self) -> Vec<Command> {
+    fn sent(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         self.inbox.take(&mut commands);
         commands
@@ -294,7 +294,7 @@ impl Node {
     /// Starts a session up to command 5 and waits until it has partially updated the state.
     async fn tear(&self) {
         self.synchronise(5);
-        self.say(&Say::Here(Vec::new()));
+        self.deliver(&SyncMessage::State(Vec::new()));
         self.is_torn().await;
     }
 
@@ -309,7 +309,7 @@ impl Node {
     }
 }
 
-fn numbers(answer: Answer<Sheet>) -> Vec<u32> {
+fn numbers(answer: Answer<Numbers>) -> Vec<u32> {
     answer.expect("an answer").result
 }
 
@@ -322,19 +322,19 @@ async fn what_has_to_see_the_state_waits_for_a_session_that_changes_it() {
     let (mut settled, mut answer) = (node.committed(), node.strong());
     node.is_torn().await;
     assert!(settled.try_recv().is_err() && answer.try_recv().is_err());
-    node.say(&Say::Here(vec![1, 2, 3, 4, 5]));
-    let settled = within("an outcome", settled).await.expect("told");
+    node.deliver(&SyncMessage::State(vec![1, 2, 3, 4, 5]));
+    let settled = within("an outcome", settled).await.expect("a reply");
     assert!(matches!(settled.outcome, Outcome::Committed { .. }));
-    let all = within("an answer", answer).await.expect("told");
+    let all = within("an answer", answer).await.expect("a reply");
     assert_eq!(numbers(all), [1, 2, 3, 4, 5, 6, 7]);
-    let told = node.told();
+    let sent = node.sent();
     let [
         Command::Synced {
             installed: true, ..
         },
-    ] = &told[..]
+    ] = &sent[..]
     else {
-        panic!("{told:?}");
+        panic!("{sent:?}");
     };
 }
 
@@ -347,7 +347,7 @@ async fn what_was_not_done_is_told_while_a_session_changes_the_state() {
     let outcome = Outcome::NotDone(consensus::NotDone::Offline);
     let reply = Reply::Applied { to, accepted: None };
     node.applier.resolve(reply, outcome);
-    let settled = within("an outcome", settled).await.expect("told");
+    let settled = within("an outcome", settled).await.expect("a reply");
     assert_eq!(settled.outcome, outcome);
     assert!(committed.try_recv().is_err(), "it is not applied yet");
 }
@@ -357,17 +357,17 @@ async fn what_was_not_done_is_told_while_a_session_changes_the_state() {
 async fn a_panic_while_a_message_is_decoded_ends_the_bond_and_nothing_else() {
     let node = node();
     node.apply(1..=2);
-    node.say(&Say::Unreadable(Unreadable));
+    node.deliver(&SyncMessage::Unreadable(Unreadable));
     assert_eq!(numbers(node.weak().await), [1, 2]);
-    let told = node.told();
+    let sent = node.sent();
     let [
         Command::Wish {
             wish: Wish::CloseBond { .. },
             ..
         },
-    ] = &told[..]
+    ] = &sent[..]
     else {
-        panic!("{told:?}");
+        panic!("{sent:?}");
     };
 }
 
@@ -390,18 +390,18 @@ async fn an_applier_that_is_cancelled_leaves_nobody_waiting() {
 async fn a_state_that_is_half_changed_is_not_given_to_others() {
     let node = node();
     node.apply(1..=2);
-    node.say(&Say::Please);
+    node.deliver(&SyncMessage::Request);
     assert_eq!(numbers(node.weak().await), [1, 2]);
-    let fed = |told: Vec<Command>| told.iter().filter(|told| is_fed(told)).count();
-    assert_eq!(fed(node.told()), 1);
+    let fed = |sent: Vec<Command>| sent.iter().filter(|sent| is_fed(sent)).count();
+    assert_eq!(fed(node.sent()), 1);
     node.tear().await;
-    node.say(&Say::Please);
+    node.deliver(&SyncMessage::Request);
     node.is_torn().await;
-    assert_eq!(fed(node.told()), 0);
+    assert_eq!(fed(node.sent()), 0);
 }
 
-fn is_fed(told: &Command) -> bool {
-    matches!(told, Command::Propose(Propose { .. }))
+fn is_fed(sent: &Command) -> bool {
+    matches!(sent, Command::Propose(Propose { .. }))
 }
 
 #[tokio::test]
@@ -414,10 +414,10 @@ async fn a_session_that_replaces_another_has_to_end_what_that_one_has_begun() {
     node.is_torn().await;
     node.apply(3..=8);
     node.is_torn().await;
-    node.say(&Say::Here(vec![1, 2, 3, 4, 5, 6]));
-    let all = within("an answer", node.strong()).await.expect("told");
+    node.deliver(&SyncMessage::State(vec![1, 2, 3, 4, 5, 6]));
+    let all = within("an answer", node.strong()).await.expect("a reply");
     assert_eq!(numbers(all), [1, 2, 3, 4, 5, 6, 7, 8]);
-    assert_eq!(node.told().len(), 1, "one has ended");
+    assert_eq!(node.sent().len(), 1, "only one session reports its end");
 }
 
 #[tokio::test]
@@ -427,17 +427,17 @@ async fn a_session_that_has_changed_nothing_gives_way_to_a_log_that_leads_furthe
     node.synchronise(5);
     node.apply(3..=4);
     assert_eq!(numbers(node.weak().await), [1, 2, 3, 4]);
-    assert!(node.told().is_empty(), "it goes on");
+    assert!(node.sent().is_empty(), "the session is still running");
     node.apply(5..=7);
     assert_eq!(numbers(node.weak().await), [1, 2, 3, 4, 5, 6, 7]);
-    let told = node.told();
+    let sent = node.sent();
     let [
         Command::Synced {
             installed: false, ..
         },
-    ] = &told[..]
+    ] = &sent[..]
     else {
-        panic!("{told:?}");
+        panic!("{sent:?}");
     };
 }
 
@@ -448,13 +448,13 @@ async fn what_waits_is_not_applied_to_another_lineage() {
     node.apply(1..=7);
     let (settled, answer) = (node.committed(), node.strong());
     Machine::start_over(&*node.applier);
-    let settled = within("an outcome", settled).await.expect("told");
+    let settled = within("an outcome", settled).await.expect("a reply");
     assert_eq!(settled.outcome, Outcome::Unknown);
-    let answer = within("an answer", answer).await.expect("told");
+    let answer = within("an answer", answer).await.expect("a reply");
     assert!(matches!(answer, Err(QueryError::Offline(()))), "{answer:?}");
     // The state is partially updated, and the machine reports that it cannot reset.
-    let told = node.told();
-    assert!(matches!(&told[..], [Command::Halted { .. }]), "{told:?}");
+    let sent = node.sent();
+    assert!(matches!(&sent[..], [Command::Halted { .. }]), "{sent:?}");
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ pub(super) struct Up {
     pub(super) lane: Arc<LaneSender>,
     pub(super) state: Arc<BondState>,
     /// Whether the peer has tried to write without a writer ticket.
-    pub(super) has_tried: bool,
+    pub(super) write_attempted: bool,
 }
 
 /// The handshake and bond state between one group and one peer.
@@ -72,11 +72,11 @@ impl Bond {
 }
 
 /// The decision on a peer's hello.
-enum Answer {
+enum HelloDecision {
     Accepted(Rights),
     Refused(ApplicationClose),
     /// Run the ticket validators, then handle the hello again.
-    Later(PeerInfo),
+    NeedsValidation(PeerInfo),
 }
 
 /// Backs the application's handle to a bond.
@@ -131,7 +131,7 @@ impl Member {
         }
         self.bonds.insert(key, Bond::new(peer));
         io.peers.join(peer, self.slot);
-        self.introduce(key, io);
+        self.send_hello(key, io);
     }
 
     /// Handles a peer that discovery no longer lists in the group. An established bond stays.
@@ -151,7 +151,7 @@ impl Member {
     }
 
     /// Sends a hello if the lane to the peer is open.
-    pub(super) fn introduce(&mut self, key: PeerKey, io: &mut Io) {
+    pub(super) fn send_hello(&mut self, key: PeerKey, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
         };
@@ -159,7 +159,7 @@ impl Member {
             return;
         };
         let id = *self.config.group_id();
-        let (nonce, heard) = bond.handshake.say(random());
+        let (nonce, heard) = bond.handshake.next_hello(random());
         let hello = Frame::Hello(Hello {
             group: id,
             slot: self.slot,
@@ -177,18 +177,18 @@ impl Member {
             io.timers.set(timer, &mut bond.timer, Some(expires_at));
         }
         if full {
-            io.peers.cut(&bond.peer, ProtocolViolation::REASON.code);
+            io.peers.abort(&bond.peer, ProtocolViolation::REASON.code);
         }
     }
 
     /// Handles a hello. `peer` is the authenticated identity of the lane's connection.
     pub(super) fn on_hello(&mut self, peer: PeerId, hello: &Hello, io: &mut Io) {
         let rights = match self.admit(peer, hello, io) {
-            Answer::Accepted(rights) => rights,
-            Answer::Later(info) => return self.ask(info, Some(*hello), io),
-            Answer::Refused(reason) => {
+            HelloDecision::Accepted(rights) => rights,
+            HelloDecision::NeedsValidation(info) => return self.start_validation(info, Some(*hello), io),
+            HelloDecision::Refused(reason) => {
                 if code_of(&reason) == reasons::NotAllowed::REASON.code {
-                    self.back_refusal(peer_key(&peer), hello, io);
+                    self.authenticate_refusal(peer_key(&peer), hello, io);
                 }
                 io.peers.answer(
                     peer,
@@ -199,7 +199,7 @@ impl Member {
                     },
                 );
                 if let Some(bond) = self.bonds.get_mut(&peer_key(&peer)) {
-                    bond.evidence.is_stranger = code_of(&reason) != close::UnknownPeer::REASON.code;
+                    bond.evidence.is_rejected = code_of(&reason) != close::UnknownPeer::REASON.code;
                 }
                 return self.refused(peer, reason, Side::Local);
             }
@@ -213,12 +213,12 @@ impl Member {
         bond.rights = Some(rights);
         bond.evidence.is_proven = true;
         io.peers.set_proven(&peer);
-        let heard = bond.handshake.hear(hello);
+        let heard = bond.handshake.receive_hello(hello);
         if heard.renewed {
             self.take_down(key, UnexpectedClose.into(), io);
         }
         if heard.reply {
-            self.introduce(key, io);
+            self.send_hello(key, io);
         }
         self.try_up(key, io);
         self.review_refusals(io);
@@ -226,14 +226,14 @@ impl Member {
 
     /// Sends a hello before refusing a peer's tickets, so that our key proof authenticates the
     /// refusal. Sent once per attempt, so that two nodes that refuse each other do not loop.
-    fn back_refusal(&mut self, key: PeerKey, hello: &Hello, io: &mut Io) {
+    fn authenticate_refusal(&mut self, key: PeerKey, hello: &Hello, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
         };
         bond.evidence.is_proven = false;
         let is_new = std::mem::replace(&mut bond.evidence.answered, hello.nonce) != hello.nonce;
         if is_new && hello.heard == 0 && bond.up.is_none() {
-            self.introduce(key, io);
+            self.send_hello(key, io);
         }
         self.review_refusals(io);
     }
@@ -253,25 +253,25 @@ impl Member {
     }
 
     /// Decides whether to admit the sender of a hello.
-    fn admit(&self, peer: PeerId, hello: &Hello, io: &Io) -> Answer {
+    fn admit(&self, peer: PeerId, hello: &Hello, io: &Io) -> HelloDecision {
         if self.leaving.is_some() {
-            return Answer::Refused(reasons::GroupNotFound.into());
+            return HelloDecision::Refused(reasons::GroupNotFound.into());
         }
         if hello.nonce == 0 || io.peers.incoming(&peer).is_none() {
-            return Answer::Refused(reasons::InvalidHandshake.into());
+            return HelloDecision::Refused(reasons::InvalidHandshake.into());
         }
         if !self.has_proven(peer, hello, io) {
-            return Answer::Refused(reasons::InvalidProof.into());
+            return HelloDecision::Refused(reasons::InvalidProof.into());
         }
         let info = io.discovery.entry(&peer);
         let Some(info) = info.filter(|info| info.as_signed().is_some()) else {
             self.resolve_peer(peer, io);
-            return Answer::Refused(close::UnknownPeer.into());
+            return HelloDecision::Refused(close::UnknownPeer.into());
         };
         match self.admission.of(&info) {
-            None => Answer::Later(info),
-            Some(Ok(rights)) => Answer::Accepted(rights),
-            Some(Err(why)) => Answer::Refused(not_allowed(&why)),
+            None => HelloDecision::NeedsValidation(info),
+            Some(Ok(rights)) => HelloDecision::Accepted(rights),
+            Some(Err(why)) => HelloDecision::Refused(not_allowed(&why)),
         }
     }
 
@@ -282,7 +282,7 @@ impl Member {
     }
 
     /// Starts validating the peer's tickets. Its hello, if any, is handled again afterwards.
-    fn ask(&mut self, info: PeerInfo, hello: Option<Hello>, io: &Io) {
+    fn start_validation(&mut self, info: PeerInfo, hello: Option<Hello>, io: &Io) {
         let peer = *info.id();
         let asked = self.asked.entry(peer_key(&peer));
         let is_asked = matches!(asked, Entry::Occupied(_));
@@ -295,12 +295,12 @@ impl Member {
         let slot = self.slot;
         io.links.tasks().spawn(async move {
             admission.asked(&info).await;
-            inbox.tell(Command::Judged { peer, slot });
+            inbox.tell(Command::Validated { peer, slot });
         });
     }
 
     /// Handles the result of ticket validation.
-    pub(super) fn on_judged(&mut self, peer: PeerId, io: &mut Io) {
+    pub(super) fn on_validated(&mut self, peer: PeerId, io: &mut Io) {
         let key = peer_key(&peer);
         match self.asked.remove(&key).flatten() {
             // If the lane has changed, the peer sends a new hello.
@@ -370,13 +370,13 @@ impl Member {
             slot,
             lane,
             state,
-            has_tried: false,
+            write_attempted: false,
         });
         bond.failures = 0;
         bond.evidence.refuses_us = false;
         bond.waits = false;
-        let look = self.admission.look_again(&rights);
-        let at = look.map(|left| io.now + left);
+        let delay = self.admission.revalidate_after(&rights);
+        let at = delay.map(|left| io.now + left);
         io.timers
             .set(Timer::Bond(self.slot, key), &mut bond.timer, at);
         self.shared.metrics.bonds.increment(1.0);
@@ -407,7 +407,7 @@ impl Member {
 
     pub(super) fn on_lane_opened(&mut self, key: PeerKey, io: &mut Io) {
         if self.bonds.get(&key).is_some_and(|bond| !bond.waits) {
-            self.introduce(key, io);
+            self.send_hello(key, io);
         }
     }
 
@@ -418,7 +418,7 @@ impl Member {
             return;
         };
         bond.evidence = Evidence::default();
-        let (was_up, had_spoken) = (bond.up.is_some(), bond.handshake.has_spoken());
+        let (was_up, had_sent_hello) = (bond.up.is_some(), bond.handshake.has_sent_hello());
         self.take_down(key, UnexpectedClose.into(), io);
         self.review_refusals(io);
         if !self.is_wanted(key) {
@@ -427,9 +427,9 @@ impl Member {
             if let Some(bond) = self.bonds.get_mut(&key) {
                 bond.handshake.reset();
             }
-            self.introduce(key, io);
-        } else if had_spoken {
-            self.try_later(key, io);
+            self.send_hello(key, io);
+        } else if had_sent_hello {
+            self.schedule_retry(key, io);
         }
     }
 
@@ -443,13 +443,14 @@ impl Member {
         if current {
             self.note_reason(key, code, io);
             self.refused(peer, application_close(code), Side::Peer);
-            self.try_later(key, io);
+            self.schedule_retry(key, io);
         }
     }
 
     fn refused(&self, peer: PeerId, reason: ApplicationClose, by: Side) {
         tracing::debug!(
-            group = ?self.config.group_id(), peer = %peer.fmt_short(), %reason, ?by, "no bond",
+            group = ?self.config.group_id(), peer = %peer.fmt_short(), %reason, ?by,
+            "bond handshake failed",
         );
         self.shared.metrics.refusals.increment(1);
         // `UnknownPeer` is not worth reporting: the missing entry is fetched immediately.
@@ -463,10 +464,10 @@ impl Member {
         let key = peer_key(&peer);
         self.note_reason(key, code, io);
         self.take_down(key, application_close(code), io);
-        self.try_later(key, io);
+        self.schedule_retry(key, io);
     }
 
-    pub(super) fn say_bye(&mut self, key: PeerKey, code: u32, io: &mut Io) {
+    pub(super) fn close_bond(&mut self, key: PeerKey, code: u32, io: &mut Io) {
         self.end_bond(key, code, application_close(code), io);
     }
 
@@ -481,11 +482,11 @@ impl Member {
             let _ = up.lane.send(Frame::Bye { slot, code });
         }
         self.take_down(key, reason, io);
-        self.try_later(key, io);
+        self.schedule_retry(key, io);
     }
 
     /// Schedules a retry if the bond is still wanted.
-    fn try_later(&mut self, key: PeerKey, io: &mut Io) {
+    fn schedule_retry(&mut self, key: PeerKey, io: &mut Io) {
         if !self.is_wanted(key) || self.leaving.is_some() {
             self.forget(key, io);
             return;
@@ -510,12 +511,12 @@ impl Member {
         let peer = bond.peer;
         if bond.up.is_some() {
             self.check_ticket(key, io);
-        } else if bond.handshake.has_spoken() {
+        } else if bond.handshake.has_sent_hello() {
             let reason = reasons::Timeout::REASON.into();
             self.refused(peer, reason, Side::Local);
-            self.try_later(key, io);
+            self.schedule_retry(key, io);
         } else {
-            self.introduce(key, io);
+            self.send_hello(key, io);
         }
     }
 
@@ -527,7 +528,7 @@ impl Member {
         let Some(up) = &bond.up else {
             // A peer that we refused may have a ticket now, and need not wait out the backoff.
             if bond.evidence.answered != 0 {
-                self.introduce(key, io);
+                self.send_hello(key, io);
             }
             return;
         };
@@ -536,12 +537,12 @@ impl Member {
         let info = known.unwrap_or_else(|| PeerInfo::signed(up.state.entry(), None));
         match self.admission.of(&info) {
             // Keep the bond unchanged until validation finishes.
-            None => self.ask(info, None, io),
+            None => self.start_validation(info, None, io),
             Some(Ok(rights)) => {
                 bond.rights = Some(rights);
                 up.state.set_may_write(rights.may_write());
-                let look = self.admission.look_again(&rights);
-                let at = look.map(|left| io.now + left);
+                let delay = self.admission.revalidate_after(&rights);
+                let at = delay.map(|left| io.now + left);
                 io.timers
                     .set(Timer::Bond(self.slot, key), &mut bond.timer, at);
             }

@@ -17,7 +17,7 @@ use {
 };
 
 /// How many other observers an observer bonds with, to take catch-up load off the voters.
-const FELLOWS: usize = 2;
+const OBSERVER_BONDS: usize = 2;
 
 /// The peers that discovery shows in a group.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -44,13 +44,13 @@ impl Listed {
         }
         let others = self.peers.difference(&self.observers);
         let after = self.observers.range(me..).chain(&self.observers);
-        others.chain(after.take(FELLOWS)).copied().collect()
+        others.chain(after.take(OBSERVER_BONDS)).copied().collect()
     }
 }
 
 /// Each peer's entry version at the last catalog scan.
 #[derive(Debug, Default)]
-pub(super) struct Seen(HashMap<PeerId, PeerEntryVersion>);
+pub(super) struct SeenVersions(HashMap<PeerId, PeerEntryVersion>);
 
 impl Driver {
     pub(super) fn read_catalog(&mut self) {
@@ -76,7 +76,7 @@ impl Driver {
                 }
             }
         }
-        self.seen = Seen(seen);
+        self.seen = SeenVersions(seen);
         let slots: Vec<_> = self.members.keys().copied().collect();
         for slot in slots {
             let listed = listed.remove(&slot).unwrap_or_default();
@@ -119,7 +119,7 @@ impl Member {
     }
 
     /// Bonds with all members once this member stops being an observer.
-    pub(super) fn meet_as_voter(&mut self, io: &mut Io) {
+    pub(super) fn bond_as_voter(&mut self, io: &mut Io) {
         if std::mem::replace(&mut self.observes, false) && self.leaving.is_none() {
             io.list(*self.config.group_id(), false);
             self.want_bonds(io);
@@ -164,11 +164,11 @@ mod tests {
             assert_eq!(listed.wanted(key(me), false), listed.peers);
             let wanted = listed.wanted(key(me), true);
             assert!((0..10).all(|voter| wanted.contains(&key(voter))));
-            assert_eq!(wanted.len(), 10 + FELLOWS);
+            assert_eq!(wanted.len(), 10 + OBSERVER_BONDS);
             for observer in wanted.intersection(&listed.observers) {
                 *asked.entry(*observer).or_default() += 1;
             }
         }
-        assert!(asked.len() == 50 && asked.values().all(|times| *times == FELLOWS));
+        assert!(asked.len() == 50 && asked.values().all(|times| *times == OBSERVER_BONDS));
     }
 }

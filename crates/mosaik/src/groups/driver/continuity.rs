@@ -57,7 +57,7 @@ impl Member {
         }
         let (from, into) = (Digest::from_bytes(from.0), Digest::from_bytes(into.0));
         self.machine.continue_lineage(into);
-        if let Some(position) = self.cutting.want_nothing() {
+        if let Some(position) = self.compaction.cancel_request() {
             // The requested snapshot belongs to the old lineage.
             self.inputs.push_back(Input::SnapshotFailed(position));
         }

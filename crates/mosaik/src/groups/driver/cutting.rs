@@ -25,11 +25,11 @@ use {
 
 /// Entries that may accumulate while another member fetches a snapshot. Beyond this the log is
 /// compacted, even if that member must restart its transfer.
-const HELD_ENTRIES: u64 = 262_144;
+const MAX_RETAINED_ENTRIES: u64 = 262_144;
 /// Bytes that may accumulate while another member fetches a snapshot.
-const HELD_BYTES: u64 = 64 << 20;
+const MAX_RETAINED_BYTES: u64 = 64 << 20;
 /// Size at which a log that cannot be compacted is reported.
-const GROWN_BYTES: u64 = 64 << 20;
+const GROWTH_WARNING_BYTES: u64 = 64 << 20;
 /// Maximum number of messages deferred while the core is frozen. Further ones are dropped.
 const DEFERRED_MESSAGES: usize = 1_024;
 /// Maximum total size of deferred messages.
@@ -59,16 +59,16 @@ enum Stage {
     /// The state is being staged.
     Saving(Stored),
     /// The state is being installed.
-    Installing { what: Stored, bytes: u64 },
+    Installing { snapshot: Stored, bytes: u64 },
 }
 
 /// A member's compaction state.
 #[derive(Debug, Default)]
-pub(super) struct Cutting {
+pub(super) struct Compaction {
     pub(super) marks: Marks,
     stage: Stage,
     /// The current attempt's id, used to ignore stale results.
-    name: u64,
+    attempt: u64,
     /// The last entry removed by compaction.
     base: LogIndex,
     /// Commands covered by the latest snapshot.
@@ -77,7 +77,7 @@ pub(super) struct Cutting {
     stored_bytes: u64,
     /// Set once the state machine turns out not to support `save`.
     cannot_save: bool,
-    told_growth: bool,
+    growth_reported: bool,
     /// When a member was last offered a snapshot.
     offered: Option<Instant>,
     /// The snapshot that the core has requested.
@@ -89,7 +89,7 @@ pub(super) struct Cutting {
     deferred_bytes: usize,
 }
 
-impl Cutting {
+impl Compaction {
     /// Creates the state of a member that resumes from a snapshot.
     pub(super) fn start(last: LogIndex, commands: consensus::Index, base: LogIndex) -> Self {
         Self {
@@ -103,10 +103,10 @@ impl Cutting {
     /// Resets the state and invalidates any attempt in progress.
     pub(super) fn start_over(&mut self) {
         *self = Self {
-            name: self.name + 1,
+            attempt: self.attempt + 1,
             stored_bytes: self.stored_bytes,
             cannot_save: self.cannot_save,
-            told_growth: self.told_growth,
+            growth_reported: self.growth_reported,
             ..Self::default()
         };
     }
@@ -121,7 +121,7 @@ impl Cutting {
     }
 
     /// Accounts for an incoming message. Returns `false` if there is no capacity to defer it.
-    pub(super) fn takes(&mut self, bytes: usize) -> bool {
+    pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
         let fits = self.deferred_bytes + bytes <= DEFERRED_BYTES;
         if self.is_frozen() && fits {
             self.deferred_bytes += bytes;
@@ -157,17 +157,17 @@ impl Cutting {
     }
 
     /// Cancels the snapshot request and returns its position.
-    pub(super) fn want_nothing(&mut self) -> Option<Position> {
+    pub(super) fn cancel_request(&mut self) -> Option<Position> {
         self.reached = None;
         self.wanted.take().map(|meta| meta.last)
     }
 
     /// Returns whether a member may still be fetching a snapshot that a new one would invalidate.
-    fn is_waited_for(&self, now: Instant, timeout: Duration, last: LogIndex) -> bool {
+    fn is_being_fetched(&self, now: Instant, timeout: Duration, last: LogIndex) -> bool {
         let recent = self.offered.is_some_and(|at| now.since(at) < timeout);
         recent
-            && last.distance(self.base) < HELD_ENTRIES
-            && self.marks.bytes_since(self.base) < HELD_BYTES
+            && last.distance(self.base) < MAX_RETAINED_ENTRIES
+            && self.marks.bytes_since(self.base) < MAX_RETAINED_BYTES
     }
 }
 
@@ -177,20 +177,20 @@ impl Member {
     }
 
     /// Starts or advances compaction. Called at the end of a round.
-    pub(super) fn look_after_log(&mut self, io: &mut Io) {
-        match self.cutting.stage {
-            Stage::Idle if self.cutting.marks.is_due(self.cutting.stored_bytes) => {
+    pub(super) fn maybe_compact(&mut self, io: &mut Io) {
+        match self.compaction.stage {
+            Stage::Idle if self.compaction.marks.is_due(self.compaction.stored_bytes) => {
                 // A leader repeats its snapshot offer after four election timeouts.
                 let timeout = self.config.consensus().election_timeout * 6;
-                let waited_for = self.cutting.is_waited_for(io.now, timeout, self.handed_out);
+                let waited_for = self.compaction.is_being_fetched(io.now, timeout, self.dispatched);
                 if !waited_for {
-                    self.cutting.marks.asked();
-                    self.cutting.stage = Stage::Asked;
-                    self.machine.ask_to_cut(self.epoch);
+                    self.compaction.marks.asked();
+                    self.compaction.stage = Stage::Asked;
+                    self.machine.check_compaction(self.epoch);
                 }
             }
             Stage::Answered(safe) => {
-                self.cutting.stage = Stage::Idle;
+                self.compaction.stage = Stage::Idle;
                 if let Some(safe) = safe {
                     self.take_snapshot(safe, io);
                 }
@@ -200,9 +200,9 @@ impl Member {
     }
 
     /// Handles the applier's reply: the log may be compacted up to command `safe`.
-    pub(super) fn on_may_cut(&mut self, epoch: u64, safe: Option<Index>) {
-        if epoch == self.epoch && matches!(self.cutting.stage, Stage::Asked) {
-            self.cutting.stage = Stage::Answered(safe);
+    pub(super) fn on_may_compact(&mut self, epoch: u64, safe: Option<Index>) {
+        if epoch == self.epoch && matches!(self.compaction.stage, Stage::Asked) {
+            self.compaction.stage = Stage::Answered(safe);
             if safe.is_none() {
                 self.note_growth();
             }
@@ -211,11 +211,11 @@ impl Member {
 
     /// Reports, once, that a log which can never be compacted has grown large.
     fn note_growth(&mut self) {
-        let bytes = self.cutting.marks.bytes_since(self.cutting.base);
-        if bytes < GROWN_BYTES || self.cutting.told_growth {
+        let bytes = self.compaction.marks.bytes_since(self.compaction.base);
+        if bytes < GROWTH_WARNING_BYTES || self.compaction.growth_reported {
             return;
         }
-        self.cutting.told_growth = true;
+        self.compaction.growth_reported = true;
         tracing::warn!(
             group = ?self.config.group_id(), mebibytes = bytes >> 20,
             "the group's log keeps growing because it cannot be compacted: implement \
@@ -225,22 +225,22 @@ impl Member {
     }
 
     fn take_snapshot(&mut self, safe: Index, io: &mut Io) {
-        if self.cutting.wanted.is_some() {
+        if self.compaction.wanted.is_some() {
             // The state is being replaced and may be incomplete.
             return;
         }
         let Some(meta) = self.core.snapshot_meta(self.applied) else {
             // The core forgets positions far behind the entries sent to the applier. Those entries
             // will have been applied when the applier replies.
-            if self.applied < self.handed_out {
-                self.cutting.stage = Stage::Asked;
-                self.machine.ask_to_cut(self.epoch);
+            if self.applied < self.dispatched {
+                self.compaction.stage = Stage::Asked;
+                self.machine.check_compaction(self.epoch);
             }
             return;
         };
         let meta = Box::new(meta);
         let cut = self
-            .cutting
+            .compaction
             .marks
             .cut((meta.last.index, meta.commands), safe.into());
         let Some(cut) = cut else {
@@ -248,9 +248,9 @@ impl Member {
         };
         if !self.is_on_disk() {
             self.snapshot_taken(*meta, cut.index, io);
-        } else if self.cutting.cannot_save {
+        } else if self.compaction.cannot_save {
             // The log must stay, but recovery does not need the application's command store.
-            self.machine.cut(cut.commands.into());
+            self.machine.compact(cut.commands.into());
             self.note_growth();
         } else {
             self.save(Stored::Own { meta, safe }, io);
@@ -259,62 +259,62 @@ impl Member {
 
     /// Compacts the log once its snapshot is in place.
     fn snapshot_taken(&mut self, meta: SnapshotMeta, upto: LogIndex, io: &mut Io) {
-        let (base, commands) = (self.cutting.base, meta.commands);
+        let (base, commands) = (self.compaction.base, meta.commands);
         self.handle(Input::SnapshotTaken { meta, upto }, io);
-        self.cutting.snapshot = self.cutting.snapshot.max(commands);
+        self.compaction.snapshot = self.compaction.snapshot.max(commands);
         self.shared.metrics.snapshots_taken.increment(1);
         let cut = self.core.status().base;
         if cut > base {
-            self.cutting.base = cut;
-            let commands = self.cutting.marks.commands_at(cut);
-            self.machine.cut(commands.into());
-            self.cutting.marks.forget(cut);
+            self.compaction.base = cut;
+            let commands = self.compaction.marks.commands_at(cut);
+            self.machine.compact(commands.into());
+            self.compaction.marks.forget(cut);
         } else {
-            self.cutting.marks.ask_soon();
+            self.compaction.marks.ask_soon();
         }
     }
 
     /// Asks the applier to save the state to the staging area.
-    fn save(&mut self, what: Stored, io: &mut Io) {
+    fn save(&mut self, snapshot: Stored, io: &mut Io) {
         let (Store::Disk(log), Some(disk)) = (&self.store, &mut io.disk) else {
-            unreachable!("only members on disk store states");
+            unreachable!("only durable members store snapshots");
         };
-        self.cutting.name += 1;
-        self.cutting.stage = Stage::Saving(what);
-        let (slot, name) = (self.slot, self.cutting.name);
+        self.compaction.attempt += 1;
+        self.compaction.stage = Stage::Saving(snapshot);
+        let (slot, attempt) = (self.slot, self.compaction.attempt);
         let group = disk.start_saving(log);
         let inbox = Arc::clone(&io.inbox);
-        let request = SaveRequest::new((slot, name), group, disk.reader(), inbox);
+        let request = SaveRequest::new((slot, attempt), group, disk.reader(), inbox);
         self.machine.save(request);
     }
 
     /// Handles the result of staging a snapshot.
-    pub(super) fn on_saved(&mut self, name: u64, saved: Result<Saved, SaveError>, io: &mut Io) {
-        if name != self.cutting.name {
+    pub(super) fn on_saved(&mut self, attempt: u64, saved: Result<Saved, SaveError>, io: &mut Io) {
+        if attempt != self.compaction.attempt {
             return;
         }
-        let Stage::Saving(what) = std::mem::take(&mut self.cutting.stage) else {
+        let Stage::Saving(snapshot) = std::mem::take(&mut self.compaction.stage) else {
             return;
         };
         match saved {
-            Ok(saved) => self.install(what, saved, io),
+            Ok(saved) => self.install(snapshot, saved, io),
             Err(error) => {
-                self.not_saved(what, error, io);
+                self.not_saved(snapshot, error, io);
                 self.store_next(io);
             }
         }
     }
 
-    fn not_saved(&mut self, what: Stored, error: SaveError, io: &mut Io) {
+    fn not_saved(&mut self, snapshot: Stored, error: SaveError, io: &mut Io) {
         if matches!(error, SaveError::Failed(_)) {
             self.shared.metrics.snapshots_failed.increment(1);
         }
-        match (what, error) {
+        match (snapshot, error) {
             (Stored::Own { .. }, SaveError::Ended) => {}
             (Stored::Received { meta }, SaveError::Ended) => {
                 self.handle(Input::SnapshotFailed(meta.last), io);
             }
-            (Stored::Own { .. }, SaveError::Cannot) => self.cutting.cannot_save = true,
+            (Stored::Own { .. }, SaveError::Cannot) => self.compaction.cannot_save = true,
             (Stored::Received { .. }, SaveError::Cannot) => self.halt(Halted::CannotSave),
             (Stored::Own { .. }, SaveError::Failed(why)) => {
                 tracing::warn!(
@@ -336,8 +336,8 @@ impl Member {
 
     /// Installs the staged snapshot. A core that will resume from it is frozen meanwhile, because
     /// its writes would extend a log that no longer exists.
-    fn install(&mut self, what: Stored, saved: Saved, io: &mut Io) {
-        let meta = match &what {
+    fn install(&mut self, snapshot: Stored, saved: Saved, io: &mut Io) {
+        let meta = match &snapshot {
             Stored::Received { meta } if !self.core.wants_snapshot(meta.last) => {
                 let position = meta.last;
                 self.handle(Input::SnapshotFailed(position), io);
@@ -345,33 +345,33 @@ impl Member {
                 return;
             }
             Stored::Received { meta } => {
-                self.cutting.deferred = Some(VecDeque::new());
+                self.compaction.deferred = Some(VecDeque::new());
                 meta
             }
             Stored::Own { meta, .. } => meta,
         };
         let (Store::Disk(log), Some(disk)) = (&self.store, &mut io.disk) else {
-            unreachable!("only members on disk store states");
+            unreachable!("only durable members store snapshots");
         };
-        disk.install(log, meta, (saved.chunks, self.cutting.name), io.now);
+        disk.install(log, meta, (saved.chunks, self.compaction.attempt), io.now);
         let bytes = saved.bytes;
-        self.cutting.stage = Stage::Installing { what, bytes };
+        self.compaction.stage = Stage::Installing { snapshot, bytes };
     }
 
     /// Handles the result of installing a snapshot.
-    pub(super) fn on_installed(&mut self, name: u64, result: Result<(), StoreError>, io: &mut Io) {
-        if name != self.cutting.name {
+    pub(super) fn on_installed(&mut self, attempt: u64, result: Result<(), StoreError>, io: &mut Io) {
+        if attempt != self.compaction.attempt {
             return;
         }
-        let Stage::Installing { what, bytes } = std::mem::take(&mut self.cutting.stage) else {
+        let Stage::Installing { snapshot, bytes } = std::mem::take(&mut self.compaction.stage) else {
             return;
         };
-        let deferred = self.cutting.thaw();
+        let deferred = self.compaction.thaw();
         match result {
             Ok(()) => {
-                self.cutting.stored_bytes = bytes;
+                self.compaction.stored_bytes = bytes;
                 self.shared.metrics.snapshot_bytes.set(bytes as f64);
-                self.note_installed(what, io);
+                self.note_installed(snapshot, io);
             }
             Err(error) if error.is_fatal() => {
                 self.halt(Halted::Storage(error.to_string().into()));
@@ -381,7 +381,7 @@ impl Member {
                 tracing::warn!(
                     group = ?self.config.group_id(), %error, "a snapshot could not be stored",
                 );
-                if let Stored::Received { meta } = what {
+                if let Stored::Received { meta } = snapshot {
                     self.handle(Input::SnapshotFailed(meta.last), io);
                 }
             }
@@ -390,12 +390,12 @@ impl Member {
         self.store_next(io);
     }
 
-    fn note_installed(&mut self, what: Stored, io: &mut Io) {
-        match what {
-            Stored::Received { meta } => self.go_on_from(&meta, io),
+    fn note_installed(&mut self, snapshot: Stored, io: &mut Io) {
+        match snapshot {
+            Stored::Received { meta } => self.resume_from(&meta, io),
             Stored::Own { meta, safe } => {
                 let covered = (meta.last.index, meta.commands);
-                let cut = self.cutting.marks.cut(covered, safe.into());
+                let cut = self.compaction.marks.cut(covered, safe.into());
                 let upto = cut.map_or(LogIndex::ZERO, |cut| cut.index);
                 self.snapshot_taken(*meta, upto, io);
             }
@@ -404,7 +404,7 @@ impl Member {
 
     /// Stores a snapshot that was waiting for the staging area.
     fn store_next(&mut self, io: &mut Io) {
-        let Some(meta) = self.cutting.reached.take() else {
+        let Some(meta) = self.compaction.reached.take() else {
             return;
         };
         if self.core.wants_snapshot(meta.last) {
@@ -416,33 +416,33 @@ impl Member {
 
     /// Handles the end of a state sync that the core requested.
     pub(super) fn on_synced(&mut self, position: Position, reached: bool, io: &mut Io) {
-        let Some(meta) = self.cutting.wanted.take_if(|meta| meta.last == position) else {
+        let Some(meta) = self.compaction.wanted.take_if(|meta| meta.last == position) else {
             // The core no longer wants this snapshot.
             return;
         };
         if !reached || !self.core.wants_snapshot(position) {
             self.handle(Input::SnapshotFailed(position), io);
         } else if !self.is_on_disk() {
-            self.go_on_from(&meta, io);
+            self.resume_from(&meta, io);
         } else {
-            self.cutting.reached = Some(meta);
-            if matches!(self.cutting.stage, Stage::Asked | Stage::Answered(_)) {
-                self.cutting.stage = Stage::Idle;
+            self.compaction.reached = Some(meta);
+            if matches!(self.compaction.stage, Stage::Asked | Stage::Answered(_)) {
+                self.compaction.stage = Stage::Idle;
             }
-            if matches!(self.cutting.stage, Stage::Idle) {
+            if matches!(self.compaction.stage, Stage::Idle) {
                 self.store_next(io);
             }
         }
     }
 
     /// Resumes from a snapshot that has been restored and, if necessary, stored.
-    fn go_on_from(&mut self, meta: &SnapshotMeta, io: &mut Io) {
+    fn resume_from(&mut self, meta: &SnapshotMeta, io: &mut Io) {
         let SnapshotMeta { last, commands, .. } = *meta;
         self.note_applied(last.index);
-        self.cutting.marks = Marks::start(last.index, commands);
-        self.cutting.snapshot = self.cutting.snapshot.max(commands);
+        self.compaction.marks = Marks::start(last.index, commands);
+        self.compaction.snapshot = self.compaction.snapshot.max(commands);
         self.shared.metrics.snapshots_installed.increment(1);
         self.handle(Input::SnapshotInstalled(last), io);
-        self.cutting.base = self.core.status().base;
+        self.compaction.base = self.core.status().base;
     }
 }

@@ -6,11 +6,11 @@ impl Member {
     /// Returns whether the state can be discarded and no other node has ever been a member. A
     /// former member could come back and wait for this node's vote.
     pub(super) fn is_disposable(&self) -> bool {
-        let Some(is_spent) = self.shared.is_spent.get() else {
+        let Some(can_discard) = self.shared.can_discard.get() else {
             return false;
         };
         let status = self.core.status();
         let is_sole_founder = status.membership_index.0 <= 1 && status.membership.len() <= 1;
-        is_sole_founder && is_spent(status.last_command.into())
+        is_sole_founder && can_discard(status.last_command.into())
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct Handshake {
 
 /// The actions to take after receiving a hello.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct HelloActions {
     /// The peer has restarted the handshake of an established bond.
     pub(super) renewed: bool,
     /// A hello must be sent in reply.
@@ -37,7 +37,7 @@ impl Handshake {
     }
 
     /// Returns whether a hello was sent on the current lanes.
-    pub(super) const fn has_spoken(&self) -> bool {
+    pub(super) const fn has_sent_hello(&self) -> bool {
         self.nonce != 0
     }
 
@@ -59,7 +59,7 @@ impl Handshake {
     }
 
     /// Returns `nonce` and `heard` for the next hello. A new attempt uses `fresh` as its nonce.
-    pub(super) fn say(&mut self, fresh: u64) -> (u64, u64) {
+    pub(super) fn next_hello(&mut self, fresh: u64) -> (u64, u64) {
         if self.nonce == 0 {
             self.nonce = fresh.max(1);
         }
@@ -67,19 +67,19 @@ impl Handshake {
     }
 
     /// Processes an accepted hello.
-    pub(super) fn hear(&mut self, hello: &Hello) -> Heard {
+    pub(super) fn receive_hello(&mut self, hello: &Hello) -> HelloActions {
         let theirs = Theirs {
             slot: hello.slot,
             nonce: hello.nonce,
         };
-        let news = self.theirs != Some(theirs);
-        let renewed = news && self.is_up();
+        let is_changed = self.theirs != Some(theirs);
+        let renewed = is_changed && self.is_up();
         let knows_us = self.nonce != 0 && hello.heard == self.nonce;
-        self.heard = knows_us || self.heard && !news;
+        self.heard = knows_us || self.heard && !is_changed;
         self.theirs = Some(theirs);
-        Heard {
+        HelloActions {
             renewed,
-            reply: news || !knows_us,
+            reply: is_changed || !knows_us,
         }
     }
 }
@@ -95,10 +95,10 @@ mod tests {
         attempts: u64,
     }
 
-    fn say(sides: &mut [Side; 2], from: usize) {
+    fn next_hello(sides: &mut [Side; 2], from: usize) {
         sides[from].attempts += 1;
         let fresh = sides[from].attempts * 10 + from as u64;
-        let (nonce, heard) = sides[from].handshake.say(fresh);
+        let (nonce, heard) = sides[from].handshake.next_hello(fresh);
         sides[1 - from].arriving.push_back(Hello {
             group: Digest::zero(),
             slot: from as u32,
@@ -112,8 +112,8 @@ mod tests {
         let Some(hello) = sides[to].arriving.pop_front() else {
             return false;
         };
-        if sides[to].handshake.hear(&hello).reply {
-            say(sides, to);
+        if sides[to].handshake.receive_hello(&hello).reply {
+            next_hello(sides, to);
         }
         true
     }
@@ -122,14 +122,14 @@ mod tests {
         let mut steps = 0;
         while deliver(sides, 0) || deliver(sides, 1) {
             steps += 1;
-            assert!(steps < 100, "hellos end");
+            assert!(steps < 100, "the handshake does not terminate");
         }
     }
 
     #[test]
     fn one_side_may_start() {
         let mut sides = <[Side; 2]>::default();
-        say(&mut sides, 0);
+        next_hello(&mut sides, 0);
         settle(&mut sides);
         assert!(sides.iter().all(|side| side.handshake.is_up()));
         assert_eq!(sides[0].handshake.their_slot(), Some(1));
@@ -138,14 +138,14 @@ mod tests {
     #[test]
     fn a_side_that_starts_again_renews_the_others_bond() {
         let mut sides = <[Side; 2]>::default();
-        say(&mut sides, 0);
+        next_hello(&mut sides, 0);
         settle(&mut sides);
         sides[0].handshake.reset();
-        say(&mut sides, 0);
-        let hello = sides[1].arriving.pop_front().expect("it was said");
-        let heard = sides[1].handshake.hear(&hello);
+        next_hello(&mut sides, 0);
+        let hello = sides[1].arriving.pop_front().expect("a hello was sent");
+        let heard = sides[1].handshake.receive_hello(&hello);
         assert!(heard.renewed && heard.reply && !sides[1].handshake.is_up());
-        say(&mut sides, 1);
+        next_hello(&mut sides, 1);
         settle(&mut sides);
         assert!(sides.iter().all(|side| side.handshake.is_up()));
     }
@@ -158,7 +158,7 @@ mod tests {
             for step in steps {
                 let side = usize::from(step % 2);
                 match step / 2 {
-                    0 => say(&mut sides, side),
+                    0 => next_hello(&mut sides, side),
                     1 => drop(deliver(&mut sides, side)),
                     _ => sides[side].handshake.reset(),
                 }
@@ -168,7 +168,7 @@ mod tests {
             for side in 0..2 {
                 if !sides[side].handshake.is_up() {
                     sides[side].handshake.reset();
-                    say(&mut sides, side);
+                    next_hello(&mut sides, side);
                     settle(&mut sides);
                 }
             }

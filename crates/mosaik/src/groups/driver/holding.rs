@@ -1,4 +1,4 @@
-//! [`Holding`]: decides whether a leader's batch lingers for more commands.
+//! [`Linger`]: decides whether a leader's batch lingers for more commands.
 //!
 //! Callers tend to call again as soon as they get a reply, and one large entry is cheaper than
 //! several small ones. A lone caller never waits once the concurrency estimate has decayed. The
@@ -9,11 +9,11 @@ use {core::time::Duration, mosaik_primitives::time::Instant};
 /// A batch with this many commands never lingers.
 const FULL_BATCH: usize = 64;
 /// Maximum linger when the group is CPU-bound.
-const HOLD: Duration = Duration::from_millis(1);
+const MAX_LINGER: Duration = Duration::from_millis(1);
 /// Maximum linger when the group is disk-bound.
-const HOLD_FOR_DISK: Duration = Duration::from_millis(20);
+const MAX_DISK_LINGER: Duration = Duration::from_millis(20);
 /// Write latency from which the store is the bottleneck, so that separate writes gain nothing.
-const SLOW_STORE: Duration = Duration::from_micros(500);
+const SLOW_STORE_LATENCY: Duration = Duration::from_micros(500);
 
 /// A batch that could be proposed.
 #[derive(Clone, Copy, Debug)]
@@ -21,11 +21,11 @@ pub(super) struct Batch {
     pub(super) calls: usize,
     pub(super) commands: usize,
     /// Earlier calls that still await their outcome.
-    pub(super) under_way: usize,
+    pub(super) in_flight: usize,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Holding {
+pub(super) struct Linger {
     /// When the current batch started lingering.
     since: Option<Instant>,
     /// When the current batch stops lingering.
@@ -38,7 +38,7 @@ pub(super) struct Holding {
     answered: Option<Instant>,
 }
 
-impl Holding {
+impl Linger {
     /// Records the latency of a write.
     pub(super) fn note_stored(&mut self, took: Duration) {
         // Track the recent minimum, since anything above it is queueing time.
@@ -55,9 +55,9 @@ impl Holding {
     }
 
     /// Returns whether the batch should keep lingering.
-    pub(super) fn holds(&mut self, batch: Batch, now: Instant) -> bool {
+    pub(super) fn should_wait(&mut self, batch: Batch, now: Instant) -> bool {
         let since = *self.since.get_or_insert(now);
-        let callers = batch.calls + batch.under_way;
+        let callers = batch.calls + batch.in_flight;
         self.callers = self.callers.max(callers);
         self.until = self.deadline(batch, since).filter(|until| *until > now);
         if self.until.is_none() {
@@ -73,17 +73,17 @@ impl Holding {
         if batch.commands >= FULL_BATCH {
             return None;
         }
-        if self.store_time < SLOW_STORE {
+        if self.store_time < SLOW_STORE_LATENCY {
             // Linger only while the batch has fewer calls than are in flight.
-            return (batch.calls < batch.under_way).then(|| since + HOLD);
+            return (batch.calls < batch.in_flight).then(|| since + MAX_LINGER);
         }
-        if batch.under_way > 0 {
+        if batch.in_flight > 0 {
             // The batch would only wait in the store's queue.
-            return Some(since + (self.store_time * 2).min(HOLD_FOR_DISK));
+            return Some(since + (self.store_time * 2).min(MAX_DISK_LINGER));
         }
         let missing = batch.calls < self.callers;
         let answered = self.answered.filter(|_| missing)?;
-        Some(answered + self.store_time.min(HOLD_FOR_DISK) / 4)
+        Some(answered + self.store_time.min(MAX_DISK_LINGER) / 4)
     }
 
     pub(super) const fn until(&self) -> Option<Instant> {
@@ -99,26 +99,26 @@ mod tests {
         Instant::ZERO + Duration::from_micros(micros)
     }
 
-    fn batch(calls: usize, under_way: usize) -> Batch {
+    fn batch(calls: usize, in_flight: usize) -> Batch {
         Batch {
             calls,
             commands: calls,
-            under_way,
+            in_flight,
         }
     }
 
-    fn with_store(time: Duration) -> Holding {
-        let mut holding = Holding::default();
-        holding.note_stored(time);
-        holding
+    fn with_store(time: Duration) -> Linger {
+        let mut linger = Linger::default();
+        linger.note_stored(time);
+        linger
     }
 
     /// Simulates one second and returns the numbers of entries and of answered calls. Each caller
     /// calls again `back` after its reply, and each write takes `time`.
     fn run(callers: usize, time: Duration, back: Duration) -> (usize, usize) {
         const STEP: Duration = Duration::from_micros(50);
-        let mut holding = with_store(time);
-        let (mut calls, mut under_way) = (0, 0);
+        let mut linger = with_store(time);
+        let (mut calls, mut in_flight) = (0, 0);
         // Half of the callers start immediately, and the rest slightly later.
         let mut returning = VecDeque::from([(at(0), callers / 2), (at(100), callers.div_ceil(2))]);
         let mut queued = VecDeque::new();
@@ -127,8 +127,8 @@ mod tests {
         let mut now = at(0);
         while now < at(1_000_000) {
             if let Some((until, count)) = storing.take_if(|(until, _)| *until <= now) {
-                holding.note_answered(until);
-                under_way -= count;
+                linger.note_answered(until);
+                in_flight -= count;
                 answered += count;
                 returning.push_back((now + back, count));
             }
@@ -139,9 +139,9 @@ mod tests {
             while let Some((_, count)) = returning.pop_front_if(|(at, _)| *at <= now) {
                 calls += count;
             }
-            if calls > 0 && !holding.holds(batch(calls, under_way), now) {
+            if calls > 0 && !linger.should_wait(batch(calls, in_flight), now) {
                 queued.push_back(calls);
-                under_way += std::mem::take(&mut calls);
+                in_flight += std::mem::take(&mut calls);
                 entries += 1;
             }
             now += STEP;
@@ -152,23 +152,23 @@ mod tests {
     #[test]
     fn one_caller_alone_never_waits() {
         for store_time in [Duration::ZERO, Duration::from_millis(5)] {
-            let mut holding = with_store(store_time);
+            let mut linger = with_store(store_time);
             for round in 0..100 {
-                holding.note_answered(at(round * 1_000));
-                assert!(!holding.holds(batch(1, 0), at(round * 1_000 + 1)));
+                linger.note_answered(at(round * 1_000));
+                assert!(!linger.should_wait(batch(1, 0), at(round * 1_000 + 1)));
             }
         }
     }
 
     #[test]
     fn in_memory_a_batch_waits_for_more_than_it_has_and_not_for_long() {
-        let mut holding = Holding::default();
-        assert!(holding.holds(batch(5, 6), at(0)));
-        assert_eq!(holding.until(), Some(at(1_000)));
-        assert!(!holding.holds(batch(5, 6), at(1_000)), "it has waited");
-        assert!(!holding.holds(batch(6, 6), at(1_001)), "it has as many");
-        assert!(!holding.holds(batch(FULL_BATCH, 100), at(1_002)));
-        assert_eq!(holding.until(), None);
+        let mut linger = Linger::default();
+        assert!(linger.should_wait(batch(5, 6), at(0)));
+        assert_eq!(linger.until(), Some(at(1_000)));
+        assert!(!linger.should_wait(batch(5, 6), at(1_000)), "linger timed out");
+        assert!(!linger.should_wait(batch(6, 6), at(1_001)), "large enough");
+        assert!(!linger.should_wait(batch(FULL_BATCH, 100), at(1_002)));
+        assert_eq!(linger.until(), None);
     }
 
     #[test]
@@ -183,17 +183,17 @@ mod tests {
 
     #[test]
     fn callers_that_stay_away_are_forgotten() {
-        let mut holding = with_store(Duration::from_millis(4));
-        assert!(!holding.holds(batch(FULL_BATCH, 0), at(0)));
+        let mut linger = with_store(Duration::from_millis(4));
+        assert!(!linger.should_wait(batch(FULL_BATCH, 0), at(0)));
         let mut now = at(10_000);
         let mut waited = 0;
         for _ in 0..100 {
-            holding.note_answered(now);
+            linger.note_answered(now);
             now += Duration::from_micros(100);
-            if holding.holds(batch(1, 0), now) {
-                let until = holding.until().expect("it waits for a time");
+            if linger.should_wait(batch(1, 0), now) {
+                let until = linger.until().expect("lingering has a deadline");
                 assert!(until.since(now) <= Duration::from_millis(1));
-                assert!(!holding.holds(batch(1, 0), until));
+                assert!(!linger.should_wait(batch(1, 0), until));
                 now = until;
                 waited += 1;
             }
@@ -205,24 +205,24 @@ mod tests {
     #[test]
     fn nobody_waits_longer_for_a_store_than_twice_what_it_takes() {
         for (store_time, longest) in [(4, 8), (1_000, 20)] {
-            let mut holding = with_store(Duration::from_millis(store_time));
-            assert!(holding.holds(batch(1, 1), at(0)));
-            assert_eq!(holding.until(), Some(at(longest * 1_000)));
-            assert!(!holding.holds(batch(1, 1), at(longest * 1_000)));
+            let mut linger = with_store(Duration::from_millis(store_time));
+            assert!(linger.should_wait(batch(1, 1), at(0)));
+            assert_eq!(linger.until(), Some(at(longest * 1_000)));
+            assert!(!linger.should_wait(batch(1, 1), at(longest * 1_000)));
         }
     }
 
     #[test]
     fn what_the_store_takes_is_told_from_what_waited_before_it() {
-        let mut holding = with_store(Duration::from_millis(1));
+        let mut linger = with_store(Duration::from_millis(1));
         for _ in 0..10 {
-            holding.note_stored(Duration::from_millis(2));
-            holding.note_stored(Duration::from_millis(1));
+            linger.note_stored(Duration::from_millis(2));
+            linger.note_stored(Duration::from_millis(1));
         }
-        assert!(holding.store_time <= Duration::from_micros(1_100));
+        assert!(linger.store_time <= Duration::from_micros(1_100));
         for _ in 0..100 {
-            holding.note_stored(Duration::from_millis(2));
+            linger.note_stored(Duration::from_millis(2));
         }
-        assert_eq!(holding.store_time, Duration::from_millis(2));
+        assert_eq!(linger.store_time, Duration::from_millis(2));
     }
 }

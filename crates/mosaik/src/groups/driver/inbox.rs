@@ -31,12 +31,12 @@ pub(crate) type Slot = u32;
 pub(crate) type LaneId = u64;
 
 /// Maximum number of queued application requests.
-const REQUESTS: usize = 65_536;
+const MAX_REQUESTS: usize = 65_536;
 /// Maximum total size of the commands in queued requests.
-const REQUEST_BYTES: usize = 64 << 20;
+const MAX_REQUEST_BYTES: usize = 64 << 20;
 
 /// A type-erased strong read.
-pub(crate) type Question = Box<dyn Any + Send>;
+pub(crate) type ErasedQuery = Box<dyn Any + Send>;
 
 /// A request to propose commands.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ pub(crate) enum Wish {
 }
 
 #[derive(Debug)]
-pub(crate) enum LaneNews {
+pub(crate) enum LaneEvent {
     /// The peer opened a lane.
     Accepted {
         link: Link,
@@ -152,7 +152,7 @@ pub(crate) enum Command {
     Propose(Propose),
     Read {
         slot: Slot,
-        question: Question,
+        question: ErasedQuery,
     },
     Wish {
         slot: Slot,
@@ -162,7 +162,7 @@ pub(crate) enum Command {
         peer: PeerId,
         lane: LaneId,
         kind: LaneKind,
-        news: LaneNews,
+        event: LaneEvent,
     },
     /// The state machine has applied enough bytes to report its progress.
     Applied(Slot),
@@ -188,7 +188,7 @@ pub(crate) enum Command {
         installed: bool,
     },
     /// The applier reports how far the log may be compacted.
-    MayCut {
+    MayCompact {
         slot: Slot,
         epoch: u64,
         safe: Option<CommandIndex>,
@@ -197,7 +197,7 @@ pub(crate) enum Command {
     Saved {
         slot: Slot,
         group: Digest,
-        name: u64,
+        attempt: u64,
         saved: Result<Saved, SaveError>,
     },
     /// The lookup of an unknown peer's entry has finished.
@@ -206,12 +206,12 @@ pub(crate) enum Command {
         slot: Slot,
     },
     /// A peer's tickets have been validated.
-    Judged {
+    Validated {
         peer: PeerId,
         slot: Slot,
     },
     /// An older process with this node's key is running (`Some`) or has stopped (`None`).
-    Outranked(Option<SharedKey>),
+    DuplicateIdentity(Option<SharedKey>),
     /// Leave all groups, then reply.
     Close(oneshot::Sender<()>),
 }
@@ -266,8 +266,8 @@ impl Inbox {
         bytes: usize,
     ) -> Result<(), (Refusal, Box<Command>)> {
         let mut queue = self.queue.lock();
-        let fits = queue.bytes == 0 || queue.bytes + bytes <= REQUEST_BYTES;
-        let refusal = match queue.requests >= REQUESTS || !fits {
+        let fits = queue.bytes == 0 || queue.bytes + bytes <= MAX_REQUEST_BYTES;
+        let refusal = match queue.requests >= MAX_REQUESTS || !fits {
             _ if queue.closed => Some(Refusal::Closed),
             true => Some(Refusal::Overloaded),
             false => None,
@@ -328,10 +328,10 @@ mod tests {
     #[tokio::test]
     async fn requests_are_bounded_by_size_until_they_are_taken() {
         let inbox = Inbox::default();
-        assert!(inbox.ask(request(), 2 * REQUEST_BYTES).is_ok());
+        assert!(inbox.ask(request(), 2 * MAX_REQUEST_BYTES).is_ok());
         let refused = inbox.ask(request(), 1).map_err(|(refusal, _)| refusal);
         assert_eq!(refused, Err(Refusal::Overloaded));
-        assert!(inbox.tell(Command::Applied(1)), "news is always taken");
+        assert!(inbox.tell(Command::Applied(1)), "internal commands are unbounded");
         inbox.ready().await;
         let mut commands = Vec::new();
         inbox.take(&mut commands);

@@ -82,7 +82,7 @@ impl Io {
         process
     }
 
-    pub(super) fn look(&mut self) {
+    pub(super) fn update_now(&mut self) {
         self.now = Instant::ZERO + self.origin.elapsed();
     }
 
@@ -159,9 +159,9 @@ pub(crate) fn peer_key(peer: &PeerId) -> PeerKey {
 
 /// Returns the retry delay, which doubles from 100 ms to 15 s, with 25% jitter.
 pub(super) fn backoff(failures: u32) -> Duration {
-    const FIRST: Duration = Duration::from_millis(100);
-    const LONGEST: Duration = Duration::from_secs(15);
-    let wait = Backoff::new(FIRST, LONGEST).after(failures.saturating_sub(1));
+    const INITIAL_DELAY: Duration = Duration::from_millis(100);
+    const MAX_DELAY: Duration = Duration::from_secs(15);
+    let wait = Backoff::new(INITIAL_DELAY, MAX_DELAY).after(failures.saturating_sub(1));
     let random = (random() % 256) as u32;
     wait.saturating_sub(wait * random / 1_024)
 }

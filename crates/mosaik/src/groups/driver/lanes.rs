@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Command, Inbox, LaneId, LaneNews, Slot},
+        inbox::{Command, Inbox, LaneId, LaneEvent, Slot},
         io::{Io, peer_key},
         member::Member,
         peers::Change,
@@ -31,27 +31,27 @@ use {
 };
 
 /// Quota of unprocessed KiB per peer and lane kind. A larger frame takes the whole quota.
-const ARRIVING_KIB: usize = 4 << 10;
+const QUOTA_KIB: usize = 4 << 10;
 /// Idle timeout of an unproven peer's lane, in handshake timeouts. By default it exceeds the retry
 /// delay of refused members. Closing too early only costs a new lane.
-const SILENCE: u32 = 8;
+const IDLE_TIMEOUT_FACTOR: u32 = 8;
 /// Maximum size of a lane's first message.
-const GREETING_BYTES: usize = 64;
+const MAX_HEADER_BYTES: usize = 64;
 
 /// Quotas per peer and lane kind, so that opening more lanes gains no capacity.
 #[derive(Default)]
-struct Rooms(Mutex<HashMap<(PeerId, LaneKind), Weak<Semaphore>>>);
+struct Quotas(Mutex<HashMap<(PeerId, LaneKind), Weak<Semaphore>>>);
 
-impl Rooms {
+impl Quotas {
     fn of(&self, peer: PeerId, kind: LaneKind) -> Arc<Semaphore> {
-        let mut rooms = self.0.lock();
-        if let Some(room) = rooms.get(&(peer, kind)).and_then(Weak::upgrade) {
-            return room;
+        let mut quotas = self.0.lock();
+        if let Some(quota) = quotas.get(&(peer, kind)).and_then(Weak::upgrade) {
+            return quota;
         }
-        rooms.retain(|_, room| room.strong_count() > 0);
-        let room = Arc::new(Semaphore::new(ARRIVING_KIB));
-        rooms.insert((peer, kind), Arc::downgrade(&room));
-        room
+        quotas.retain(|_, quota| quota.strong_count() > 0);
+        let quota = Arc::new(Semaphore::new(QUOTA_KIB));
+        quotas.insert((peer, kind), Arc::downgrade(&quota));
+        quota
     }
 }
 
@@ -59,21 +59,21 @@ impl Rooms {
 pub(super) fn serve(
     links: &Links,
     inbox: &Arc<Inbox>,
-    names: &Arc<AtomicU64>,
+    lane_ids: &Arc<AtomicU64>,
     handshake_timeout: Duration,
 ) {
-    let (inbox, names) = (Arc::clone(inbox), Arc::clone(names));
-    let rooms = Arc::new(Rooms::default());
-    let silence = handshake_timeout * SILENCE;
+    let (inbox, lane_ids) = (Arc::clone(inbox), Arc::clone(lane_ids));
+    let quotas = Arc::new(Quotas::default());
+    let idle_timeout = handshake_timeout * IDLE_TIMEOUT_FACTOR;
     links.serve(Protocol::Groups, move |incoming| {
-        let (inbox, rooms) = (Arc::clone(&inbox), Arc::clone(&rooms));
-        let lane = names.fetch_add(1, Ordering::Relaxed);
-        async move { accept(incoming, lane, &inbox, &rooms, silence).await }
+        let (inbox, quotas) = (Arc::clone(&inbox), Arc::clone(&quotas));
+        let lane = lane_ids.fetch_add(1, Ordering::Relaxed);
+        async move { accept(incoming, lane, &inbox, &quotas, idle_timeout).await }
     });
 }
 
-async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, rooms: &Rooms, silence: Duration) {
-    let Ok(greeting) = Greeting::from_versioned(&incoming.greeting, GREETING_BYTES) else {
+async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, quotas: &Quotas, idle_timeout: Duration) {
+    let Ok(greeting) = Greeting::from_versioned(&incoming.greeting, MAX_HEADER_BYTES) else {
         incoming.refuse(ProtocolViolation).await;
         return;
     };
@@ -83,15 +83,15 @@ async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, rooms: &Rooms, 
     let (alive, replaced) = oneshot::channel();
     let proven = Arc::new(AtomicBool::new(false));
     let (peer, kind) = (link.remote_id(), greeting.kind);
-    let tell = |news| {
+    let tell = |event| {
         inbox.tell(Command::Lane {
             peer,
             lane,
             kind,
-            news,
+            event,
         })
     };
-    let accepted = LaneNews::Accepted {
+    let accepted = LaneEvent::Accepted {
         link,
         alive,
         proven: Arc::clone(&proven),
@@ -99,54 +99,54 @@ async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, rooms: &Rooms, 
     if !tell(accepted) {
         return;
     }
-    let mut reading = Reading {
+    let mut inbound = IncomingLane {
         reader,
-        room: rooms.of(peer, kind),
+        quota: quotas.of(peer, kind),
         proven,
-        silence,
+        idle_timeout,
     };
     let violation = tokio::select! {
         biased;
-        violation = reading.run(tell) => violation,
+        violation = inbound.run(tell) => violation,
         // The driver replaced or closed the lane.
         _ = replaced => None,
     };
-    reading.reader.stop(ProtocolViolation::REASON.code);
-    tell(LaneNews::InEnded { violation });
+    inbound.reader.stop(ProtocolViolation::REASON.code);
+    tell(LaneEvent::InEnded { violation });
 }
 
-struct Reading {
+struct IncomingLane {
     reader: Reader,
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     proven: Arc<AtomicBool>,
     /// Idle timeout until the peer has proven a key.
-    silence: Duration,
+    idle_timeout: Duration,
 }
 
-impl Reading {
+impl IncomingLane {
     fn is_proven(&self) -> bool {
         self.proven.load(Ordering::Acquire)
     }
 
     /// Reads until the lane ends. Returns the protocol violation, if any.
-    async fn run(&mut self, tell: impl Fn(LaneNews) -> bool) -> Option<String> {
+    async fn run(&mut self, tell: impl Fn(LaneEvent) -> bool) -> Option<String> {
         loop {
             let mut frames = Vec::new();
             match self.read(&mut frames).await {
                 Some(Ok(Read::Frames)) => {
                     let bytes: usize = frames.iter().map(Frame::len).sum();
-                    let wanted = (bytes >> 10).clamp(1, ARRIVING_KIB) as u32;
-                    let room = Arc::clone(&self.room);
-                    let permit = room.acquire_many_owned(wanted).await.ok()?;
-                    if !tell(LaneNews::Frames { frames, permit }) {
+                    let wanted = (bytes >> 10).clamp(1, QUOTA_KIB) as u32;
+                    let quota = Arc::clone(&self.quota);
+                    let permit = quota.acquire_many_owned(wanted).await.ok()?;
+                    if !tell(LaneEvent::Frames { frames, permit }) {
                         return None;
                     }
                 }
                 Some(Ok(Read::NeedsProof)) => {
                     // Wait for the driver to process earlier frames, which may contain the proof.
-                    drop(self.room.acquire_many(ARRIVING_KIB as u32).await.ok()?);
+                    drop(self.quota.acquire_many(QUOTA_KIB as u32).await.ok()?);
                     if !self.is_proven() {
-                        return Some("a large frame before any proof of a key".to_owned());
+                        return Some("oversized frame before the group key was proven".to_owned());
                     }
                 }
                 Some(Err(error)) => return error.violation(),
@@ -162,8 +162,8 @@ impl Reading {
             if self.is_proven() {
                 return Some(self.reader.read(frames, true).await);
             }
-            let reading = self.reader.read(frames, false);
-            match tokio::time::timeout(self.silence, reading).await {
+            let inbound = self.reader.read(frames, false);
+            match tokio::time::timeout(self.idle_timeout, inbound).await {
                 Ok(read) => return Some(read),
                 // The peer may have proven a key on another lane.
                 Err(_) if self.is_proven() => {}
@@ -174,30 +174,30 @@ impl Reading {
 }
 
 impl Driver {
-    pub(super) fn on_lane(&mut self, peer: PeerId, lane: LaneId, kind: LaneKind, news: LaneNews) {
-        let change = match news {
-            LaneNews::Accepted {
+    pub(super) fn on_lane(&mut self, peer: PeerId, lane: LaneId, kind: LaneKind, event: LaneEvent) {
+        let change = match event {
+            LaneEvent::Accepted {
                 link,
                 alive,
                 proven,
             } => self.io.peers.accepted(kind, (lane, link, proven, alive)),
-            LaneNews::Frames { frames, permit } => {
+            LaneEvent::Frames { frames, permit } => {
                 self.on_frames(peer, lane, frames);
                 drop(permit);
                 return;
             }
-            LaneNews::InEnded { violation } => {
+            LaneEvent::InEnded { violation } => {
                 let current = self.io.peers.is_current(&peer, lane);
                 if let Some(what) = violation.filter(|_| current) {
                     self.report(peer, &what);
                 }
                 self.io.peers.in_ended(&peer, lane)
             }
-            LaneNews::Opened(result) => {
+            LaneEvent::Opened(result) => {
                 let cx = (&mut self.io.timers, self.io.now);
                 self.io.peers.opened(peer, lane, kind, result, cx)
             }
-            LaneNews::OutEnded => {
+            LaneEvent::OutEnded => {
                 let cx = (&mut self.io.timers, self.io.now);
                 self.io.peers.out_ended(peer, lane, kind, cx)
             }
@@ -205,10 +205,10 @@ impl Driver {
         match change {
             Change::None => {}
             Change::Opened => {
-                self.each_on(peer, Member::on_lane_opened);
-                self.say_probes(peer);
+                self.for_each_group(peer, Member::on_lane_opened);
+                self.send_probes(peer);
             }
-            Change::Lost => self.each_on(peer, Member::on_lanes_lost),
+            Change::Lost => self.for_each_group(peer, Member::on_lanes_lost),
         }
     }
 
@@ -221,7 +221,7 @@ impl Driver {
             if let Err(what) = self.on_frame(peer, frame) {
                 self.report(peer, what);
                 if self.io.peers.in_ended(&peer, lane) == Change::Lost {
-                    self.each_on(peer, Member::on_lanes_lost);
+                    self.for_each_group(peer, Member::on_lanes_lost);
                 }
             }
         }
@@ -278,7 +278,7 @@ impl Driver {
     /// Looks up a slot. Returns `None` if its group has ended, and fails if it was never assigned.
     fn member_at(&mut self, slot: Slot) -> Result<Option<(&mut Member, &mut Io)>, &'static str> {
         if slot >= self.slots.load(Ordering::Acquire) {
-            return Err("a frame for a group that there never was");
+            return Err("frame for an unassigned group slot");
         }
         self.dirty.insert(slot);
         let member = self.members.get_mut(&slot);
@@ -286,7 +286,7 @@ impl Driver {
     }
 
     /// Calls `what` for every group that has or wants a bond with the peer.
-    fn each_on(&mut self, peer: PeerId, what: impl Fn(&mut Member, PeerKey, &mut Io)) {
+    fn for_each_group(&mut self, peer: PeerId, what: impl Fn(&mut Member, PeerKey, &mut Io)) {
         for slot in self.io.peers.slots(&peer) {
             if let Some(member) = self.members.get_mut(&slot) {
                 what(member, peer_key(&peer), &mut self.io);

@@ -8,9 +8,9 @@ use {
 };
 
 /// Compaction is considered after this many entries are sent to the applier.
-pub(super) const CUT_ENTRIES: u64 = 8_192;
+pub(super) const COMPACT_ENTRIES: u64 = 8_192;
 /// Compaction is also considered after this many bytes.
-pub(super) const CUT_BYTES: u64 = 4 << 20;
+pub(super) const COMPACT_BYTES: u64 = 4 << 20;
 /// Entries retained after compaction, for members that lag slightly.
 const TAIL_ENTRIES: u64 = 1_024;
 /// Byte limit of the retained tail. Well below the core's cache size, since the core can only
@@ -20,7 +20,7 @@ const TAIL_BYTES: u64 = 256 << 10;
 const ENTRY_BYTES: u64 = 64;
 
 /// Maximum number of marks. Beyond it, every second mark is dropped.
-const KEPT: usize = 512;
+const MAX_MARKS: usize = 512;
 /// A mark is added after this many entries.
 const STEP_ENTRIES: u64 = 128;
 /// A mark is also added after this many bytes.
@@ -37,7 +37,7 @@ pub(super) struct Mark {
 /// Sampled positions of the entries sent to the applier.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
-    places: VecDeque<Mark>,
+    samples: VecDeque<Mark>,
     last: Mark,
     /// The position at the last compaction attempt.
     asked: Mark,
@@ -54,7 +54,7 @@ impl Marks {
             bytes: 0,
         };
         Self {
-            places: VecDeque::new(),
+            samples: VecDeque::new(),
             last,
             asked: last,
             soon: false,
@@ -69,17 +69,17 @@ impl Marks {
                 commands: entry.before.plus(u64::from(entry.count)),
                 bytes: self.last.bytes + entry.entry.body.len() as u64 + ENTRY_BYTES,
             };
-            let far = self.places.back().is_none_or(|before| {
+            let far = self.samples.back().is_none_or(|before| {
                 self.last.index.distance(before.index) >= STEP_ENTRIES
                     || self.last.bytes - before.bytes >= STEP_BYTES
             });
             if far {
-                self.places.push_back(self.last);
+                self.samples.push_back(self.last);
             }
         }
-        if self.places.len() > KEPT {
+        if self.samples.len() > MAX_MARKS {
             let mut odd = false;
-            self.places.retain(|_| {
+            self.samples.retain(|_| {
                 odd = !odd;
                 odd
             });
@@ -95,7 +95,7 @@ impl Marks {
             // By then, the snapshot's end precedes the retained tail.
             entries >= 2 * TAIL_ENTRIES || bytes >= 2 * TAIL_BYTES
         } else {
-            entries >= CUT_ENTRIES || bytes >= CUT_BYTES
+            entries >= COMPACT_ENTRIES || bytes >= COMPACT_BYTES
         };
         is_due && bytes >= snapshot_bytes
     }
@@ -120,9 +120,9 @@ impl Marks {
         };
         let fits =
             |mark: &&Mark| mark.index <= snapshot.0 && mark.commands <= safe && leaves_tail(mark);
-        let mark = self.places.iter().rev().find(fits).copied()?;
+        let mark = self.samples.iter().rev().find(fits).copied()?;
         // The snapshot's end is also a valid point, and needs no cached entry.
-        let after = self.places.iter().find(|after| after.index >= snapshot.0);
+        let after = self.samples.iter().find(|after| after.index >= snapshot.0);
         let whole = snapshot.1 <= safe && after.is_some_and(leaves_tail);
         Some(if whole {
             Mark {
@@ -137,20 +137,20 @@ impl Marks {
 
     /// Returns the command count at the last mark at or before `index`.
     pub(super) fn commands_at(&self, index: LogIndex) -> Index {
-        let mark = self.places.iter().rev().find(|mark| mark.index <= index);
+        let mark = self.samples.iter().rev().find(|mark| mark.index <= index);
         mark.map_or(Index::ZERO, |mark| mark.commands)
     }
 
     /// Drops the marks of compacted entries.
     pub(super) fn forget(&mut self, upto: LogIndex) {
-        while self.places.front().is_some_and(|mark| mark.index < upto) {
-            self.places.pop_front();
+        while self.samples.front().is_some_and(|mark| mark.index < upto) {
+            self.samples.pop_front();
         }
     }
 
     /// Estimates the bytes sent to the applier since `index`.
     pub(super) fn bytes_since(&self, index: LogIndex) -> u64 {
-        let mark = self.places.iter().find(|mark| mark.index >= index);
+        let mark = self.samples.iter().find(|mark| mark.index >= index);
         mark.map_or(0, |mark| self.last.bytes - mark.bytes)
     }
 }
@@ -186,18 +186,18 @@ mod tests {
     #[test]
     fn it_is_time_after_many_entries_or_many_bytes_or_as_many_as_a_snapshot_has() {
         let mut marks = Marks::default();
-        marks.note(&entries(1..=CUT_ENTRIES - 1, 1));
+        marks.note(&entries(1..=COMPACT_ENTRIES - 1, 1));
         assert!(!marks.is_due(0));
-        marks.note(&entries(CUT_ENTRIES..=CUT_ENTRIES, 1));
+        marks.note(&entries(COMPACT_ENTRIES..=COMPACT_ENTRIES, 1));
         assert!(marks.is_due(0) && marks.is_due(500_000) && !marks.is_due(600_000));
         marks.asked();
         assert!(!marks.is_due(0));
-        marks.note(&entries(CUT_ENTRIES + 1..=CUT_ENTRIES + 5, 1 << 20));
+        marks.note(&entries(COMPACT_ENTRIES + 1..=COMPACT_ENTRIES + 5, 1 << 20));
         assert!(marks.is_due(5 << 20) && !marks.is_due(6 << 20));
         marks.asked();
         marks.ask_soon();
         assert!(!marks.is_due(0));
-        marks.note(&entries(CUT_ENTRIES + 6..=CUT_ENTRIES + 6, 1 << 20));
+        marks.note(&entries(COMPACT_ENTRIES + 6..=COMPACT_ENTRIES + 6, 1 << 20));
         assert!(marks.is_due(0));
     }
 
@@ -206,14 +206,14 @@ mod tests {
         let mut marks = Marks::default();
         marks.note(&entries(1..=10_000, 10));
         let everything = Index(u64::MAX);
-        let cut = marks.cut(all(&marks), everything).expect("somewhere");
+        let cut = marks.cut(all(&marks), everything).expect("a compaction point");
         let tail = 10_000 - cut.index.0;
         assert!(
             (TAIL_ENTRIES..TAIL_ENTRIES + STEP_ENTRIES).contains(&tail),
             "{tail}"
         );
         assert_eq!(cut.commands.0, cut.index.0 * 3);
-        let cut = marks.cut(all(&marks), Index(6_000)).expect("somewhere");
+        let cut = marks.cut(all(&marks), Index(6_000)).expect("a compaction point");
         assert!(
             (2_000 - STEP_ENTRIES..=2_000).contains(&cut.index.0),
             "{cut:?}"
@@ -222,7 +222,7 @@ mod tests {
         let cut = marks.cut((LogIndex(5_000), Index(15_000)), everything);
         assert_eq!(cut.map(|cut| cut.index), Some(LogIndex(5_000)));
         let cut = marks.cut((LogIndex(5_000), Index(15_000)), Index(14_999));
-        assert!(cut.expect("somewhere").index < LogIndex(5_000));
+        assert!(cut.expect("a compaction point").index < LogIndex(5_000));
         assert_eq!(marks.cut(all(&marks), Index(2)), None);
     }
 
@@ -230,7 +230,7 @@ mod tests {
     fn large_entries_leave_a_short_tail() {
         let mut marks = Marks::default();
         marks.note(&entries(1..=100, 64 << 10));
-        let cut = marks.cut(all(&marks), Index(u64::MAX)).expect("somewhere");
+        let cut = marks.cut(all(&marks), Index(u64::MAX)).expect("a compaction point");
         assert!((94..=96).contains(&cut.index.0), "{cut:?}");
     }
 
@@ -240,10 +240,10 @@ mod tests {
         for start in 0..300 {
             marks.note(&entries(51 + start * 1_000..=50 + (start + 1) * 1_000, 1));
         }
-        assert!(marks.places.len() <= KEPT);
-        let cut = marks.cut(all(&marks), Index(600_000)).expect("somewhere");
+        assert!(marks.samples.len() <= MAX_MARKS);
+        let cut = marks.cut(all(&marks), Index(600_000)).expect("a compaction point");
         assert_eq!(marks.commands_at(cut.index), cut.commands);
         marks.forget(cut.index);
-        assert_eq!(marks.places.front(), Some(&cut));
+        assert_eq!(marks.samples.front(), Some(&cut));
     }
 }

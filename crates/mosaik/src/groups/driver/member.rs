@@ -5,9 +5,9 @@ use {
         bond::Bond,
         carrying::Carrying,
         catalog::Listed,
-        cutting::Cutting,
-        holding::{Batch, Holding},
-        inbox::{Propose, Question, Reply, Slot, Wish},
+        cutting::Compaction,
+        holding::{Batch, Linger},
+        inbox::{Propose, ErasedQuery, Reply, Slot, Wish},
         io::{Io, peer_key, wall_clock},
         pacing::Pacing,
         probe::Probing,
@@ -21,7 +21,7 @@ use {
             error::Halted,
             event::Event,
             lanes::Hello,
-            setup::{Driven, Join, Machine, StoredState},
+            setup::{SharedGuard, Join, Machine, StoredState},
             status::{self, GroupStatus},
             store::{Done, Purpose, Store},
             when::Leadership,
@@ -59,7 +59,7 @@ pub(super) struct Waiting {
 #[derive(Debug)]
 pub(super) struct Leaving {
     /// Whether the member keeps its data and membership, to resume after a restart.
-    keeps_place: bool,
+    keeps_membership: bool,
 }
 
 /// A group that could not start.
@@ -74,7 +74,7 @@ pub(super) struct Member {
     pub(super) core: Core,
     pub(super) store: Store,
     pub(super) machine: Arc<dyn Machine>,
-    pub(super) shared: Driven,
+    pub(super) shared: SharedGuard,
     pub(super) bonds: BTreeMap<PeerKey, Bond>,
     pub(super) admission: Admission,
     /// Whether the core was told that a member refuses this node.
@@ -88,25 +88,25 @@ pub(super) struct Member {
     /// Whether this member has only ever been an observer.
     pub(super) observes: bool,
     pub(super) proposals: Slab<Waiting>,
-    pub(super) reads: Slab<Question>,
+    pub(super) reads: Slab<ErasedQuery>,
     /// Proposals to submit at the end of the round.
     batch: Vec<Proposal>,
-    pub(super) holding: Holding,
+    pub(super) linger: Linger,
     /// A completed write to confirm to the core at the end of the round.
     pub(super) confirm: Option<Token>,
     /// Inputs, such as store results, to feed to the core at the end of the round.
     pub(super) inputs: VecDeque<Input>,
     /// The last entry sent to the applier.
-    pub(super) handed_out: LogIndex,
+    pub(super) dispatched: LogIndex,
     pub(super) applied: LogIndex,
     /// Counts the state machine's resets.
     pub(super) epoch: u64,
-    pub(super) cutting: Cutting,
+    pub(super) compaction: Compaction,
     pub(super) carrying: Carrying,
     /// Whether the core received input in this round.
     touched: bool,
     /// This round's events, emitted after the published status reflects them.
-    pub(super) news: Vec<Event>,
+    pub(super) events: Vec<Event>,
     timer: Option<Instant>,
     clock_at: Option<Instant>,
     pub(super) leaving: Option<Leaving>,
@@ -118,16 +118,16 @@ pub(super) struct Member {
     /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
     /// The incarnation in which this member's role was settled.
-    placed: Option<u64>,
+    settled: Option<u64>,
     /// The membership that pacing was last computed for.
     paced_as: Option<(Lineage, LogIndex)>,
     /// If set, the member is dropped at the end of the round.
-    pub(super) over: Option<Over>,
+    pub(super) over: Option<EndReason>,
 }
 
 /// How a group ends on this node.
 #[derive(Clone, Debug)]
-pub(super) enum Over {
+pub(super) enum EndReason {
     Left,
     Halted(Halted),
 }
@@ -156,7 +156,7 @@ impl Member {
         };
         let status = core.status();
         let returns = status.membership.standing(&status.me).is_some();
-        let placed = returns.then_some(status.me.incarnation);
+        let settled = returns.then_some(status.me.incarnation);
         let Status { applied, base, .. } = status;
         let mut member = Self {
             slot: join.slot,
@@ -175,16 +175,16 @@ impl Member {
             proposals: Slab::new(),
             reads: Slab::new(),
             batch: Vec::new(),
-            holding: Holding::default(),
+            linger: Linger::default(),
             confirm: None,
             inputs: VecDeque::new(),
-            handed_out: applied,
+            dispatched: applied,
             applied,
             epoch: 0,
-            cutting: Cutting::start(applied, commands.unwrap_or_default(), base),
+            compaction: Compaction::start(applied, commands.unwrap_or_default(), base),
             carrying: Carrying::default(),
             touched: true,
-            news: Vec::new(),
+            events: Vec::new(),
             timer: None,
             clock_at: None,
             leaving: None,
@@ -193,7 +193,7 @@ impl Member {
             probing: Probing::default(),
             pacing: Pacing::new(io.now),
             stateless: false,
-            placed,
+            settled,
             paced_as: None,
             over: None,
         };
@@ -210,19 +210,19 @@ impl Member {
             };
             member.machine.restore(state);
         }
-        member.carry_out(&mut outputs, io);
+        member.execute_outputs(&mut outputs, io);
         Ok(member)
     }
 
     /// Feeds an input to the core and executes its outputs.
     pub(super) fn handle(&mut self, input: Input, io: &mut Io) {
         self.touched = true;
-        let Some(input) = self.cutting.defer(input) else {
+        let Some(input) = self.compaction.defer(input) else {
             return;
         };
         let mut outputs = std::mem::take(&mut io.outputs);
         self.core.handle(io.now, input, &mut outputs);
-        self.carry_out(&mut outputs, io);
+        self.execute_outputs(&mut outputs, io);
         io.outputs = outputs;
     }
 
@@ -244,7 +244,7 @@ impl Member {
     }
 
     /// Starts a strong read.
-    pub(super) fn read(&mut self, question: Question, io: &mut Io) {
+    pub(super) fn read(&mut self, question: ErasedQuery, io: &mut Io) {
         let id = self.reads.insert(question);
         self.handle(Input::Read(id as u64), io);
     }
@@ -267,10 +267,10 @@ impl Member {
             }
             Wish::Vote(preference) => {
                 self.handle(Input::Vote(preference.into()), io);
-                self.meet_as_voter(io);
+                self.bond_as_voter(io);
             }
             Wish::Leave { for_good } => self.leave(for_good, io),
-            Wish::CloseBond { peer, code } => self.say_bye(peer_key(&peer), code, io),
+            Wish::CloseBond { peer, code } => self.close_bond(peer_key(&peer), code, io),
         }
     }
 
@@ -292,18 +292,18 @@ impl Member {
             // Flush earlier proposals, which may still be lingering.
             self.propose_batch(io);
         }
-        let keeps_place = !for_good && self.config.durability() == Durability::Disk;
+        let keeps_membership = !for_good && self.config.durability() == Durability::Disk;
         let status = self.core.status();
         let is_needed = status.leader.is_some()
             && status.membership.is_voter(&status.me)
             && status.membership.voters().len() <= 2;
         let windows = if is_needed { HAND_OVER_WINDOWS } else { 1 };
         let until = io.now + io.departure_window() * windows;
-        self.leaving = Some(Leaving { keeps_place });
+        self.leaving = Some(Leaving { keeps_membership });
         io.timers
             .set(Timer::Leave(self.slot), &mut self.leave_timer, Some(until));
         io.unlist(*self.config.group_id());
-        if keeps_place {
+        if keeps_membership {
             self.handle(Input::Stop, io);
         } else {
             self.handle(Input::Leave, io);
@@ -314,23 +314,23 @@ impl Member {
     /// Completes a departure early if there is no bonded peer to hand over to.
     fn check_left(&mut self) {
         if self.leaving.is_some() && self.bonds.values().all(|bond| bond.up.is_none()) {
-            self.over.get_or_insert(Over::Left);
+            self.over.get_or_insert(EndReason::Left);
         }
     }
 
     pub(super) fn on_leave_timer(&mut self) {
         self.leave_timer = None;
-        self.over.get_or_insert(Over::Left);
+        self.over.get_or_insert(EndReason::Left);
     }
 
     /// Handles the result of a write to the store.
     pub(super) fn on_stored(&mut self, done: Done, io: &mut Io) {
         if done.result.is_ok() {
             self.shared.metrics.store_time.record(done.took);
-            self.holding.note_stored(done.took);
+            self.linger.note_stored(done.took);
         }
         match (done.purpose, done.result) {
-            (Purpose::Install(name), result) => self.on_installed(name, result, io),
+            (Purpose::Install(attempt), result) => self.on_installed(attempt, result, io),
             (Purpose::Step(token), Ok(())) => self.confirm = self.confirm.max(token),
             (Purpose::Step(_), Err(error)) => {
                 self.halt(Halted::Storage(error.to_string().into()));
@@ -354,7 +354,7 @@ impl Member {
         // Every input is also a tick.
         let mut bonds = self.bonds.values();
         let connecting = bonds.any(|bond| {
-            !bond.evidence.is_stranger
+            !bond.evidence.is_rejected
                 && !self.core.has_heard(&peer_key(&bond.peer))
                 && io.links.path(&bond.peer).is_some()
         });
@@ -364,22 +364,22 @@ impl Member {
     /// Proposes the batch, confirms writes and publishes status changes. Returns `false` if the
     /// group has ended.
     pub(super) fn finish_round(&mut self, io: &mut Io) -> bool {
-        if self.cutting.is_frozen() {
+        if self.compaction.is_frozen() {
             return self.over.is_none();
         }
         self.update_clock(io);
         let applied = if self.stateless {
-            self.handed_out
+            self.dispatched
         } else {
             self.machine.applied(self.epoch)
         };
-        if applied > self.applied && applied <= self.handed_out {
+        if applied > self.applied && applied <= self.dispatched {
             self.applied = applied;
             self.handle(Input::Applied(applied), io);
         }
-        self.look_after_log(io);
+        self.maybe_compact(io);
         loop {
-            if !self.batch.is_empty() && !self.holds_back(io.now) {
+            if !self.batch.is_empty() && !self.should_linger(io.now) {
                 self.propose_batch(io);
             } else if let Some(token) = self.confirm.take() {
                 self.handle(Input::Persisted(token), io);
@@ -392,23 +392,23 @@ impl Member {
         if self.touched {
             self.touched = false;
             self.check_left();
-            self.show();
+            self.publish();
         }
-        let held = self.holding.until().filter(|_| !self.batch.is_empty());
+        let held = self.linger.until().filter(|_| !self.batch.is_empty());
         let next = self.core.next_deadline().into_iter().chain(held).min();
         io.timers.set(Timer::Core(self.slot), &mut self.timer, next);
         self.over.is_none()
     }
 
     /// Returns whether the batch should linger for more proposals.
-    fn holds_back(&mut self, now: Instant) -> bool {
+    fn should_linger(&mut self, now: Instant) -> bool {
         let commands = self.batch.iter().map(|one| one.commands.len());
         let batch = Batch {
             calls: self.batch.len(),
             commands: commands.sum(),
-            under_way: self.proposals.len().saturating_sub(self.batch.len()),
+            in_flight: self.proposals.len().saturating_sub(self.batch.len()),
         };
-        self.leaving.is_none() && self.core.is_leader() && self.holding.holds(batch, now)
+        self.leaving.is_none() && self.core.is_leader() && self.linger.should_wait(batch, now)
     }
 
     fn propose_batch(&mut self, io: &mut Io) {
@@ -434,16 +434,16 @@ impl Member {
 
     /// Discards everything that has been applied.
     pub(super) fn start_over(&mut self) {
-        self.handed_out = LogIndex::ZERO;
+        self.dispatched = LogIndex::ZERO;
         self.applied = LogIndex::ZERO;
         self.epoch += 1;
-        self.cutting.start_over();
+        self.compaction.start_over();
         self.machine.start_over();
     }
 
     /// Marks the entries up to `upto` as sent to the applier and applied.
     pub(super) fn note_applied(&mut self, upto: LogIndex) {
-        self.handed_out = self.handed_out.max(upto);
+        self.dispatched = self.dispatched.max(upto);
         self.applied = self.applied.max(upto);
     }
 
@@ -461,19 +461,19 @@ impl Member {
     }
 
     /// Publishes the member's state to the handles.
-    fn show(&mut self) {
+    fn publish(&mut self) {
         let status = self.core.status();
         let leader = self.leader_of(&status);
-        if has_place(&status) {
-            self.placed = Some(status.me.incarnation);
+        if is_role_settled(&status) {
+            self.settled = Some(status.me.incarnation);
         }
-        let placed = self.placed == Some(status.me.incarnation);
+        let settled = self.settled == Some(status.me.incarnation);
         let can_lose = status.strength.map(|strength| strength.spare);
         self.log_fault_tolerance(can_lose, &status);
         let leadership = Leadership {
             leader,
             term: status.term.into(),
-            online: placed && !self.stateless && is_online(&status),
+            online: settled && !self.stateless && is_online(&status),
             can_lose,
         };
         let log = Cursor::new(status.last.term.into(), status.last_command.into());
@@ -484,7 +484,7 @@ impl Member {
             self.pacing.pace(others.map(|(member, _)| member.peer));
         }
         // Update the status first, so that woken tasks see it.
-        self.show_status(&status, leader);
+        self.publish_status(&status, leader);
         self.shared.leadership.send_if_modified(|shown| {
             // A brief lag does not take the member offline.
             let stays = !self.stateless
@@ -531,12 +531,12 @@ impl Member {
     }
 
     fn emit_events(&mut self) {
-        for event in self.news.drain(..) {
+        for event in self.events.drain(..) {
             self.shared.tell(event);
         }
     }
 
-    fn show_status(&self, status: &Status, leader: Option<PeerId>) {
+    fn publish_status(&self, status: &Status, leader: Option<PeerId>) {
         let log_entries = status.last.index.distance(status.base);
         self.shared.metrics.log_entries.set(log_entries as f64);
         let mut shown = self.shared.status.lock();
@@ -563,7 +563,7 @@ impl Member {
             last: status.last_command.into(),
             committed: status.committed.into(),
             log_entries,
-            snapshot: self.cutting.snapshot().into(),
+            snapshot: self.compaction.snapshot().into(),
             members,
             can_lose: status.strength.map(|strength| strength.spare),
             membership_index: status.membership_index.0,
@@ -581,13 +581,13 @@ impl Member {
     }
 
     /// Ends the group on this node and resolves all pending requests.
-    pub(super) fn end(mut self, over: &Over, io: &mut Io) {
-        let keeps_place = self
+    pub(super) fn end(mut self, over: &EndReason, io: &mut Io) {
+        let keeps_membership = self
             .leaving
             .as_ref()
-            .is_none_or(|leaving| leaving.keeps_place)
+            .is_none_or(|leaving| leaving.keeps_membership)
             && !self.is_disposable();
-        if let Over::Halted(why) = over {
+        if let EndReason::Halted(why) = over {
             // Set the reason before waking callers, whose errors include it.
             self.shared.status.lock().halted = Some(why.clone());
         }
@@ -599,16 +599,16 @@ impl Member {
                 self.machine.resolve(waiting.reply, outcome);
             }
         }
-        drop(self.cutting.thaw());
+        drop(self.compaction.thaw());
         self.handle(Input::StorageFailed, io);
         let code = match over {
-            Over::Left => reasons::GroupNotFound::REASON.code,
-            Over::Halted(_) => Cancelled::REASON.code,
+            EndReason::Left => reasons::GroupNotFound::REASON.code,
+            EndReason::Halted(_) => Cancelled::REASON.code,
         };
-        self.leaving.get_or_insert(Leaving { keeps_place: true });
+        self.leaving.get_or_insert(Leaving { keeps_membership: true });
         let keys: Vec<_> = self.bonds.keys().copied().collect();
         for key in keys {
-            self.say_bye(key, code, io);
+            self.close_bond(key, code, io);
         }
         self.stop_probing(io);
         let pacing = Timer::Pacing(self.slot);
@@ -622,13 +622,13 @@ impl Member {
         }
         self.shared.metrics.active.decrement(1.0);
         let why = match over {
-            Over::Left => None,
-            Over::Halted(why) => Some(why.clone()),
+            EndReason::Left => None,
+            EndReason::Halted(why) => Some(why.clone()),
         };
         self.emit_events();
         self.shared.end(why);
-        if let (Over::Left, false, Store::Disk(log), Some(disk)) =
-            (over, keeps_place, &self.store, &mut io.disk)
+        if let (EndReason::Left, false, Store::Disk(log), Some(disk)) =
+            (over, keeps_membership, &self.store, &mut io.disk)
         {
             disk.remove(log.group(), io.now);
         }
@@ -655,13 +655,13 @@ impl Member {
     /// Stops the group on this node.
     pub(super) fn halt(&mut self, why: Halted) {
         tracing::error!(group = ?self.config.group_id(), %why, "group has stopped on this node");
-        self.over = Some(Over::Halted(why));
+        self.over = Some(EndReason::Halted(why));
     }
 }
 
 /// Returns whether a new member's role is settled: it is a voter and no other voter is missing, or
 /// it is a non-voter that is not about to be promoted.
-fn has_place(status: &Status) -> bool {
+fn is_role_settled(status: &Status) -> bool {
     let standing = status.membership.standing(&status.me);
     status.strength.is_some_and(|strength| match standing {
         Some(Standing::Voter | Standing::Observer) => strength.whole,

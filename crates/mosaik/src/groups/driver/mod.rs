@@ -28,7 +28,7 @@ mod run;
 mod timers;
 
 pub(super) use {
-    inbox::{Command, Inbox, Propose, Question, Refusal, Reply, Settled, Slot, Wish},
+    inbox::{Command, Inbox, Propose, ErasedQuery, Refusal, Reply, Settled, Slot, Wish},
     io::{random, wall_clock},
     member::HAND_OVER_WINDOWS,
     run::Driver,

@@ -4,7 +4,7 @@ use {
     super::{
         inbox::Command,
         io::{Io, peer_key},
-        member::{Member, Over},
+        member::{Member, EndReason},
         timers::Timer,
     },
     crate::{
@@ -30,7 +30,7 @@ use {
 
 impl Member {
     /// Executes the outputs in order, without feeding input to the core.
-    pub(super) fn carry_out(&mut self, outputs: &mut Outputs, io: &mut Io) {
+    pub(super) fn execute_outputs(&mut self, outputs: &mut Outputs, io: &mut Io) {
         for output in outputs.drain(..) {
             match output {
                 Output::Send(mut message) => {
@@ -50,7 +50,7 @@ impl Member {
                     self.fetch((from, upto), max_bytes, io);
                 }
                 Output::FetchSnapshot { meta, source } => {
-                    self.cutting.want(meta.clone());
+                    self.compaction.want(meta.clone());
                     self.machine.synchronise(*meta, source);
                 }
                 Output::Proposal(id, outcome) => self.resolve(id, outcome, io),
@@ -62,7 +62,7 @@ impl Member {
                     }
                 }
                 Output::SetAside => self.set_aside(io),
-                other => unreachable!("the driver knows every output: {other:?}"),
+                other => unreachable!("unhandled consensus output: {other:?}"),
             }
         }
     }
@@ -85,7 +85,7 @@ impl Member {
             return;
         };
         if matches!(message.body, Body::Snapshot(_) | Body::CopySnapshot(_)) {
-            self.cutting.note_offer(now);
+            self.compaction.note_offer(now);
         }
         self.pacing.note_sent(&message);
         let message = message.encode();
@@ -107,7 +107,7 @@ impl Member {
                 self.confirm = self.confirm.max(Some(token));
             }
             (Store::Disk(log), Some(disk)) => disk.persist(log, token, writes, io.now),
-            (Store::Disk(_), None) => unreachable!("a member on disk has a disk"),
+            (Store::Disk(_), None) => unreachable!("a durable member requires a disk store"),
         }
     }
 
@@ -133,7 +133,7 @@ impl Member {
                     });
                 });
             }
-            (Store::Disk(_), None) => unreachable!("a member on disk has a disk"),
+            (Store::Disk(_), None) => unreachable!("a durable member requires a disk store"),
         }
     }
 
@@ -141,20 +141,20 @@ impl Member {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
         };
-        if first.entry.index <= self.handed_out {
+        if first.entry.index <= self.dispatched {
             self.start_over();
         }
-        self.handed_out = last.entry.index;
-        self.cutting.marks.note(&entries);
+        self.dispatched = last.entry.index;
+        self.compaction.marks.note(&entries);
         let bytes = entries.iter().map(|committed| committed.entry.body.len());
         self.pacing.note_committed(bytes.sum(), now);
-        let handed_out = last.before.0 + u64::from(last.count);
+        let dispatched = last.before.0 + u64::from(last.count);
         let applied = u64::from(self.shared.progress.borrow().committed);
         let metrics = &self.shared.metrics;
-        metrics.committed.set(handed_out as f64);
+        metrics.committed.set(dispatched as f64);
         metrics
             .apply_lag
-            .record(handed_out.saturating_sub(applied) as f64);
+            .record(dispatched.saturating_sub(applied) as f64);
         self.machine.apply(entries);
     }
 
@@ -170,7 +170,7 @@ impl Member {
             return;
         };
         if matches!(outcome, Outcome::Committed { .. }) {
-            self.holding.note_answered(io.now);
+            self.linger.note_answered(io.now);
             let took = io.now.since(waiting.since);
             self.shared.metrics.commit_latency.record(took);
         }
@@ -188,42 +188,42 @@ impl Member {
     }
 
     fn on_event(&mut self, event: &consensus::Event, io: &mut Io) {
-        use consensus::Event as News;
+        use consensus::Event as CoreEvent;
         let digest = |lineage: consensus::Lineage| Digest::from_bytes(lineage.0);
         let shown = match *event {
-            News::Leader { leader, term } => {
+            CoreEvent::Leader { leader, term } => {
                 let leader = leader.as_ref().and_then(peer_id);
                 self.count_leader(leader, io.local());
                 let term = term.into();
                 Event::Leader { leader, term }
             }
-            News::Membership(_) => Event::Membership,
-            News::Continued {
+            CoreEvent::Membership(_) => Event::Membership,
+            CoreEvent::Continued {
                 from,
                 into,
                 complete,
             }
-            | News::Followed {
+            | CoreEvent::Followed {
                 from,
                 into,
                 complete,
             } => self.continue_as(from, into, complete),
-            News::Lineage(lineage) => {
+            CoreEvent::Lineage(lineage) => {
                 self.machine.change_lineage(digest(lineage));
                 Event::Lineage(digest(lineage))
             }
-            News::Sealed {
+            CoreEvent::Sealed {
                 lineage,
                 winner,
                 commands,
             } => {
                 tracing::warn!(
                     group = ?self.config.group_id(), %lineage, %winner, %commands,
-                    "the group had formed twice, and this side gives way to the other",
+                    "the group has forked; merging this side into the other",
                 );
                 return;
             }
-            News::Merged {
+            CoreEvent::Merged {
                 from,
                 into,
                 commands,
@@ -241,7 +241,7 @@ impl Member {
                     dropped,
                 }
             }
-            News::Reborn { was, now } => {
+            CoreEvent::Reborn { was, now } => {
                 tracing::warn!(
                     group = ?self.config.group_id(), was = was.incarnation, now = now.incarnation,
                     "this node's data looks like a backup or a copy, and may lack commands that the \
@@ -250,8 +250,8 @@ impl Member {
                 );
                 return;
             }
-            News::Stalled(ref stall) => self.on_stall(stall.as_ref(), io),
-            News::LastCopy => {
+            CoreEvent::Stalled(ref stall) => self.on_stall(stall.as_ref(), io),
+            CoreEvent::LastCopy => {
                 tracing::warn!(
                     group = ?self.config.group_id(),
                     "the group's state ends with this node: it has no data directory, and no \
@@ -259,17 +259,17 @@ impl Member {
                 );
                 return;
             }
-            News::Apart(lineage) => Event::Apart(digest(lineage)),
-            News::Removed => Event::Removed,
-            News::Left => {
-                self.over.get_or_insert(Over::Left);
+            CoreEvent::Apart(lineage) => Event::Apart(digest(lineage)),
+            CoreEvent::Removed => Event::Removed,
+            CoreEvent::Left => {
+                self.over.get_or_insert(EndReason::Left);
                 return;
             }
-            News::Violation { peer, what } => {
+            CoreEvent::Violation { peer, what } => {
                 self.on_violation(peer, what, io);
                 return;
             }
-            News::Stopped(why) => {
+            CoreEvent::Stopped(why) => {
                 if self.over.is_none() {
                     self.halt(Halted::Other(why.into()));
                 }
@@ -277,7 +277,7 @@ impl Member {
             }
             _ => return,
         };
-        self.news.push(shown);
+        self.events.push(shown);
     }
 
     fn count_leader(&self, leader: Option<PeerId>, local: PeerId) {
@@ -327,15 +327,15 @@ impl Member {
         metrics.messages_received.increment(1);
         metrics.bytes_received.increment(message.len() as u64);
         let bytes = message.len();
-        if !self.cutting.takes(bytes) {
+        if !self.compaction.try_reserve(bytes) {
             metrics.messages_dropped.increment(1);
             return Ok(());
         }
-        let mut message = Message::decode(message).map_err(|_| "a message that cannot be read")?;
+        let mut message = Message::decode(message).map_err(|_| "malformed consensus message")?;
         if message.from.peer != key {
             return Err("message with a forged sender");
         }
-        if !self.may_say(key, peer, &mut message) {
+        if !self.may_send(key, peer, &mut message) {
             return Ok(());
         }
         let next = self.pacing.take(message, bytes, io.now);
@@ -344,7 +344,7 @@ impl Member {
     }
 
     /// Returns whether the authenticated peer is allowed to send this message.
-    fn may_say(&mut self, key: consensus::PeerKey, peer: PeerId, message: &mut Message) -> bool {
+    fn may_send(&mut self, key: consensus::PeerKey, peer: PeerId, message: &mut Message) -> bool {
         let bond = self.bonds.get_mut(&key);
         let Some(up) = bond.and_then(|bond| bond.up.as_mut()) else {
             return false;
@@ -356,10 +356,10 @@ impl Member {
         let authority = message.authority();
         if authority == Authority::OnlyWriter {
             self.shared.metrics.not_allowed.increment(1);
-            if !std::mem::replace(&mut up.has_tried, true) {
+            if !std::mem::replace(&mut up.write_attempted, true) {
                 tracing::warn!(
                     group = ?self.config.group_id(), peer = %peer.fmt_short(),
-                    "a member without a ticket to write tried to write, and was not heeded",
+                    "ignored a write from a member without a writer ticket",
                 );
                 self.shared.tell(Event::NotAllowed(peer));
             }

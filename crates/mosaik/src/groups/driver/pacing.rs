@@ -15,20 +15,20 @@ use {
 };
 
 /// Minimum catch-up rate, in bytes per second.
-const FLOOR: f64 = (12 << 20) as f64;
+const MIN_RATE: f64 = (12 << 20) as f64;
 /// Extra catch-up bytes allowed per committed byte.
-const FOR_EACH_COMMITTED: f64 = 2.0;
+const COMMIT_RATE_FACTOR: f64 = 2.0;
 /// Burst capacity, in seconds at the minimum rate.
 const BURST_S: f64 = 0.05;
 /// The group counts as active for this long after a commit.
 const ACTIVE_WINDOW: Duration = Duration::from_millis(100);
 /// Maximum number of delayed messages per member. The core keeps fewer appends in flight, so a
 /// member that exceeds this is misbehaving and is not paced.
-const HELD: usize = 256;
+const MAX_DELAYED: usize = 256;
 /// Maximum delayed bytes per member. Forwarded commands can be large and await no ack.
-const HELD_BYTES: usize = 16 << 20;
+const MAX_DELAYED_BYTES: usize = 16 << 20;
 /// Maximum number of in-flight appends whose size is tracked.
-const SENT: usize = 256;
+const MAX_TRACKED_APPENDS: usize = 256;
 
 #[derive(Debug, Default)]
 struct Paced {
@@ -38,7 +38,7 @@ struct Paced {
     held: VecDeque<(Message, usize)>,
     held_bytes: usize,
     /// The member became a voter or left, so its messages are released immediately.
-    is_over: bool,
+    is_exempt: bool,
 }
 
 /// A token bucket that delays acknowledgements from non-voters.
@@ -48,7 +48,7 @@ pub(super) struct Pacing {
     /// Bytes that may be acknowledged now. Negative if overdrawn.
     allowed: f64,
     refilled: Instant,
-    worked: Option<Instant>,
+    last_commit: Option<Instant>,
     /// When the driver next checks for messages to release.
     pub(super) timer: Option<Instant>,
 }
@@ -59,7 +59,7 @@ impl Pacing {
             peers: BTreeMap::new(),
             allowed: 0.0,
             refilled: now,
-            worked: None,
+            last_commit: None,
             timer: None,
         }
     }
@@ -67,13 +67,13 @@ impl Pacing {
     /// Sets the non-voters to pace.
     pub(super) fn pace(&mut self, peers: impl Iterator<Item = PeerKey>) {
         for paced in self.peers.values_mut() {
-            paced.is_over = true;
+            paced.is_exempt = true;
         }
         for peer in peers {
-            self.peers.entry(peer).or_default().is_over = false;
+            self.peers.entry(peer).or_default().is_exempt = false;
         }
         self.peers
-            .retain(|_, paced| !paced.is_over || !paced.held.is_empty());
+            .retain(|_, paced| !paced.is_exempt || !paced.held.is_empty());
     }
 
     /// Discards a member's delayed messages when its bond closes.
@@ -94,17 +94,17 @@ impl Pacing {
         };
         // Do not count retransmitted entries twice.
         paced.sent.retain(|(sent, _)| *sent < last.index);
-        if paced.sent.len() < SENT {
+        if paced.sent.len() < MAX_TRACKED_APPENDS {
             let bytes = entries.iter().map(|entry| entry.body.len()).sum();
             paced.sent.push_back((last.index, bytes));
         }
     }
 
     pub(super) fn note_committed(&mut self, bytes: usize, now: Instant) {
-        self.worked = Some(now);
+        self.last_commit = Some(now);
         self.refill(now);
         if !self.peers.is_empty() {
-            self.allowed += FOR_EACH_COMMITTED * bytes as f64;
+            self.allowed += COMMIT_RATE_FACTOR * bytes as f64;
         }
     }
 
@@ -121,14 +121,14 @@ impl Pacing {
     /// Returns the next delayed message that may be released.
     pub(super) fn next(&mut self, now: Instant) -> Option<Message> {
         self.refill(now);
-        let free = self.worked.is_none_or(|at| now.since(at) > ACTIVE_WINDOW);
+        let free = self.last_commit.is_none_or(|at| now.since(at) > ACTIVE_WINDOW);
         for paced in self.peers.values_mut() {
             let Some((message, bytes)) = paced.held.front() else {
                 continue;
             };
             let cost = paced.cost(message);
-            let fits = paced.held.len() <= HELD && paced.held_bytes <= HELD_BYTES;
-            let is_paced = !free && !paced.is_over && fits;
+            let fits = paced.held.len() <= MAX_DELAYED && paced.held_bytes <= MAX_DELAYED_BYTES;
+            let is_paced = !free && !paced.is_exempt && fits;
             if is_paced && cost > 0 && self.allowed < 0.0 {
                 continue;
             }
@@ -145,14 +145,14 @@ impl Pacing {
     /// Returns when the next delayed message can be released.
     pub(super) fn wake_at(&self, now: Instant) -> Option<Instant> {
         let holds = self.peers.values().any(|paced| !paced.held.is_empty());
-        let wait = Duration::from_secs_f64((-self.allowed).max(0.0) / FLOOR);
+        let wait = Duration::from_secs_f64((-self.allowed).max(0.0) / MIN_RATE);
         holds.then(|| now + wait.min(ACTIVE_WINDOW) + Duration::from_millis(1))
     }
 
     fn refill(&mut self, now: Instant) {
         let elapsed = now.since(self.refilled).as_secs_f64();
         self.refilled = now;
-        self.allowed = elapsed.mul_add(FLOOR, self.allowed).min(BURST_S * FLOOR);
+        self.allowed = elapsed.mul_add(MIN_RATE, self.allowed).min(BURST_S * MIN_RATE);
     }
 }
 
@@ -248,9 +248,9 @@ mod tests {
 
     #[test]
     fn who_does_not_vote_catches_up_at_a_steady_rate_while_others_work() {
-        let floor = FLOOR as u64 / ENTRY as u64;
-        assert_eq!(second(1, None), 1_000, "nobody works");
-        assert_eq!(second(2, Some(100)), 1_000, "it votes");
+        let floor = MIN_RATE as u64 / ENTRY as u64;
+        assert_eq!(second(1, None), 1_000, "an idle group is not paced");
+        assert_eq!(second(2, Some(100)), 1_000, "a voter is not paced");
         let paced = second(1, Some(100));
         assert!((floor..floor + 6).contains(&paced), "{paced}, not {floor}");
         // Catch-up runs at twice the write rate.
@@ -302,15 +302,15 @@ mod tests {
         pacing.note_committed(1, at(0));
         pacing.note_sent(&append(1, 1));
         pacing.allowed = -1e12;
-        for _ in 0..10 * HELD {
+        for _ in 0..10 * MAX_DELAYED {
             pacing.note_sent(&append(1, 1));
             pacing.take(ack(1, 1), 20, at(0));
         }
-        assert!(pacing.peers[&peer(1)].held.len() <= HELD);
+        assert!(pacing.peers[&peer(1)].held.len() <= MAX_DELAYED);
         for _ in 0..8 {
-            pacing.take(ack(1, 1), HELD_BYTES / 4, at(0));
+            pacing.take(ack(1, 1), MAX_DELAYED_BYTES / 4, at(0));
             while pacing.next(at(0)).is_some() {}
         }
-        assert!(pacing.peers[&peer(1)].held_bytes <= HELD_BYTES);
+        assert!(pacing.peers[&peer(1)].held_bytes <= MAX_DELAYED_BYTES);
     }
 }

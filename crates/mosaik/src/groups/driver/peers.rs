@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Command, Inbox, LaneId, LaneNews, Slot},
+        inbox::{Command, Inbox, LaneId, LaneEvent, Slot},
         io::backoff,
         timers::{Timer, Timers},
     },
@@ -166,7 +166,7 @@ impl Peers {
     }
 
     /// Returns the counter that assigns ids to incoming lanes.
-    pub(super) fn names(&self) -> Arc<AtomicU64> {
+    pub(super) fn lane_ids(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.lanes)
     }
 
@@ -358,24 +358,24 @@ impl Peers {
         let known = self.discovery.entry(&peer);
         let address = known.map_or_else(|| EndpointAddr::from(peer), |info| info.address().clone());
         self.links.tasks().spawn(async move {
-            let tell = |news| {
+            let tell = |event| {
                 inbox.tell(Command::Lane {
                     peer,
                     lane,
                     kind,
-                    news,
+                    event,
                 })
             };
             match lanes::open(&links, address, kind, &flushes).await {
                 Ok(opened) => {
                     let link = opened.link.clone();
-                    if tell(LaneNews::Opened(Ok((opened.sender, link)))) {
+                    if tell(LaneEvent::Opened(Ok((opened.sender, link)))) {
                         opened.writer.run(opened.send, opened.link).await;
-                        tell(LaneNews::OutEnded);
+                        tell(LaneEvent::OutEnded);
                     }
                 }
                 Err(error) => {
-                    tell(LaneNews::Opened(Err(error)));
+                    tell(LaneEvent::Opened(Err(error)));
                 }
             }
         });
@@ -493,7 +493,7 @@ impl Peers {
                 Change::None
             }
             (Err(error), LaneKind::Main) => {
-                tracing::debug!(peer = %peer.fmt_short(), %error, "no lane");
+                tracing::debug!(peer = %peer.fmt_short(), %error, "failed to open main lane");
                 entry.stash.clear();
                 entry.probes.clear();
                 self.wait(peer, cx);
@@ -523,8 +523,8 @@ impl Peers {
         let Some(entry) = self.table.get_mut(&peer) else {
             return Change::None;
         };
-        let is_it = matches!(entry.out(kind), Out::Open { lane: open, .. } if *open == lane);
-        if !is_it {
+        let is_open = matches!(entry.out(kind), Out::Open { lane: open, .. } if *open == lane);
+        if !is_open {
             return Change::None;
         }
         *entry.out(kind) = Out::None;
@@ -547,10 +547,10 @@ impl Peers {
     }
 
     /// Aborts the lane to a peer that is not reading essential frames.
-    pub(super) fn cut(&mut self, peer: &PeerId, code: u32) {
+    pub(super) fn abort(&mut self, peer: &PeerId, code: u32) {
         if let Some(Out::Open { sender, .. }) = self.table.get(peer).map(|peer| &peer.out) {
-            tracing::debug!(peer = %peer.fmt_short(), "the peer does not read");
-            sender.cut(code);
+            tracing::debug!(peer = %peer.fmt_short(), "aborting lane: peer is not reading");
+            sender.abort(code);
         }
     }
 }

@@ -10,7 +10,7 @@ use {
         groups::{
             event::{Event, Mismatch},
             key::GroupKey,
-            lanes::{Facets, Frame, Probe},
+            lanes::{ConfigDigests, Frame, Probe},
             link::Link,
         },
         util::{Backoff, PeerId},
@@ -21,14 +21,14 @@ use {
 };
 
 /// Delay before the first round of probes. Doubles each round.
-const FIRST: Duration = Duration::from_secs(2);
+const INITIAL_DELAY: Duration = Duration::from_secs(2);
 /// Maximum delay between rounds.
-const LONGEST: Duration = Duration::from_mins(1);
+const MAX_DELAY: Duration = Duration::from_mins(1);
 /// Peers probed per round.
-const PEERS: usize = 16;
+const PEERS_PER_ROUND: usize = 16;
 
 /// Replaces the group id in a probe's proof, because the two nodes' group ids may differ.
-static SUBJECT: LazyLock<Digest> = LazyLock::new(|| Digest::from("mosaik/groups/probe"));
+static PROBE_GROUP_ID: LazyLock<Digest> = LazyLock::new(|| Digest::from("mosaik/groups/probe"));
 
 /// The probe schedule of a member without peers.
 #[derive(Debug, Default)]
@@ -38,14 +38,14 @@ pub(super) struct Probing {
 }
 
 fn proof(key: &GroupKey, link: &Link, peer: PeerId) -> Digest {
-    key.generate_proof(link, peer, *SUBJECT)
+    key.generate_proof(link, peer, *PROBE_GROUP_ID)
 }
 
 impl Member {
     /// Schedules the next round of probes if the member has no peers.
     pub(super) fn schedule_probe(&mut self, io: &mut Io) {
         let alone = self.listed.peers.is_empty() && self.leaving.is_none();
-        let wait = Backoff::new(FIRST, LONGEST).after(self.probing.rounds);
+        let wait = Backoff::new(INITIAL_DELAY, MAX_DELAY).after(self.probing.rounds);
         let at = alone.then(|| io.now + wait);
         let timer = Timer::Probe(self.slot);
         io.timers.set(timer, &mut self.probing.timer, at);
@@ -65,7 +65,7 @@ impl Member {
             let others: Vec<_> = others
                 .filter(|info| !info.groups().is_empty())
                 .map(|info| *info.id())
-                .take(PEERS)
+                .take(PEERS_PER_ROUND)
                 .collect();
             for peer in others {
                 io.peers.probe(peer, self.slot);
@@ -83,8 +83,8 @@ impl Member {
         })
     }
 
-    fn facets(&self) -> Facets {
-        Facets {
+    fn facets(&self) -> ConfigDigests {
+        ConfigDigests {
             consensus: self.config.consensus().digest(),
             machine: *self.config.machine_signature(),
             sync: *self.config.sync_signature(),
@@ -93,7 +93,7 @@ impl Member {
     }
 
     /// Reports how the configuration of a peer with the same key differs.
-    fn on_mismatch(&self, peer: PeerId, theirs: &Facets, machine: Option<&str>) {
+    fn on_mismatch(&self, peer: PeerId, theirs: &ConfigDigests, machine: Option<&str>) {
         let ours = self.facets();
         let differs: Vec<_> = [
             (ours.consensus != theirs.consensus, Mismatch::Consensus),
@@ -115,7 +115,7 @@ impl Member {
         }
         tracing::warn!(
             group = ?self.config.group_id(), peer = %peer.fmt_short(), ?differs, machine,
-            "a peer holds this group's key but runs another group with it",
+            "a peer uses this group's key with different settings",
         );
         self.shared.tell(Event::Mismatch { peer, differs });
     }
@@ -123,7 +123,7 @@ impl Member {
 
 impl Driver {
     /// Sends the queued probes if the lane is open.
-    pub(super) fn say_probes(&mut self, peer: PeerId) {
+    pub(super) fn send_probes(&mut self, peer: PeerId) {
         for (slot, answer) in self.io.peers.take_probes(&peer) {
             let Some((lane, link)) = self.io.peers.main(&peer) else {
                 return;
@@ -153,7 +153,7 @@ impl Driver {
             .iter()
             .filter(|(_, member)| {
                 let key = member.config.key();
-                key.validate_proof(link, probe.proof, *SUBJECT)
+                key.validate_proof(link, probe.proof, *PROBE_GROUP_ID)
             })
             .map(|(slot, _)| *slot)
             .collect();
@@ -165,6 +165,6 @@ impl Driver {
                 self.io.peers.answer_probe(peer, slot);
             }
         }
-        self.say_probes(peer);
+        self.send_probes(peer);
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Evidence {
     /// The peer's latest reply was `NotAllowed`.
     pub(super) refuses_us: bool,
     /// We rejected the peer's proof or tickets.
-    pub(super) is_stranger: bool,
+    pub(super) is_rejected: bool,
     /// The nonce of the last hello whose tickets we refused, so that we send our proof only once.
     pub(super) answered: u64,
 }
@@ -34,7 +34,7 @@ impl Member {
             .values()
             .filter(|bond| bond.evidence.is_proven && bond.evidence.refuses_us)
             .map(|bond| bond.peer)
-            .find(|peer| self.heeds_refusal_of(peer, io));
+            .find(|peer| self.refusal_counts(peer, io));
         if self.is_refused != refuser.is_some() {
             self.is_refused = refuser.is_some();
             self.handle(Input::Refused(self.is_refused), io);
@@ -52,7 +52,7 @@ impl Member {
     }
 
     /// Returns whether the peer's refusal counts. Readers can only prevent a bootstrap.
-    fn heeds_refusal_of(&self, peer: &PeerId, io: &Io) -> bool {
+    fn refusal_counts(&self, peer: &PeerId, io: &Io) -> bool {
         let Some(info) = io.discovery.entry(peer) else {
             return false;
         };

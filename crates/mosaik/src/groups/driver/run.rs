@@ -2,11 +2,11 @@
 
 use {
     super::{
-        catalog::Seen,
+        catalog::SeenVersions,
         inbox::{Command, Inbox, Propose, Slot, Wish},
         io::Io,
         lanes,
-        member::{Member, NotStarted, Over},
+        member::{Member, NotStarted, EndReason},
         timers::Timer,
     },
     crate::{
@@ -67,11 +67,11 @@ pub(crate) struct Driver {
     pub(super) dirty: BTreeSet<Slot>,
     /// The number of slots assigned so far.
     pub(super) slots: Arc<AtomicU32>,
-    pub(super) seen: Seen,
+    pub(super) seen: SeenVersions,
     catalog: watch::Receiver<Catalog>,
     closing: Closing,
     /// An older process with this node's key, which prevents groups from running here.
-    outranked: Option<SharedKey>,
+    duplicate_identity: Option<SharedKey>,
 }
 
 /// Whether the network is being closed.
@@ -113,7 +113,7 @@ impl Driver {
         lanes::serve(
             links,
             &io.inbox,
-            &io.peers.names(),
+            &io.peers.lane_ids(),
             io.config.handshake_timeout,
         );
         Self {
@@ -126,9 +126,9 @@ impl Driver {
             opening: HashMap::new(),
             dirty: BTreeSet::new(),
             slots,
-            seen: Seen::default(),
+            seen: SeenVersions::default(),
             closing: Closing::No,
-            outranked: None,
+            duplicate_identity: None,
         }
     }
 
@@ -138,7 +138,7 @@ impl Driver {
         let mut chances = self.io.links.chances();
         let _close = CloseInbox(Arc::clone(&inbox));
         let mut commands = Vec::new();
-        let mut crowded = false;
+        let mut busy = false;
         let mut alarm = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             let (wake_at, clock) = (self.io.wake_at(), self.io.clock());
@@ -169,7 +169,7 @@ impl Driver {
                 () = alarm.as_mut(), if wake_at.is_some() => false,
                 () = inbox.ready() => false,
             };
-            self.io.look();
+            self.io.update_now();
             if catalog_changed {
                 self.catalog.mark_unchanged();
                 self.read_catalog();
@@ -180,12 +180,12 @@ impl Driver {
                 }
             }
             self.settle();
-            if crowded {
+            if busy {
                 // Let woken callers submit more requests, so that one round handles them all.
                 tokio::task::yield_now().await;
             }
             inbox.take(&mut commands);
-            crowded = commands.len() >= YIELD_THRESHOLD;
+            busy = commands.len() >= YIELD_THRESHOLD;
             for command in commands.drain(..) {
                 self.on_command(command);
             }
@@ -217,8 +217,8 @@ impl Driver {
                 peer,
                 lane,
                 kind,
-                news,
-            } => self.on_lane(peer, lane, kind, news),
+                event,
+            } => self.on_lane(peer, lane, kind, event),
             Command::Opened { join, opened } => self.opened(join, opened),
             Command::Fetched {
                 slot,
@@ -242,28 +242,28 @@ impl Driver {
                 position,
                 installed,
             } => self.with(slot, |member, io| member.on_synced(position, installed, io)),
-            Command::MayCut { slot, epoch, safe } => {
-                self.with(slot, |member, _| member.on_may_cut(epoch, safe));
+            Command::MayCompact { slot, epoch, safe } => {
+                self.with(slot, |member, _| member.on_may_compact(epoch, safe));
             }
             Command::Saved {
                 slot,
                 group,
-                name,
+                attempt,
                 saved,
             } => {
                 if let Some(disk) = &mut self.io.disk {
                     disk.end_saving(&group);
                 }
                 self.settle();
-                self.with(slot, |member, io| member.on_saved(name, saved, io));
+                self.with(slot, |member, io| member.on_saved(attempt, saved, io));
             }
             Command::Resolved { peer, slot } => {
                 self.with(slot, |member, io| member.want(peer, io));
             }
-            Command::Judged { peer, slot } => {
-                self.with(slot, |member, io| member.on_judged(peer, io));
+            Command::Validated { peer, slot } => {
+                self.with(slot, |member, io| member.on_validated(peer, io));
             }
-            Command::Outranked(by) => self.outranked(by),
+            Command::DuplicateIdentity(by) => self.duplicate_identity(by),
             Command::Close(done) => self.close(done),
         }
     }
@@ -405,7 +405,7 @@ impl Driver {
 
     fn start(&mut self, join: Box<Join>, from: (Store, Restored, u32)) {
         let (slot, id) = (join.slot, *join.config.group_id());
-        let started = match &self.outranked {
+        let started = match &self.duplicate_identity {
             Some(first) => Err((join, Halted::SharedKey(first.clone()))),
             None => {
                 Member::start(join, from, &mut self.io).map_err(|NotStarted { join, error }| {
@@ -433,14 +433,14 @@ impl Driver {
 
     /// Ends all groups while an older process runs with this node's key, because the two would keep
     /// displacing each other.
-    fn outranked(&mut self, by: Option<SharedKey>) {
+    fn duplicate_identity(&mut self, by: Option<SharedKey>) {
         if let Some(first) = &by {
             for slot in self.members.keys().copied().collect::<Vec<_>>() {
                 let why = Halted::SharedKey(first.clone());
                 self.with(slot, |member, _| member.halt(why));
             }
         }
-        self.outranked = by;
+        self.duplicate_identity = by;
     }
 
     /// Leaves every group.
@@ -484,7 +484,7 @@ impl Driver {
             if member.finish_round(&mut self.io) {
                 continue;
             }
-            let over = member.over.clone().unwrap_or(Over::Left);
+            let over = member.over.clone().unwrap_or(EndReason::Left);
             let Some(member) = self.members.remove(&slot) else {
                 continue;
             };

@@ -51,7 +51,7 @@ pub(crate) struct Hello {
 
 /// Digests of the settings that members must agree on, apart from the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Facets {
+pub(crate) struct ConfigDigests {
     pub(crate) consensus: Digest,
     pub(crate) machine: Digest,
     pub(crate) sync: Digest,
@@ -65,7 +65,7 @@ pub(crate) struct Probe {
     pub(crate) answer: bool,
     /// Proof that the sender holds the key, bound to the lane's connection.
     pub(crate) proof: Digest,
-    pub(crate) facets: Facets,
+    pub(crate) facets: ConfigDigests,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Frame {
             _ => Self::Probe(Probe {
                 answer: body.get_u8() != 0,
                 proof: digest(&mut body),
-                facets: Facets {
+                facets: ConfigDigests {
                     consensus: digest(&mut body),
                     machine: digest(&mut body),
                     sync: digest(&mut body),
@@ -200,7 +200,7 @@ impl Frame {
             Self::Probe(probe) => {
                 put_prefix(&mut bytes, PROBE, 1 + 5 * 32);
                 bytes.put_u8(u8::from(probe.answer));
-                let Facets {
+                let ConfigDigests {
                     consensus,
                     machine,
                     sync,
@@ -278,7 +278,7 @@ mod tests {
             Frame::Probe(Probe {
                 answer: true,
                 proof: group,
-                facets: Facets {
+                facets: ConfigDigests {
                     consensus: Digest::hash(b"consensus"),
                     machine: Digest::hash(b"machine"),
                     sync: Digest::hash(b"sync"),

@@ -14,7 +14,7 @@ mod writer;
 #[cfg(fuzzing)]
 pub(super) use reader::reparse;
 pub(super) use {
-    frame::{Facets, Frame, Hello, Probe},
+    frame::{ConfigDigests, Frame, Hello, Probe},
     reader::{Read, Reader, ReaderError},
     serve::{Greeting, LaneKind, open, serve},
     writer::{Flushes, LaneSender},

@@ -160,7 +160,7 @@ pub(in crate::groups) fn reparse(bytes: &[u8], chunk_bytes: usize) -> bool {
         let again = Bytes::from([head, payload.unwrap_or_default()].concat());
         assert!(
             again.len() <= limit,
-            "a frame measures at most what it says"
+            "the encoded frame exceeds `Frame::len`"
         );
         assert_eq!(Frame::decode(again.slice(4..)), Ok(frame));
     }

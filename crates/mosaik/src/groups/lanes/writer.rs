@@ -33,7 +33,7 @@ struct Queue {
     /// New frames are rejected, but queued frames are still written.
     finished: bool,
     /// If set, the stream is reset immediately with this code.
-    cut: Option<u32>,
+    abort: Option<u32>,
 }
 
 impl Queue {
@@ -190,14 +190,14 @@ impl LaneSender {
     pub(crate) fn send(&self, frame: Frame) -> Result<(), Full> {
         let payload = matches!(frame, Frame::Core { .. } | Frame::Sync { .. });
         let mut queue = self.shared.queue.lock();
-        let room = self.shared.max_bytes
+        let capacity = self.shared.max_bytes
             - if payload {
                 self.shared.max_bytes / 8
             } else {
                 0
             };
         // An empty queue accepts even an oversized frame.
-        if queue.bytes > 0 && queue.bytes + frame.len() > room {
+        if queue.bytes > 0 && queue.bytes + frame.len() > capacity {
             return Err(Full);
         }
         let idle = queue.is_empty();
@@ -212,8 +212,8 @@ impl LaneSender {
     }
 
     /// Resets the stream, discarding queued frames.
-    pub(crate) fn cut(&self, code: u32) {
-        self.shared.queue.lock().cut = Some(code);
+    pub(crate) fn abort(&self, code: u32) {
+        self.shared.queue.lock().abort = Some(code);
         self.shared.wake.notify_one();
     }
 }
@@ -243,13 +243,13 @@ impl Writer {
                 flushed = poll_fn(|cx| self.0.poll_flush(&mut self.0.pipe.lock(), cx)) => flushed,
                 // Another task tried to flush, or the lane was aborted.
                 () = self.0.wake.notified() => {
-                    if self.is_cut() {
+                    if self.is_aborted() {
                         break false;
                     }
                     continue;
                 }
             };
-            if flushed.is_err() || self.is_cut() {
+            if flushed.is_err() || self.is_aborted() {
                 break false;
             }
             {
@@ -270,15 +270,15 @@ impl Writer {
         if finished && send.finish().is_ok() {
             // Wait until the peer has all data or is gone, since dropping the link may close it.
             let _ = stopped.await;
-        } else if let Some(code) = self.0.queue.lock().cut {
+        } else if let Some(code) = self.0.queue.lock().abort {
             // Fails only when the stream has ended already.
             let _ = send.reset(VarInt::from_u32(code));
         }
         drop(link);
     }
 
-    fn is_cut(&self) -> bool {
-        self.0.queue.lock().cut.is_some()
+    fn is_aborted(&self) -> bool {
+        self.0.queue.lock().abort.is_some()
     }
 }
 

@@ -95,8 +95,8 @@ impl<M: StateMachine> Replica<M> {
             digests.start_over(Some(lineage));
         }
         if self.is_torn() {
-            let why = "the member went on from its own log while its state was being replaced by \
-                       that of others; restart this node";
+            let why = "the group continued from this member's log while it was installing a \
+                       snapshot; restart this node";
             return Err(Halted::Other(why.into()));
         }
         self.catching_up = None;
@@ -125,15 +125,15 @@ impl<M: StateMachine> Replica<M> {
     ) -> Result<(), Halted> {
         let message = match Kind::of(message) {
             // A panic while decoding the peer's bytes also counts as a protocol violation.
-            Some((Kind::Program, said)) => {
-                let decode = || Message::<M::StateSync>::decode(said).ok();
+            Some((Kind::Program, payload)) => {
+                let decode = || Message::<M::StateSync>::decode(payload).ok();
                 guarded("decoding a message", decode).ok().flatten()
             }
-            Some((Kind::Digest, said)) if self.on_digest(peer, said) => return Ok(()),
+            Some((Kind::Digest, payload)) if self.on_digest(peer, payload) => return Ok(()),
             Some((Kind::Digest, _)) | None => None,
         };
         let Some(message) = message else {
-            self.violated(peer);
+            self.report_violation(peer);
             return Ok(());
         };
         let is_torn = self.is_torn();
@@ -201,7 +201,7 @@ impl<M: StateMachine> Replica<M> {
                     &mut self.parts;
                 parts.set_committed(reached);
             }
-            self.tell_provider()?;
+            self.notify_provider()?;
         }
         Ok(Some(CaughtUp {
             position,
@@ -210,9 +210,9 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Reports a peer's malformed state sync message.
-    fn violated(&self, peer: PeerId) {
+    fn report_violation(&self, peer: PeerId) {
         let outlet = &self.parts.outlet;
-        let what = "a message of the state synchronisation that cannot be read".to_owned();
+        let what = "malformed state sync message".to_owned();
         tracing::warn!(peer = %peer.fmt_short(), what, "peer violated the protocol");
         outlet.shared.metrics.violations.increment(1);
         outlet.shared.tell(Event::Violation { peer, what });

@@ -18,7 +18,7 @@ use {
 };
 
 /// Number of local digests retained for comparison with lagging members.
-const KEPT: usize = 64;
+const MAX_DIGESTS: usize = 64;
 
 /// A member's state digest at one command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ impl Digests {
     }
 
     /// Returns the number of commands until the next comparison.
-    pub(super) fn room(&self, applied: Index) -> usize {
+    pub(super) fn until_next(&self, applied: Index) -> usize {
         let left = self.every.get() - applied.as_u64() % self.every;
         usize::try_from(left).unwrap_or(usize::MAX)
     }
@@ -64,13 +64,13 @@ impl Digests {
 
 impl<M: StateMachine> Replica<M> {
     /// If a digest is due, broadcasts it and compares it with those already received.
-    pub(super) fn tell_digest(&mut self) -> Result<(), Halted> {
+    pub(super) fn broadcast_digest(&mut self) -> Result<(), Halted> {
         let index = self.committed().index();
         let Self { parts, digests, .. } = self;
         let Some(digests) = digests else {
             return Ok(());
         };
-        if index.is_zero() || digests.room(index) as u64 != digests.every.get() {
+        if index.is_zero() || digests.until_next(index) as u64 != digests.every.get() {
             return Ok(());
         }
         let shown = parts.outlet.shared.status.lock().lineage;
@@ -85,23 +85,23 @@ impl<M: StateMachine> Replica<M> {
             digest,
         };
         digests.own.insert(index, statement);
-        if digests.own.len() > KEPT {
+        if digests.own.len() > MAX_DIGESTS {
             digests.own.pop_first();
         }
-        let said = codec::try_serialize(&statement).expect("a statement always encodes");
-        for peer in parts.bonds().everyone() {
-            parts.send(peer, Kind::Digest, &said);
+        let payload = codec::try_serialize(&statement).expect("a statement always encodes");
+        for peer in parts.bonds().all_peers() {
+            parts.send(peer, Kind::Digest, &payload);
         }
-        let reached = digests.ahead.extract_if(.., |_, said| said.index <= index);
-        for (peer, said) in reached.collect::<Vec<_>>() {
-            compare(parts, digests, peer, &said);
+        let reached = digests.ahead.extract_if(.., |_, payload| payload.index <= index);
+        for (peer, payload) in reached.collect::<Vec<_>>() {
+            compare(parts, digests, peer, &payload);
         }
         Ok(())
     }
 
     /// Handles a peer's digest. Returns `false` if it is malformed.
-    pub(super) fn on_digest(&mut self, peer: PeerId, said: &[u8]) -> bool {
-        let Ok(said) = deserialize::<Statement>(said) else {
+    pub(super) fn on_digest(&mut self, peer: PeerId, payload: &[u8]) -> bool {
+        let Ok(payload) = deserialize::<Statement>(payload) else {
             return false;
         };
         let applied = self.committed().index();
@@ -110,33 +110,33 @@ impl<M: StateMachine> Replica<M> {
         let Some(digests) = digests.as_mut().filter(|_| parts.bonds().is_writer(&peer)) else {
             return true;
         };
-        if said.index > applied {
+        if payload.index > applied {
             let bonds = parts.bonds();
             digests.ahead.retain(|peer, _| bonds.contains_peer(peer));
-            digests.ahead.insert(peer, said);
+            digests.ahead.insert(peer, payload);
         } else {
-            compare(parts, digests, peer, &said);
+            compare(parts, digests, peer, &payload);
         }
         true
     }
 }
 
 /// Reports a peer whose digest differs from ours.
-fn compare<M: StateMachine>(parts: &Parts<M>, digests: &Digests, peer: PeerId, said: &Statement) {
-    let Some(own) = digests.own.get(&said.index) else {
+fn compare<M: StateMachine>(parts: &Parts<M>, digests: &Digests, peer: PeerId, payload: &Statement) {
+    let Some(own) = digests.own.get(&payload.index) else {
         return;
     };
-    if own.lineage != said.lineage || own.digest == said.digest {
+    if own.lineage != payload.lineage || own.digest == payload.digest {
         return;
     }
     let shared = &parts.outlet.shared;
     tracing::error!(
-        peer = %peer.fmt_short(), index = %said.index,
+        peer = %peer.fmt_short(), index = %payload.index,
         "the states of two members differ: the state machine is not deterministic",
     );
     shared.metrics.divergences.increment(1);
     shared.tell(Event::Diverged {
         peer,
-        index: said.index,
+        index: payload.index,
     });
 }

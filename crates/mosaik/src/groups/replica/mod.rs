@@ -37,7 +37,7 @@ use {
     saving::Initial,
     std::panic::catch_unwind,
 };
-pub(super) use {catching_up::CaughtUp, parts::Outlet, saving::Remake};
+pub(super) use {catching_up::CaughtUp, parts::Outlet, saving::MachineFactory};
 
 /// A run of decoded commands, and why it ended.
 type Decoded<C> = (Vec<Committed<C>>, End);
@@ -79,7 +79,7 @@ pub(super) struct Replica<M: StateMachine> {
     /// The state before the first command.
     initial: Initial<M>,
     /// Whether skipped commands have been reported.
-    has_passed_over: bool,
+    skip_reported: bool,
 }
 
 impl<M: StateMachine> Replica<M> {
@@ -103,7 +103,7 @@ impl<M: StateMachine> Replica<M> {
         };
         Self {
             initial: Initial::default(),
-            has_passed_over: false,
+            skip_reported: false,
             provider: sync.create_provider(&parts),
             sync,
             parts,
@@ -111,14 +111,14 @@ impl<M: StateMachine> Replica<M> {
             is_partial: false,
             policy: config.consensus().panic_policy,
             durability: config.durability(),
-            keeps_commands: is_looked_into::<M, S>(),
+            keeps_commands: is_store_read::<M, S>(),
             digests: config.consensus().digest_interval.map(Digests::new),
         }
     }
 
     /// Sets the application's factory for the state machine.
-    pub(super) fn remade_by(mut self, remake: Option<Remake<M>>) -> Self {
-        self.initial.remake = remake;
+    pub(super) fn with_factory(mut self, factory: Option<MachineFactory<M>>) -> Self {
+        self.initial.factory = factory;
         self
     }
 
@@ -134,21 +134,21 @@ impl<M: StateMachine> Replica<M> {
             self.check_gapless(entries, commands.is_empty())?;
             self.keep(&commands)?;
             while let Some(digests) = &self.digests {
-                let room = digests.room(self.committed().index());
-                if commands.len() < room {
+                let until_next = digests.until_next(self.committed().index());
+                if commands.len() < until_next {
                     break;
                 }
-                let rest = commands.split_off(room);
+                let rest = commands.split_off(until_next);
                 self.run_all(core::mem::replace(&mut commands, rest))?;
-                self.tell_digest()?;
+                self.broadcast_digest()?;
             }
             self.run_all(commands)?;
             match end {
                 End::Reached => break,
                 End::Before => {}
-                End::Unreadable { last, count } => self.pass_over(last, count),
+                End::Unreadable { last, count } => self.skip_unreadable(last, count),
                 End::Undecodable(message) => {
-                    self.tell_provider()?;
+                    self.notify_provider()?;
                     return Err(Halted::Undecodable {
                         index: self.committed().index().next(),
                         message: message.into(),
@@ -156,7 +156,7 @@ impl<M: StateMachine> Replica<M> {
                 }
             }
         }
-        self.tell_provider()?;
+        self.notify_provider()?;
         Ok(entries.iter().map(|one| one.entry.body.len()).sum())
     }
 
@@ -167,7 +167,7 @@ impl<M: StateMachine> Replica<M> {
         let applied = self.committed().index();
         for committed in entries.iter().filter(|committed| committed.count > 0) {
             let Ok(EntryBody::Commands(encoded)) = committed.entry.decode() else {
-                let why = "an entry that was checked cannot be read";
+                let why = "failed to decode a validated log entry";
                 return Err(Halted::Other(why.into()));
             };
             let (term, time) = (committed.entry.term.into(), encoded.time);
@@ -203,16 +203,16 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Skips commands that no member has ever applied.
-    fn pass_over(&mut self, last: Cursor, count: u64) {
+    fn skip_unreadable(&mut self, last: Cursor, count: u64) {
         let applying = &self.parts.applying;
         let (network, group) = (*applying.network_id(), *applying.group_id());
         self.parts.applying = Applying::new(network, group, last);
         let message = format!(
-            "{count} commands up to this one are in an encoding in which their type cannot be read; \
-             an earlier version took them, and no member has applied them"
+            "{count} commands up to this index lack the field names needed to decode them; \
+             an older version accepted them, and no member has applied them"
         );
         let index = last.index();
-        if !core::mem::replace(&mut self.has_passed_over, true) {
+        if !core::mem::replace(&mut self.skip_reported, true) {
             tracing::warn!(%index, %message, "commands are skipped");
         }
         let shared = &self.parts.outlet.shared;
@@ -228,7 +228,7 @@ impl<M: StateMachine> Replica<M> {
             return Ok(());
         }
         let why =
-            format!("commands are missing after {applied}: the state is not what it should be");
+            format!("commands are missing after {applied}: the state is inconsistent");
         Err(Halted::Other(why.into()))
     }
 
@@ -239,7 +239,7 @@ impl<M: StateMachine> Replica<M> {
             return Ok(());
         }
         let (log, committed) = (&mut *self.parts.log, self.parts.applying.committed());
-        let appended = guarded("the store of commands", || {
+        let appended = guarded("command store", || {
             let mut last = log.last().index();
             if last < committed.index() {
                 log.reset_to(committed);
@@ -266,7 +266,7 @@ impl<M: StateMachine> Replica<M> {
             Ok(())
         })?;
         appended.map_err(|last| {
-            let why = format!("the store of commands is at {last}, where it cannot be");
+            let why = format!("the command store appended at unexpected index {last}");
             Halted::Storage(why.into())
         })
     }
@@ -319,7 +319,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Notifies the sync provider of the committed position.
-    fn tell_provider(&mut self) -> Result<(), Halted> {
+    fn notify_provider(&mut self) -> Result<(), Halted> {
         let (provider, parts) = (&mut self.provider, &mut self.parts);
         let committed = parts.applying.committed();
         guarded("state synchronisation", || {
@@ -345,7 +345,7 @@ impl<M: StateMachine> Replica<M> {
         let (machine, log) = (&mut self.parts.machine, &mut *self.parts.log);
         let initial = &self.initial;
         let started = guarded("state machine", || {
-            let started = machine.start_over() || initial.bring_back(machine);
+            let started = machine.start_over() || initial.reset(machine);
             log.reset_to(Cursor::zero());
             started && log.last().is_zero()
         })?;
@@ -398,9 +398,9 @@ fn is_same<C: Command>(held: Option<(C, Term)>, committed: &Committed<C>) -> boo
 ///
 /// Log replay serves lagging members from the group's own log or a snapshot, so an in-memory copy
 /// of the commands would only double the memory use.
-fn is_looked_into<M: StateMachine, S: Storage<M::Command>>() -> bool {
+fn is_store_read<M: StateMachine, S: Storage<M::Command>>() -> bool {
     let is_own = TypeId::of::<S>() != TypeId::of::<InMemoryLogStore<M::Command>>();
-    is_own || !LogReplaySync::<M>::is_that_of_machine()
+    is_own || !LogReplaySync::<M>::is_used_by_machine()
 }
 
 /// Runs user code and converts a panic to [`Halted`].
@@ -415,5 +415,5 @@ fn guarded<T>(what: &str, code: impl FnOnce() -> T) -> Result<T, Halted> {
 pub(super) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "a panic without text".to_owned())
+        .unwrap_or_else(|| "non-string panic payload".to_owned())
 }

@@ -58,8 +58,8 @@ impl Kind {
     /// Splits a message into its kind and payload.
     pub(super) fn of(message: &[u8]) -> Option<(Self, &[u8])> {
         match message.split_first()? {
-            (0, said) => Some((Self::Program, said)),
-            (1, said) => Some((Self::Digest, said)),
+            (0, payload) => Some((Self::Program, payload)),
+            (1, payload) => Some((Self::Digest, payload)),
             _ => None,
         }
     }
@@ -67,10 +67,10 @@ impl Kind {
 
 impl<M: StateMachine> Parts<M> {
     /// Sends a message to the replica of a peer.
-    pub(super) fn send(&self, peer: PeerId, kind: Kind, said: &[u8]) {
-        let mut message = BytesMut::with_capacity(1 + said.len());
+    pub(super) fn send(&self, peer: PeerId, kind: Kind, payload: &[u8]) {
+        let mut message = BytesMut::with_capacity(1 + payload.len());
         message.put_u8(kind as u8);
-        message.put_slice(said);
+        message.put_slice(payload);
         self.outlet.inbox.tell(Command::Sync {
             slot: self.outlet.slot,
             peer,
@@ -128,7 +128,7 @@ impl<M: StateMachine> SyncContext<M::StateSync> for Parts<M> {
     }
 
     fn broadcast(&mut self, message: Message<M::StateSync>) -> Result<Vec<PeerId>, EncodeError> {
-        let peers = self.bonds().everyone();
+        let peers = self.bonds().all_peers();
         for peer in &peers {
             self.send_to(*peer, message.clone())?;
         }

@@ -23,12 +23,12 @@ use {
 const INITIAL_BYTES: usize = 64 << 10;
 
 /// Creates a state machine in its initial state.
-pub(in crate::groups) type Remake<M> = Box<dyn Fn() -> M + Send + Sync>;
+pub(in crate::groups) type MachineFactory<M> = Box<dyn Fn() -> M + Send + Sync>;
 
 /// The means to reset a machine to its initial state.
 pub(super) struct Initial<M> {
     can_save: bool,
-    pub(super) remake: Option<Remake<M>>,
+    pub(super) factory: Option<MachineFactory<M>>,
     state: Option<Vec<u8>>,
 }
 
@@ -36,7 +36,7 @@ impl<M> Default for Initial<M> {
     fn default() -> Self {
         Self {
             can_save: false,
-            remake: None,
+            factory: None,
             state: None,
         }
     }
@@ -48,16 +48,16 @@ impl<M: StateMachine> Initial<M> {
     }
 
     /// Resets `machine` to the initial state. Returns whether that succeeded.
-    pub(super) fn bring_back(&self, machine: &mut M) -> bool {
-        if let Some(remake) = &self.remake {
-            *machine = remake();
+    pub(super) fn reset(&self, machine: &mut M) -> bool {
+        if let Some(factory) = &self.factory {
+            *machine = factory();
             return true;
         }
         let Some(state) = &self.state else {
             return false;
         };
         machine.restore(&mut &state[..]).unwrap_or_else(|error| {
-            tracing::error!(%error, "the state before the first command could not be restored");
+            tracing::error!(%error, "failed to restore the initial state");
             false
         })
     }
@@ -65,15 +65,15 @@ impl<M: StateMachine> Initial<M> {
 
 /// A size-limited write buffer.
 #[derive(Default)]
-struct Little {
+struct LimitedBuffer {
     kept: Vec<u8>,
-    is_more: bool,
+    overflowed: bool,
 }
 
-impl Write for Little {
+impl Write for LimitedBuffer {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.is_more |= self.kept.len() + data.len() > INITIAL_BYTES;
-        if self.is_more {
+        self.overflowed |= self.kept.len() + data.len() > INITIAL_BYTES;
+        if self.overflowed {
             self.kept = Vec::new();
         } else {
             self.kept.extend_from_slice(data);
@@ -89,13 +89,13 @@ impl Write for Little {
 /// A writer that can be cancelled.
 struct Stoppable<W, F> {
     to: W,
-    is_over: F,
+    is_cancelled: F,
 }
 
 impl<W: Write, F: Fn() -> bool> Write for Stoppable<W, F> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        if (self.is_over)() {
-            return Err(io::Error::other("the group ends on this node"));
+        if (self.is_cancelled)() {
+            return Err(io::Error::other("the group is shutting down on this node"));
         }
         self.to.write(data)
     }
@@ -117,9 +117,9 @@ impl<M: StateMachine> Snapshot<M> {
         &self,
         store: &mut impl LogStore,
         group: Digest,
-        is_over: impl Fn() -> bool,
+        is_cancelled: impl Fn() -> bool,
     ) -> Result<Saved, SaveError> {
-        let saved = save(&self.machine, self.position, store, group, is_over);
+        let saved = save(&self.machine, self.position, store, group, is_cancelled);
         saved.unwrap_or_else(|panicked| Err(SaveError::Failed(panicked.to_string())))
     }
 }
@@ -129,15 +129,15 @@ fn save<M: StateMachine>(
     position: Cursor,
     store: &mut impl LogStore,
     group: Digest,
-    is_over: impl Fn() -> bool,
+    is_cancelled: impl Fn() -> bool,
 ) -> Result<Result<Saved, SaveError>, Halted> {
     let mut out = Stoppable {
         to: ChunkWriter::new(store, group, position),
-        is_over,
+        is_cancelled,
     };
     let saved = guarded("state machine", || machine.save(&mut out))?;
-    let Stoppable { to: out, is_over } = out;
-    if is_over() {
+    let Stoppable { to: out, is_cancelled } = out;
+    if is_cancelled() {
         return Ok(Err(SaveError::Ended));
     }
     Ok(match saved {
@@ -156,15 +156,15 @@ fn save<M: StateMachine>(
 
 impl<M: StateMachine> Replica<M> {
     /// Checks whether the machine supports saving, and stores its initial state if that is small.
-    pub(in crate::groups) fn keep_initial(&mut self) -> Result<(), Halted> {
-        let mut little = Little::default();
+    pub(in crate::groups) fn save_initial(&mut self) -> Result<(), Halted> {
+        let mut buffer = LimitedBuffer::default();
         let machine = &self.parts.machine;
-        let saved = guarded("state machine", || machine.save(&mut little))?;
+        let saved = guarded("state machine", || machine.save(&mut buffer))?;
         // An error may be transient, so assume that saving is supported.
         let can_save = saved.as_ref().map_or(true, |can| *can);
-        let is_whole = saved.is_ok_and(|can| can) && !little.is_more;
+        let is_whole = saved.is_ok_and(|can| can) && !buffer.overflowed;
         self.initial.can_save = can_save;
-        self.initial.state = is_whole.then_some(little.kept);
+        self.initial.state = is_whole.then_some(buffer.kept);
         Ok(())
     }
 
@@ -173,12 +173,12 @@ impl<M: StateMachine> Replica<M> {
         &self,
         store: &mut impl LogStore,
         group: Digest,
-        is_over: impl Fn() -> bool,
+        is_cancelled: impl Fn() -> bool,
     ) -> Result<Result<Saved, SaveError>, Halted> {
         if self.is_partial {
             return Ok(Err(SaveError::Ended));
         }
-        save(&self.parts.machine, self.committed(), store, group, is_over)
+        save(&self.parts.machine, self.committed(), store, group, is_cancelled)
     }
 
     /// Returns a copy of the state to save in the background, if the machine supports that.
@@ -207,7 +207,7 @@ impl<M: StateMachine> Replica<M> {
         let machine = &mut self.parts.machine;
         let restored = guarded("state machine", || machine.restore(&mut from))?;
         if !restored.map_err(unreadable)? {
-            let why = "the log was cut, and the state machine does not restore what was saved: \
+            let why = "the log was compacted, but the state machine cannot restore the snapshot: \
                        implement `StateMachine::restore`";
             return Err(Halted::Storage(why.into()));
         }
@@ -216,11 +216,11 @@ impl<M: StateMachine> Replica<M> {
             (*applying.network_id(), *applying.group_id())
         };
         self.parts.applying = Applying::new(network, group, position);
-        self.tell_provider()
+        self.notify_provider()
     }
 
     /// Returns how far the state sync allows the log to be compacted.
-    pub(in crate::groups) fn safe_to_cut(&mut self) -> Result<Option<Index>, Halted> {
+    pub(in crate::groups) fn safe_to_compact(&mut self) -> Result<Option<Index>, Halted> {
         if self.is_partial {
             return Ok(None);
         }
@@ -235,11 +235,11 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Prunes the application's command store after compaction.
-    pub(in crate::groups) fn cut(&mut self, upto: Index) -> Result<(), Halted> {
+    pub(in crate::groups) fn compact(&mut self, upto: Index) -> Result<(), Halted> {
         if !self.keeps_commands {
             return Ok(());
         }
         let log = &mut *self.parts.log;
-        guarded("the store of commands", || log.prune_prefix(upto))
+        guarded("command store", || log.prune_prefix(upto))
     }
 }

@@ -544,9 +544,9 @@ fn a_peer_that_talks_nonsense_loses_its_bond() {
     let mut node = node(1);
     let peer = *entry_of(2).id();
     node.replica.receive(peer, &[0xff; 40]).unwrap();
-    let said = node.commands();
-    let [Command::Wish { slot: 7, wish }] = &said[..] else {
-        panic!("{said:?}");
+    let payload = node.commands();
+    let [Command::Wish { slot: 7, wish }] = &payload[..] else {
+        panic!("{payload:?}");
     };
     assert!(matches!(wish, Wish::CloseBond { peer: cut, .. } if *cut == peer));
 }
@@ -577,9 +577,9 @@ fn notices(lineages: [u8; 2], fault: u8) -> [Vec<Index>; 2] {
         nodes[1].replica.apply(&all[..upto]).unwrap();
         for (from, to) in [(0, 1), (1, 0)] {
             let sender = nodes[from].id;
-            for said in nodes[from].commands() {
-                let Command::Sync { peer, message, .. } = said else {
-                    panic!("not a message: {said:?}");
+            for payload in nodes[from].commands() {
+                let Command::Sync { peer, message, .. } = payload else {
+                    panic!("not a message: {payload:?}");
                 };
                 assert_eq!(peer, nodes[to].id);
                 nodes[to].replica.receive(sender, &message).unwrap();

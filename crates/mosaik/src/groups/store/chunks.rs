@@ -129,7 +129,7 @@ impl<'s, S: LogStore> ChunkReader<'s, S> {
         let mut header = [0; HEADER_BYTES];
         this.read_exact(&mut header)?;
         if header[0] != VERSION {
-            let what = format!("a stored state of the unknown version {}", header[0]);
+            let what = format!("unsupported snapshot format version {}", header[0]);
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
         let number = |at: usize| {
@@ -147,7 +147,7 @@ impl<S: LogStore> Read for ChunkReader<'_, S> {
         while self.chunk.is_empty() && self.next < self.chunks {
             let chunk = self.store.chunk(self.group, self.next);
             self.chunk = chunk.map_err(io::Error::other)?.ok_or_else(|| {
-                let what = format!("chunk {} of a stored state is missing", self.next);
+                let what = format!("chunk {} of the stored snapshot is missing", self.next);
                 io::Error::new(io::ErrorKind::InvalidData, what)
             })?;
             self.next += 1;

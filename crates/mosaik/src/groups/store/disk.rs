@@ -98,13 +98,13 @@ impl Disk {
         &mut self,
         log: &DiskLog,
         meta: &consensus::SnapshotMeta,
-        (chunks, name): (u32, u64),
+        (chunks, attempt): (u32, u64),
         now: Instant,
     ) {
         let batch = installation(log.group, meta, chunks);
         let waiting = Waiting {
             group: log.group,
-            purpose: Purpose::Install(name),
+            purpose: Purpose::Install(attempt),
             since: now,
         };
         self.submit(batch, waiting);

@@ -15,32 +15,32 @@ pub trait Sealed {}
 
 /// The group, as both providers and sessions see it.
 pub trait SyncContext<S: StateSync>: Sealed {
-    /// The state machine.
+    /// Returns the state machine.
     fn state_machine(&self) -> &S::Machine;
 
     /// Returns the state machine for modification.
     fn state_machine_mut(&mut self) -> &mut S::Machine;
 
-    /// The committed commands that this member keeps.
+    /// Returns the committed commands that this member keeps.
     fn log(&self) -> &dyn Storage<<Machine<S> as StateMachine>::Command>;
 
     /// Returns the command store for modification.
     fn log_mut(&mut self) -> &mut dyn Storage<<Machine<S> as StateMachine>::Command>;
 
-    /// The last command that the state machine's state includes.
+    /// Returns the last command that the state machine's state includes.
     fn committed(&self) -> Cursor;
 
     /// Returns this member's lineage, if it has one yet. Each fork of a group has its own lineage,
     /// and cannot use the commands or snapshots of another.
     fn lineage(&self) -> Option<UniqueId>;
 
-    /// This node's id.
+    /// Returns this node's id.
     fn local_id(&self) -> PeerId;
 
-    /// The group's id.
+    /// Returns the group's id.
     fn group_id(&self) -> GroupId;
 
-    /// The network's id.
+    /// Returns the network's id.
     fn network_id(&self) -> NetworkId;
 
     /// Sends a message to the sessions and providers of another member. It may be lost, and always
@@ -56,7 +56,7 @@ pub trait SyncContext<S: StateSync>: Sealed {
 
 /// The group, as a session sees it.
 pub trait SyncSessionContext<S: StateSync>: SyncContext<S> {
-    /// The leader that this member follows.
+    /// Returns the leader that this member follows.
     fn leader(&self) -> PeerId;
 
     /// Declares that the state machine's state now includes all commands up to `position`. The log
@@ -70,10 +70,10 @@ pub trait SyncSessionContext<S: StateSync>: SyncContext<S> {
 
 /// The group, as a provider sees it.
 pub trait SyncProviderContext<S: StateSync>: SyncContext<S> {
-    /// The leader that this member follows, or this node if it leads.
+    /// Returns the leader that this member follows, or this node if it leads.
     fn leader(&self) -> Option<PeerId>;
 
-    /// Whether this member leads.
+    /// Returns whether this member leads.
     fn is_leader(&self) -> bool {
         self.leader() == Some(self.local_id())
     }

@@ -191,7 +191,7 @@ fn a_crash_at_any_point_of_a_cut_leaves_the_log_or_the_snapshot() {
         .write(install(&log, &snapshot(60)))
         .expect("installed");
     let (places, first) = restarted(&mut store, &log);
-    assert_eq!(places, [0, 100, 60], "the log is whole still");
+    assert_eq!(places, [0, 100, 60], "the log is not compacted yet");
     assert_eq!(first, Some((61, 59)), "what follows the snapshot");
     store
         .write(WriteBatch::new(log.group).compact_through(50))

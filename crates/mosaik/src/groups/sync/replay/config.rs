@@ -3,7 +3,7 @@
 use {
     super::{
         LogReplayProvider, LogReplaySession, LogReplaySyncMessage,
-        fetch::{Left, Timeouts},
+        fetch::{LeftoverParts, Timeouts},
     },
     crate::groups::{
         cursor::Cursor,
@@ -46,13 +46,13 @@ pub struct LogReplaySync<M: StateMachine> {
     state_kept: Duration,
     /// Called when a session begins.
     on_session: Option<Arc<dyn Fn() + Send + Sync>>,
-    pub(super) left: Arc<Left>,
+    pub(super) left: Arc<LeftoverParts>,
     machine: PhantomData<fn() -> M>,
 }
 
 impl<M: StateMachine> LogReplaySync<M> {
     /// Returns whether `M` uses `LogReplaySync` as its state sync.
-    pub(crate) fn is_that_of_machine() -> bool {
+    pub(crate) fn is_used_by_machine() -> bool {
         TypeId::of::<M::StateSync>() == TypeId::of::<Self>()
     }
 

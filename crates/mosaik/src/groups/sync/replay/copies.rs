@@ -1,7 +1,7 @@
-//! [`Copies`]: a short-lived in-memory cache of snapshots for other members.
+//! [`SnapshotCache`]: a short-lived in-memory cache of snapshots for other members.
 
 use {
-    super::message::{PART_BYTES, PARTS},
+    super::message::{PART_BYTES, MAX_PARTS},
     crate::groups::{cursor::Cursor, index::Index, machine::StateMachine},
     bytes::{Bytes, BytesMut},
     core::{
@@ -22,17 +22,17 @@ use {
 };
 
 /// Cache capacity: one snapshot being fetched, and one for members that need a newer one.
-const COPIES: usize = 2;
+const MAX_SNAPSHOTS: usize = 2;
 /// A snapshot may be evicted after being idle this long.
-const FETCHED: Duration = Duration::from_secs(5);
+const MIN_IDLE_TIME: Duration = Duration::from_secs(5);
 /// The pause between saves, as a multiple of the last save's duration.
-const PAUSES: u32 = 4;
+const PAUSE_FACTOR: u32 = 4;
 
 pub(super) struct SavedState {
     pub(super) position: Cursor,
     pub(super) lineage: Option<UniqueId>,
     parts: Vec<(UniqueId, Bytes)>,
-    asked: Instant,
+    last_used: Instant,
 }
 
 impl SavedState {
@@ -54,46 +54,46 @@ struct Saving {
 }
 
 /// The result of a snapshot lookup.
-pub(super) enum Copy<'a> {
+pub(super) enum Lookup<'a> {
     State(&'a SavedState),
-    /// A snapshot is being saved, see [`Copies::poll`].
-    Soon,
+    /// A snapshot is being saved, see [`SnapshotCache::poll`].
+    Saving,
     None,
 }
 
-pub(super) struct Copies {
+pub(super) struct SnapshotCache {
     /// How long an idle snapshot is kept.
-    kept: Duration,
+    ttl: Duration,
     held: Vec<SavedState>,
     saving: Option<Saving>,
     /// The earliest time for the next save.
     pause: Option<Instant>,
 }
 
-impl Copies {
-    pub(super) const fn new(kept: Duration) -> Self {
+impl SnapshotCache {
+    pub(super) const fn new(ttl: Duration) -> Self {
         Self {
-            kept,
+            ttl,
             held: Vec::new(),
             saving: None,
             pause: None,
         }
     }
 
-    /// Returns a cached snapshot of this lineage that covers `least`, or else saves the machine,
+    /// Returns a cached snapshot of this lineage that covers `min_index`, or saves the machine,
     /// which is at `position`.
     pub(super) fn get<M: StateMachine>(
         &mut self,
-        least: Index,
+        min_index: Index,
         (position, lineage): (Cursor, Option<UniqueId>),
         machine: &M,
-    ) -> Copy<'_> {
+    ) -> Lookup<'_> {
         let now = Instant::now();
-        let fits = |copy: &SavedState| copy.position.index() >= least && copy.lineage == lineage;
-        let place = match self.held.iter().position(fits) {
-            Some(place) => place,
-            None if self.saving.is_some() => return Copy::Soon,
-            None if position.index() < least || !self.has_room(now) => return Copy::None,
+        let fits = |snapshot: &SavedState| snapshot.position.index() >= min_index && snapshot.lineage == lineage;
+        let found = match self.held.iter().position(fits) {
+            Some(found) => found,
+            None if self.saving.is_some() => return Lookup::Saving,
+            None if position.index() < min_index || !self.has_capacity(now) => return Lookup::None,
             None => {
                 let frozen = Handle::try_current().ok().zip(machine.freeze());
                 if let Some((runtime, frozen)) = frozen {
@@ -103,18 +103,18 @@ impl Copies {
                         since: now,
                         task: runtime.spawn_blocking(move || save(&frozen)),
                     });
-                    return Copy::Soon;
+                    return Lookup::Saving;
                 }
-                let parts = aside(|| save(machine));
+                let parts = run_blocking(|| save(machine));
                 if !self.keep((position, lineage), parts, now) {
-                    return Copy::None;
+                    return Lookup::None;
                 }
                 self.held.len() - 1
             }
         };
-        let copy = &mut self.held[place];
-        copy.asked = Instant::now();
-        Copy::State(copy)
+        let snapshot = &mut self.held[found];
+        snapshot.last_used = Instant::now();
+        Lookup::State(snapshot)
     }
 
     /// Caches the result of a save. Returns whether the save succeeded.
@@ -125,16 +125,16 @@ impl Copies {
         since: Instant,
     ) -> bool {
         let now = Instant::now();
-        self.pause = Some(now + now.duration_since(since) * PAUSES);
-        let copy = parts.map(|parts| SavedState {
+        self.pause = Some(now + now.duration_since(since) * PAUSE_FACTOR);
+        let snapshot = parts.map(|parts| SavedState {
             position,
             lineage,
             parts,
-            asked: now,
+            last_used: now,
         });
-        let is_there = copy.is_some();
-        self.held.extend(copy);
-        is_there
+        let is_saved = snapshot.is_some();
+        self.held.extend(snapshot);
+        is_saved
     }
 
     /// Resolves when a background save ends. Stays pending if none is running.
@@ -151,7 +151,7 @@ impl Copies {
         }) = self.saving.take()
         {
             let parts = parts.inspect_err(|error| {
-                tracing::warn!(%error, "the state cannot be saved for a member that lacks it");
+                tracing::warn!(%error, "failed to save a snapshot for a lagging member");
             });
             self.keep((position, lineage), parts.ok().flatten(), since);
         }
@@ -159,22 +159,22 @@ impl Copies {
     }
 
     /// Returns whether another snapshot may be saved now, evicting an idle one if needed.
-    fn has_room(&mut self, now: Instant) -> bool {
+    fn has_capacity(&mut self, now: Instant) -> bool {
         if self.pause.is_some_and(|until| now < until) {
             return false;
         }
-        if self.held.len() < COPIES {
+        if self.held.len() < MAX_SNAPSHOTS {
             return true;
         }
-        let left = |copy: &SavedState| now.duration_since(copy.asked) >= FETCHED;
-        let place = self.held.iter().position(left);
-        place.map(|place| self.held.remove(place)).is_some()
+        let left = |snapshot: &SavedState| now.duration_since(snapshot.last_used) >= MIN_IDLE_TIME;
+        let found = self.held.iter().position(left);
+        found.map(|found| self.held.remove(found)).is_some()
     }
 
     pub(super) fn part(&mut self, hash: &UniqueId) -> Option<Bytes> {
-        self.held.iter_mut().find_map(|copy| {
-            let (_, part) = copy.parts.iter().find(|(known, _)| known == hash)?;
-            copy.asked = Instant::now();
+        self.held.iter_mut().find_map(|snapshot| {
+            let (_, part) = snapshot.parts.iter().find(|(known, _)| known == hash)?;
+            snapshot.last_used = Instant::now();
             Some(part.clone())
         })
     }
@@ -182,13 +182,13 @@ impl Copies {
     /// Drops idle snapshots and returns the next expiry.
     pub(super) fn expire(&mut self) -> Option<Instant> {
         let now = Instant::now();
-        self.held.retain(|copy| now < copy.asked + self.kept);
-        self.held.iter().map(|copy| copy.asked + self.kept).min()
+        self.held.retain(|snapshot| now < snapshot.last_used + self.ttl);
+        self.held.iter().map(|snapshot| snapshot.last_used + self.ttl).min()
     }
 }
 
 /// Runs blocking code without stalling other tasks, if the runtime is multi-threaded.
-pub(super) fn aside<T>(code: impl FnOnce() -> T) -> T {
+pub(super) fn run_blocking<T>(code: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(code),
         _ => code(),
@@ -204,7 +204,7 @@ fn save<M: StateMachine>(machine: &M) -> Saved {
         }
         Ok(false) => None,
         Err(error) => {
-            tracing::warn!(%error, "the state cannot be saved for a member that lacks it");
+            tracing::warn!(%error, "failed to save a snapshot for a lagging member");
             None
         }
     }
@@ -231,7 +231,7 @@ impl Write for Parts {
         if self.open.len() == PART_BYTES {
             self.seal();
         }
-        if self.sealed.len() == PARTS {
+        if self.sealed.len() == MAX_PARTS {
             return Err(io::Error::other("the state is larger than 16 GiB"));
         }
         let data = &data[..data.len().min(PART_BYTES - self.open.len())];
@@ -252,7 +252,7 @@ pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
     impl Write for Touched {
         fn write(&mut self, data: &[u8]) -> io::Result<usize> {
             self.0 |= !data.is_empty();
-            Err(io::Error::other("enough is known"))
+            Err(io::Error::other("write aborted: only checking for snapshot support"))
         }
 
         fn flush(&mut self) -> io::Result<()> {

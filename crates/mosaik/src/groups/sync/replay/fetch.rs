@@ -6,7 +6,7 @@
 //! The caller sends the requests and restores the snapshot.
 
 use {
-    super::message::PARTS,
+    super::message::MAX_PARTS,
     crate::{
         groups::{cursor::Cursor, index::Index},
         util::PeerId,
@@ -26,26 +26,26 @@ use {
 /// Maximum outstanding part requests per member (2 MiB).
 const IN_FLIGHT: usize = 8;
 /// Maximum number of additional members to download the same snapshot from.
-const HELPERS: usize = 3;
+const MAX_EXTRA_SOURCES: usize = 3;
 /// Snapshots with fewer parts come from one member, to spare the others from saving.
-const SHARED_PARTS: usize = 16;
+const MIN_PARTS_TO_SHARE: usize = 16;
 /// Parts requested per second (48 MiB/s) while the group commits, to leave capacity for commits.
-const PACE: f64 = 192.0;
+const PARTS_PER_SECOND: f64 = 192.0;
 /// How long the parts of an abandoned fetch are kept.
-const KEPT: Duration = Duration::from_secs(30);
+const LEFTOVER_TTL: Duration = Duration::from_secs(30);
 /// Retry delay after every member has failed.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Parts left by an abandoned fetch. A newer snapshot may share many of them.
 #[derive(Debug, Default)]
-pub(super) struct Left(Mutex<Option<(Instant, HashMap<UniqueId, Bytes>)>>);
+pub(super) struct LeftoverParts(Mutex<Option<(Instant, HashMap<UniqueId, Bytes>)>>);
 
-impl Left {
+impl LeftoverParts {
     /// Drops expired parts and returns the next expiry.
     pub(super) fn expire(&self) -> Option<Instant> {
         let mut left = self.0.lock();
-        left.take_if(|(since, _)| since.elapsed() >= KEPT);
-        left.as_ref().map(|(since, _)| *since + KEPT)
+        left.take_if(|(since, _)| since.elapsed() >= LEFTOVER_TTL);
+        left.as_ref().map(|(since, _)| *since + LEFTOVER_TTL)
     }
 }
 
@@ -91,7 +91,7 @@ struct Parts {
 #[derive(Debug)]
 struct Source {
     /// Outstanding part requests.
-    under_way: HashSet<UniqueId>,
+    in_flight: HashSet<UniqueId>,
     /// When the member last sent a part or stopped being idle.
     since: Instant,
 }
@@ -99,7 +99,7 @@ struct Source {
 impl Source {
     fn new(since: Instant) -> Self {
         Self {
-            under_way: HashSet::new(),
+            in_flight: HashSet::new(),
             since,
         }
     }
@@ -107,14 +107,14 @@ impl Source {
 
 impl Parts {
     fn is_complete(&self) -> bool {
-        self.missing.is_empty() && self.sources.values().all(|one| one.under_way.is_empty())
+        self.missing.is_empty() && self.sources.values().all(|one| one.in_flight.is_empty())
     }
 
     /// Removes a source and requeues its parts.
     fn lose(&mut self, peer: &PeerId) {
-        let lost = self.sources.remove(peer).map(|source| source.under_way);
+        let lost = self.sources.remove(peer).map(|source| source.in_flight);
         for part in lost.into_iter().flatten() {
-            let is_asked = |other: &Source| other.under_way.contains(&part);
+            let is_asked = |other: &Source| other.in_flight.contains(&part);
             if !self.sources.values().any(is_asked) {
                 self.missing.push_back(part);
             }
@@ -123,7 +123,7 @@ impl Parts {
 
     /// Returns how many parts the rate limit allows requesting now.
     fn allowed(&self, now: Instant) -> usize {
-        let earned = now.duration_since(self.since).as_secs_f64() * PACE;
+        let earned = now.duration_since(self.since).as_secs_f64() * PARTS_PER_SECOND;
         if self.is_paced {
             (IN_FLIGHT + earned as usize).saturating_sub(self.asked)
         } else {
@@ -136,15 +136,15 @@ impl Parts {
         let mut requests = Vec::new();
         let peers: Vec<_> = self.sources.keys().copied().collect();
         for peer in peers {
-            let open = self.sources.values().flat_map(|source| &source.under_way);
+            let open = self.sources.values().flat_map(|source| &source.in_flight);
             let open: Vec<_> = open.take(IN_FLIGHT).copied().collect();
             let allowed = self.allowed(now).min(self.missing.len());
             let Some(source) = self.sources.get_mut(&peer) else {
                 continue;
             };
-            let was_idle = source.under_way.is_empty();
-            let room = IN_FLIGHT - source.under_way.len().min(IN_FLIGHT);
-            let mut next: Vec<_> = self.missing.drain(..room.min(allowed)).collect();
+            let was_idle = source.in_flight.is_empty();
+            let capacity = IN_FLIGHT - source.in_flight.len().min(IN_FLIGHT);
+            let mut next: Vec<_> = self.missing.drain(..capacity.min(allowed)).collect();
             self.asked += next.len();
             if self.missing.is_empty() && next.is_empty() && was_idle {
                 // Request outstanding parts again rather than wait for the slowest source.
@@ -155,7 +155,7 @@ impl Parts {
             }
             let next = next
                 .into_iter()
-                .filter(|part| source.under_way.insert(*part));
+                .filter(|part| source.in_flight.insert(*part));
             requests.extend(next.map(|part| (peer, Wanted::Part(part))));
         }
         requests
@@ -172,11 +172,11 @@ pub(super) enum Wanted {
 #[derive(Debug)]
 pub(super) struct Fetch {
     /// The minimum index that the snapshot must cover.
-    least: Index,
+    min_index: Index,
     timeouts: Timeouts,
     stage: Stage,
     /// Parts received from any source.
-    got: HashMap<UniqueId, Bytes>,
+    received: HashMap<UniqueId, Bytes>,
     /// Members that have failed in this round of attempts.
     tried: BTreeSet<PeerId>,
     tried_at: Option<Instant>,
@@ -184,26 +184,26 @@ pub(super) struct Fetch {
     unreadable: BTreeSet<PeerId>,
     /// Whether members save snapshots in the background, so that asking several is cheap.
     is_shared: bool,
-    left: Arc<Left>,
+    left: Arc<LeftoverParts>,
 }
 
 impl Drop for Fetch {
     fn drop(&mut self) {
-        if !self.got.is_empty() {
-            let got = core::mem::take(&mut self.got);
-            *self.left.0.lock() = Some((Instant::now(), got));
+        if !self.received.is_empty() {
+            let received = core::mem::take(&mut self.received);
+            *self.left.0.lock() = Some((Instant::now(), received));
         }
     }
 }
 
 impl Fetch {
-    pub(super) fn new(least: Index, timeouts: Timeouts, left: Arc<Left>) -> Self {
-        let got = left.0.lock().take().map(|(_, got)| got);
+    pub(super) fn new(min_index: Index, timeouts: Timeouts, left: Arc<LeftoverParts>) -> Self {
+        let received = left.0.lock().take().map(|(_, received)| received);
         Self {
-            least,
+            min_index,
             timeouts,
             stage: Stage::Idle,
-            got: got.unwrap_or_default(),
+            received: received.unwrap_or_default(),
             left,
             tried: BTreeSet::new(),
             tried_at: None,
@@ -231,7 +231,7 @@ impl Fetch {
             Stage::Parts(parts) => {
                 let is_lost = |(peer, source): &(&PeerId, &Source)| {
                     let is_late = now.duration_since(source.since) >= timeouts.part;
-                    !peers.contains(peer) || is_late && !source.under_way.is_empty()
+                    !peers.contains(peer) || is_late && !source.in_flight.is_empty()
                 };
                 let lost = parts.sources.iter().filter(is_lost);
                 let lost: Vec<_> = lost.map(|(peer, _)| *peer).collect();
@@ -257,22 +257,22 @@ impl Fetch {
         let Stage::Parts(parts) = &mut self.stage else {
             return Vec::new();
         };
-        let is_quiet = parts.position.index() == self.least;
-        let is_worth_it = self.is_shared && is_quiet && parts.missing.len() >= SHARED_PARTS;
+        let is_quiet = parts.position.index() == self.min_index;
+        let is_worth_it = self.is_shared && is_quiet && parts.missing.len() >= MIN_PARTS_TO_SHARE;
         if parts.invited.is_some() || !is_worth_it {
             return Vec::new();
         }
         let others = peers.iter().copied().filter(|peer| {
             *peer != parts.first && !self.tried.contains(peer) && !self.unreadable.contains(peer)
         });
-        let invited = parts.invited.insert(others.take(HELPERS).collect());
+        let invited = parts.invited.insert(others.take(MAX_EXTRA_SOURCES).collect());
         invited.iter().map(|peer| (*peer, Wanted::State)).collect()
     }
 
     /// Picks the next member to ask for a snapshot.
     fn next(&mut self, peers: &[PeerId], now: Instant) -> Option<(PeerId, Wanted)> {
         let all_tried = peers.iter().all(|peer| self.tried.contains(peer));
-        if all_tried && self.tried_at.is_none_or(|at| now >= at + ASK_AGAIN) {
+        if all_tried && self.tried_at.is_none_or(|at| now >= at + RETRY_DELAY) {
             self.tried.clear();
         }
         let is_new = |peer: &PeerId| !self.tried.contains(peer) && !self.unreadable.contains(peer);
@@ -320,15 +320,15 @@ impl Fetch {
         if !matches!(self.stage, Stage::Asked { peer, .. } if peer == from) {
             return;
         }
-        if position.index() < self.least || parts.len() > PARTS {
+        if position.index() < self.min_index || parts.len() > MAX_PARTS {
             self.give_up(from, now);
             return;
         }
         let mut all = HashSet::new();
         let first = parts.iter().copied().filter(|part| all.insert(*part));
-        let missing = first.filter(|part| !self.got.contains_key(part));
+        let missing = first.filter(|part| !self.received.contains_key(part));
         let missing = missing.collect();
-        self.got.retain(|part, _| all.contains(part));
+        self.received.retain(|part, _| all.contains(part));
         self.stage = Stage::Parts(Parts {
             first: from,
             position,
@@ -336,7 +336,7 @@ impl Fetch {
             missing,
             sources: BTreeMap::from([(from, Source::new(now))]),
             invited: None,
-            is_paced: position.index() > self.least,
+            is_paced: position.index() > self.min_index,
             since: now,
             asked: 0,
         });
@@ -350,16 +350,16 @@ impl Fetch {
         let Some(source) = parts.sources.get_mut(&from) else {
             return;
         };
-        if !source.under_way.contains(&hash) {
+        if !source.in_flight.contains(&hash) {
             return;
         }
         source.since = now;
         match part.filter(|part| Digest::hash(part) == hash) {
             Some(part) => {
                 for source in parts.sources.values_mut() {
-                    source.under_way.remove(&hash);
+                    source.in_flight.remove(&hash);
                 }
-                self.got.insert(hash, part);
+                self.received.insert(hash, part);
             }
             None => self.give_up(from, now),
         }
@@ -371,7 +371,7 @@ impl Fetch {
             return None;
         };
         let waits = parts.is_paced && !parts.missing.is_empty();
-        waits.then(|| now + Duration::from_secs_f64(IN_FLIGHT as f64 / 2.0 / PACE))
+        waits.then(|| now + Duration::from_secs_f64(IN_FLIGHT as f64 / 2.0 / PARTS_PER_SECOND))
     }
 
     /// Returns the snapshot and its source once all parts have arrived.
@@ -382,14 +382,14 @@ impl Fetch {
         if !parts.is_complete() {
             return None;
         }
-        let all = parts.all.iter().map(|part| self.got[part].clone());
+        let all = parts.all.iter().map(|part| self.received[part].clone());
         Some((parts.first, parts.position, State(all.collect())))
     }
 
     /// Finishes the fetch after a successful restore.
     pub(super) fn done(&mut self) {
         self.stage = Stage::Idle;
-        self.got.clear();
+        self.received.clear();
     }
 
     /// Records that a member's snapshot failed to restore. Returns whether all `peers` have failed.

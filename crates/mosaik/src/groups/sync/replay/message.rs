@@ -18,7 +18,7 @@ pub(super) const RESPONSE_COMMANDS: u64 = 65_536;
 /// The size of a snapshot part. The last part may be smaller.
 pub(super) const PART_BYTES: usize = 256 << 10;
 /// Maximum parts per snapshot. This allows 16 GiB, with a 2 MiB list of hashes.
-pub(super) const PARTS: usize = 65_536;
+pub(super) const MAX_PARTS: usize = 65_536;
 
 /// A message of the log replay protocol.
 #[derive(Clone, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ mod tests {
                     let back = deserialize::<Message>(&again);
                     prop_assert!(back.is_ok_and(|back| serialize(&back) == again));
                 }
-                Err(_) => prop_assert!(bytes != whole, "what was encoded is decoded"),
+                Err(_) => prop_assert!(bytes != whole, "an encoded message decodes"),
             }
         }
     }

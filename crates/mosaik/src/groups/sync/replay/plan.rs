@@ -208,10 +208,10 @@ impl Plan {
 
     /// Returns whether `next` was compacted away: no known peer holds it, and at least one holds
     /// only later commands or none.
-    pub(super) fn is_cut(&self, next: Index) -> bool {
+    pub(super) fn is_compacted(&self, next: Index) -> bool {
         let held = || self.sources.values().map(|source| &source.held);
-        let is_cut = |held: &IndexRange| held.is_empty() || *held.start() > next;
-        held().any(is_cut) && !held().any(|held| held.contains(&next))
+        let is_compacted = |held: &IndexRange| held.is_empty() || *held.start() > next;
+        held().any(is_compacted) && !held().any(|held| held.contains(&next))
     }
 
     /// Returns whether the peer's availability is known.

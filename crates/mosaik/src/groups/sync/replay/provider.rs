@@ -3,8 +3,8 @@
 use {
     super::{
         LogReplaySync, LogReplaySyncMessage,
-        copies::{Copies, Copy, can_save},
-        fetch::Left,
+        copies::{SnapshotCache, Lookup, can_save},
+        fetch::LeftoverParts,
         message::{RESPONSE_BYTES, RESPONSE_COMMANDS},
     },
     crate::{
@@ -33,21 +33,21 @@ use {
 pub struct LogReplayProvider<M: StateMachine> {
     /// Whether the machine supports saving. Checked once, when the log has grown.
     can_save: OnceCell<bool>,
-    copies: Copies,
+    snapshots: SnapshotCache,
     /// Members waiting for a snapshot, each with the minimum index that it must cover.
     waiting: BTreeMap<PeerId, Index>,
     /// Snapshot parts left over from this member's abandoned sessions.
-    left: Arc<Left>,
+    left: Arc<LeftoverParts>,
     /// Fires when the next snapshot or leftover expires.
     expiry: Option<Pin<Box<Sleep>>>,
     machine: PhantomData<fn() -> M>,
 }
 
 impl<M: StateMachine> LogReplayProvider<M> {
-    pub(super) fn new(left: Arc<Left>, kept: Duration) -> Self {
+    pub(super) fn new(left: Arc<LeftoverParts>, ttl: Duration) -> Self {
         Self {
             can_save: OnceCell::new(),
-            copies: Copies::new(kept),
+            snapshots: SnapshotCache::new(ttl),
             waiting: BTreeMap::new(),
             left,
             expiry: None,
@@ -70,16 +70,16 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
         cx: &mut Context<'_>,
         group: &mut dyn SyncProviderContext<LogReplaySync<M>>,
     ) -> Poll<()> {
-        while self.copies.poll(cx).is_ready() {
-            for (peer, least) in core::mem::take(&mut self.waiting) {
-                if let Some(answer) = self.state(peer, least, group) {
+        while self.snapshots.poll(cx).is_ready() {
+            for (peer, min_index) in core::mem::take(&mut self.waiting) {
+                if let Some(answer) = self.state(peer, min_index, group) {
                     // Sending fails only on encoding errors, which this message cannot have.
                     drop(group.send_to(peer, answer));
                 }
             }
         }
         let mut next = || {
-            self.copies
+            self.snapshots
                 .expire()
                 .into_iter()
                 .chain(self.left.expire())
@@ -109,12 +109,12 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
                 let held = held(cx);
                 entries(cx.log(), range, &held)
             }
-            LogReplaySyncMessage::StateRequest(least) => match self.state(sender, least, cx) {
+            LogReplaySyncMessage::StateRequest(min_index) => match self.state(sender, min_index, cx) {
                 Some(answer) => answer,
                 None => return Ok(()),
             },
             LogReplaySyncMessage::PartRequest(part) => {
-                LogReplaySyncMessage::PartResponse(part, self.copies.part(&part))
+                LogReplaySyncMessage::PartResponse(part, self.snapshots.part(&part))
             }
             other => return Err(other),
         };
@@ -141,26 +141,26 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
 }
 
 impl<M: StateMachine> LogReplayProvider<M> {
-    /// Answers a request for a snapshot that covers `least`. Returns `None` if the reply is
+    /// Answers a request for a snapshot that covers `min_index`. Returns `None` if the reply is
     /// deferred.
     fn state(
         &mut self,
         peer: PeerId,
-        least: Index,
+        min_index: Index,
         cx: &dyn SyncProviderContext<LogReplaySync<M>>,
     ) -> Option<LogReplaySyncMessage<M::Command>> {
         let at = (cx.committed(), cx.lineage());
-        Some(match self.copies.get(least, at, cx.state_machine()) {
-            Copy::State(copy) => LogReplaySyncMessage::StateResponse {
-                position: copy.position,
-                lineage: copy.lineage,
-                parts: copy.parts(),
+        Some(match self.snapshots.get(min_index, at, cx.state_machine()) {
+            Lookup::State(snapshot) => LogReplaySyncMessage::StateResponse {
+                position: snapshot.position,
+                lineage: snapshot.lineage,
+                parts: snapshot.parts(),
             },
-            Copy::Soon => {
-                self.waiting.insert(peer, least);
+            Lookup::Saving => {
+                self.waiting.insert(peer, min_index);
                 return None;
             }
-            Copy::None => LogReplaySyncMessage::StateUnavailable,
+            Lookup::None => LogReplaySyncMessage::StateUnavailable,
         })
     }
 }

@@ -3,7 +3,7 @@
 use {
     super::{
         LogReplaySync, LogReplaySyncMessage,
-        copies::aside,
+        copies::run_blocking,
         fetch::{Fetch, State, Wanted},
         message::RESPONSE_COMMANDS,
         plan::Plan,
@@ -34,7 +34,7 @@ use {
 };
 
 /// Interval between availability requests while no member has the missing commands.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum live commands buffered during catch-up. Further ones are dropped and resent later.
 const BUFFERED_COMMANDS: usize = 65_536;
 
@@ -117,8 +117,8 @@ impl<M: StateMachine> LogReplaySession<M> {
             return;
         }
         self.tail.truncate(kept);
-        let room = BUFFERED_COMMANDS - self.tail.len().min(BUFFERED_COMMANDS);
-        self.tail.extend(entries.into_iter().take(room));
+        let capacity = BUFFERED_COMMANDS - self.tail.len().min(BUFFERED_COMMANDS);
+        self.tail.extend(entries.into_iter().take(capacity));
     }
 
     /// Accepts a response if it matches a request and is plausible.
@@ -140,7 +140,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         let counted = range.end().as_u64().checked_sub(first.as_u64());
         let complete = counted == Some(entries.len() as u64 - 1);
         let commands = with_times(entries, times).filter(|_| complete);
-        let Some(commands) = commands.filter(|commands| self.can_be(commands)) else {
+        let Some(commands) = commands.filter(|commands| self.is_plausible(commands)) else {
             self.distrust(from, "sent invalid commands");
             return;
         };
@@ -152,7 +152,7 @@ impl<M: StateMachine> LogReplaySession<M> {
     }
 
     /// Checks that terms never decrease or exceed the target's term, which may have no command yet.
-    fn can_be(&self, commands: &[Committed<M::Command>]) -> bool {
+    fn is_plausible(&self, commands: &[Committed<M::Command>]) -> bool {
         let rising = commands.is_sorted_by_key(|command| (command.term, command.time));
         let (first, last) = (commands.first(), commands.last());
         let terms = first.zip(last).map(|(first, last)| (first.term, last.term));
@@ -160,7 +160,7 @@ impl<M: StateMachine> LogReplaySession<M> {
     }
 
     fn distrust(&mut self, peer: PeerId, why: &'static str) {
-        tracing::warn!(%peer, why, "catching up without this member, which sent something wrong");
+        tracing::warn!(%peer, why, "excluding a member from catch-up after an invalid response");
         self.plan.distrust(peer);
     }
 
@@ -176,7 +176,7 @@ impl<M: StateMachine> LogReplaySession<M> {
                 let first = last.index().next();
                 let upto = last.index() + arrived.commands.len();
                 self.plan.refuse(first, upto);
-                self.distrust(arrived.from, "sent commands that do not follow the others");
+                self.distrust(arrived.from, "sent commands with a decreasing term");
                 continue;
             }
             append(self.commit, arrived.commands, driver);
@@ -184,10 +184,10 @@ impl<M: StateMachine> LogReplaySession<M> {
     }
 
     /// Queries the members whose availability is unknown.
-    fn ask_who_holds(&mut self, driver: Driver<'_, M>, now: Instant) {
+    fn query_availability(&mut self, driver: Driver<'_, M>, now: Instant) {
         let peers: BTreeSet<_> = driver.bonds().peers().into_iter().collect();
         self.plan.keep(&peers);
-        let due = self.asked.is_none_or(|(_, last)| now >= last + ASK_AGAIN);
+        let due = self.asked.is_none_or(|(_, last)| now >= last + RETRY_DELAY);
         if !due {
             return;
         }
@@ -218,8 +218,8 @@ impl<M: StateMachine> LogReplaySession<M> {
             return false;
         };
         let peers = driver.bonds().peers();
-        let is_known = peers.iter().all(|peer| self.plan.knows(peer)) || now >= first + ASK_AGAIN;
-        is_known && self.plan.is_cut(position(driver).index().next())
+        let is_known = peers.iter().all(|peer| self.plan.knows(peer)) || now >= first + RETRY_DELAY;
+        is_known && self.plan.is_compacted(position(driver).index().next())
     }
 
     /// Advances the snapshot download. Returns whether a snapshot was restored.
@@ -249,10 +249,10 @@ impl<M: StateMachine> LogReplaySession<M> {
             }
             Ok(false) => driver.fail(DOES_NOT_RESTORE.to_owned()),
             Err(why) => {
-                tracing::warn!(peer = %from.fmt_short(), why, "the state of a member cannot be restored");
+                tracing::warn!(peer = %from.fmt_short(), why, "failed to restore a member's snapshot");
                 if self.state.refuse(from, &peers) {
                     driver.fail(format!(
-                        "the state of no other member can be restored: {why}"
+                        "failed to restore any member's snapshot: {why}"
                     ));
                 }
             }
@@ -281,13 +281,13 @@ impl<M: StateMachine> LogReplaySession<M> {
     }
 }
 
-const DOES_NOT_RESTORE: &str = "the others have cut their logs, and the state machine does not \
-                                restore what they saved: implement `StateMachine::restore`";
+const DOES_NOT_RESTORE: &str = "other members compacted their logs, but the machine cannot \
+                                restore their snapshot: implement `StateMachine::restore`";
 
 /// Restores a snapshot. If that fails halfway, the next restore overwrites the partial state.
 fn restore<M: StateMachine>(machine: &mut M, mut state: State) -> Result<bool, String> {
     let restored = AssertUnwindSafe(|| machine.restore(&mut state));
-    match aside(|| catch_unwind(restored)) {
+    match run_blocking(|| catch_unwind(restored)) {
         Ok(restored) => restored.map_err(|error| error.to_string()),
         Err(_) => Err("the state machine panicked".to_owned()),
     }
@@ -377,7 +377,7 @@ impl<M: StateMachine> StateSyncSession for LogReplaySession<M> {
             if position(driver).index() >= self.target.index() {
                 return Poll::Ready(self.finish(driver));
             }
-            self.ask_who_holds(driver, now);
+            self.query_availability(driver, now);
             if !self.needs_state(driver, now) {
                 self.request(driver, now);
             } else if self.fetch_state(driver, now) {
@@ -385,7 +385,7 @@ impl<M: StateMachine> StateSyncSession for LogReplaySession<M> {
             }
             let expiry = self.plan.deadline().map(Instant::from_std);
             let dues = [expiry, self.state.due(now)].into_iter().flatten();
-            let due = dues.fold(now + ASK_AGAIN, Instant::min);
+            let due = dues.fold(now + RETRY_DELAY, Instant::min);
             self.timer.as_mut().reset(due);
             if self.timer.as_mut().poll(cx).is_pending() {
                 return Poll::Pending;

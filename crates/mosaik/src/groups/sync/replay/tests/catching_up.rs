@@ -1,7 +1,7 @@
 //! Tests catching up by log replay.
 
 use {
-    super::world::{Manner, Sync, World},
+    super::world::{Behavior, Sync, World},
     crate::groups::{
         Cursor, Index, LogReplaySyncMessage, StateSync, StateSyncProvider, StateSyncSession,
         Storage, Term,
@@ -19,7 +19,7 @@ pub(super) fn batches_of(size: u64) -> Sync {
 #[tokio::test(start_paused = true)]
 async fn several_members_share_the_work_and_order_is_kept() {
     for reordered in [false, true] {
-        let mut world = World::new(10_000, &[Manner::Honest; 3]);
+        let mut world = World::new(10_000, &[Behavior::Honest; 3]);
         world.reordered = reordered;
         let mut session = world.session(&batches_of(100));
         let end = world.run(&mut session).await;
@@ -35,7 +35,7 @@ async fn several_members_share_the_work_and_order_is_kept() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_has_some_already_fetches_the_rest_only() {
-    let mut world = World::new(500, &[Manner::Honest]);
+    let mut world = World::new(500, &[Behavior::Honest]);
     for (term, _, command) in world.others[0]
         .log
         .get_range(&(Index::one()..=Index::from(400)))
@@ -53,7 +53,7 @@ async fn a_member_that_has_some_already_fetches_the_rest_only() {
 
 #[tokio::test(start_paused = true)]
 async fn members_are_asked_only_for_what_they_hold() {
-    let mut world = World::new(1_000, &[Manner::Honest; 3]);
+    let mut world = World::new(1_000, &[Behavior::Honest; 3]);
     world.others[1].log.prune_prefix(Index::from(700));
     world.others[2].log.prune_prefix(Index::from(1_000));
     let mut session = world.session(&batches_of(50));
@@ -64,21 +64,21 @@ async fn members_are_asked_only_for_what_they_hold() {
 
 #[tokio::test(start_paused = true)]
 async fn whoever_answers_badly_is_done_without() {
-    for manner in Manner::BAD {
-        let mut world = World::new(2_000, &[Manner::Honest, manner]);
+    for behavior in Behavior::BAD {
+        let mut world = World::new(2_000, &[Behavior::Honest, behavior]);
         let sync = batches_of(100).with_fetch_timeout(Duration::from_secs(5));
         let mut session = world.session(&sync);
         let end = world.run(&mut session).await;
-        assert_eq!(end, world.others[0].committed, "{manner:?}");
+        assert_eq!(end, world.others[0].committed, "{behavior:?}");
         world.check(Index::from(2_000));
         let asked = world.others[1].asked;
-        assert!(asked <= 20, "{manner:?} was asked {asked} times");
+        assert!(asked <= 20, "{behavior:?} was asked {asked} times");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_member_is_not_waited_for() {
-    let mut world = World::new(1_000, &[Manner::Honest, Manner::Silent]);
+    let mut world = World::new(1_000, &[Behavior::Honest, Behavior::Silent]);
     let start = Instant::now();
     let mut session = world.session(&batches_of(100));
     let waits = poll_fn(|cx| Poll::Ready(world.step(&mut session, cx).is_pending())).await;
@@ -91,7 +91,7 @@ async fn a_lost_member_is_not_waited_for() {
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_member_is_asked_in_vain_once_at_most_while_another_answers() {
-    let mut world = World::new(1_000, &[Manner::Honest, Manner::Silent]);
+    let mut world = World::new(1_000, &[Behavior::Honest, Behavior::Silent]);
     let start = Instant::now();
     let mut session = world.session(&batches_of(100));
     world.run(&mut session).await;
@@ -102,7 +102,7 @@ async fn a_silent_member_is_asked_in_vain_once_at_most_while_another_answers() {
 
 #[tokio::test(start_paused = true)]
 async fn members_that_come_later_are_asked_too() {
-    let mut world = World::new(300, &[Manner::Honest]);
+    let mut world = World::new(300, &[Behavior::Honest]);
     let source = world.others[0]
         .log
         .get_range(&(Index::one()..=Index::from(300)));
@@ -110,7 +110,7 @@ async fn members_that_come_later_are_asked_too() {
     let mut session = world.session(&batches_of(100));
     let waits = poll_fn(|cx| Poll::Ready(world.step(&mut session, cx).is_pending())).await;
     assert!(waits);
-    let newcomer = world.meet(Manner::Honest);
+    let newcomer = world.meet(Behavior::Honest);
     for (term, index, command) in source {
         let time = UnixMillis(1_000 + index.as_u64() / 7);
         newcomer.log.append_at(command, term, time);
@@ -123,18 +123,18 @@ async fn members_that_come_later_are_asked_too() {
 
 #[tokio::test(start_paused = true)]
 async fn members_who_all_answered_badly_get_another_chance() {
-    let mut world = World::new(300, &[Manner::Miscounts; 2]);
+    let mut world = World::new(300, &[Behavior::Miscounts; 2]);
     let mut session = world.session(&batches_of(100));
     let waits = poll_fn(|cx| Poll::Ready(world.step(&mut session, cx).is_pending())).await;
     assert!(waits && world.joiner.machine.0.len() < 300);
-    world.others[1].manner = Manner::Honest;
+    world.others[1].behavior = Behavior::Honest;
     world.run(&mut session).await;
     world.check(Index::from(300));
 }
 
 #[tokio::test(start_paused = true)]
 async fn large_commands_come_in_messages_of_bounded_size() {
-    let mut world = World::new(0, &[Manner::Honest]);
+    let mut world = World::new(0, &[Behavior::Honest]);
     let other = &mut world.others[0];
     for n in 0..30 {
         let command = vec![n; 600 << 10];
@@ -153,7 +153,7 @@ async fn large_commands_come_in_messages_of_bounded_size() {
 
 #[tokio::test(start_paused = true)]
 async fn only_committed_commands_are_given_to_others() {
-    let mut world = World::new(100, &[Manner::Honest]);
+    let mut world = World::new(100, &[Behavior::Honest]);
     let other = &mut world.others[0];
     other.committed = Cursor::new(Term::one(), Index::from(20));
     let provider = &mut Sync::default().create_provider(other);
@@ -167,12 +167,12 @@ async fn only_committed_commands_are_given_to_others() {
     let answers: Vec<_> = other.outbox.drain(..).map(|(_, answer)| answer).collect();
     let [held, some, none] = answers.try_into().ok().unwrap();
     let LogReplaySyncMessage::AvailabilityResponse(held) = held else {
-        panic!("not what was asked");
+        panic!("unexpected response");
     };
     assert_eq!(held, Index::one()..=Index::from(20));
     let sent = |answer| match answer {
         LogReplaySyncMessage::FetchEntriesResponse { range, entries, .. } => (range, entries.len()),
-        _ => panic!("not what was asked"),
+        _ => panic!("unexpected response"),
     };
     assert_eq!(sent(some), (Index::from(15)..=Index::from(20), 6));
     assert_eq!(sent(none).1, 0);
@@ -182,7 +182,7 @@ async fn only_committed_commands_are_given_to_others() {
 
 #[tokio::test(start_paused = true)]
 async fn what_is_replicated_meanwhile_follows_and_only_what_is_committed_is_applied() {
-    let mut world = World::new(90, &[Manner::Honest]);
+    let mut world = World::new(90, &[Behavior::Honest]);
     let target = Cursor::new(Term::from(2), Index::from(60));
     let rest = |from: u64, upto: u64, term: u64| -> Vec<_> {
         (from..=upto)
@@ -204,8 +204,8 @@ async fn what_is_replicated_meanwhile_follows_and_only_what_is_committed_is_appl
     assert_eq!(world.joiner.machine.0.len(), 62);
 }
 
-fn manners() -> impl Strategy<Value = Vec<Manner>> {
-    let any = proptest::sample::select([&Manner::BAD[..], &[Manner::Honest; 4]].concat());
+fn behaviors() -> impl Strategy<Value = Vec<Behavior>> {
+    let any = proptest::sample::select([&Behavior::BAD[..], &[Behavior::Honest; 4]].concat());
     proptest::collection::vec(any, 0..5)
 }
 
@@ -216,13 +216,13 @@ proptest! {
     // response to another request. Members trust each other's log contents.
     #[test]
     fn one_honest_member_is_enough(
-        others in manners(),
+        others in behaviors(),
         commands in 1..600u64,
         batch in 2..200u64,
         reordered: bool,
     ) {
-        let manners = [&[Manner::Honest][..], &others].concat();
-        let mut world = World::new(commands, &manners);
+        let behaviors = [&[Behavior::Honest][..], &others].concat();
+        let mut world = World::new(commands, &behaviors);
         world.reordered = reordered;
         let sync = batches_of(batch).with_fetch_timeout(Duration::from_secs(2));
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -3,7 +3,7 @@
 use {
     super::{
         catching_up::batches_of,
-        world::{Manner, Notes, Saves, World},
+        world::{Behavior, Notes, Saves, World},
     },
     crate::groups::{
         Cursor, Index, LogReplaySession, LogReplaySyncMessage, StateSync, StateSyncProvider,
@@ -15,13 +15,13 @@ use {
 };
 
 /// Creates members with compacted logs and multi-part snapshots.
-fn cut(manners: &[Manner]) -> World {
-    cut_after(20, manners)
+fn compact(behaviors: &[Behavior]) -> World {
+    compact_after(20, behaviors)
 }
 
-/// Like `cut`, with a given number of commands. Four commands fill one part.
-fn cut_after(commands: u8, manners: &[Manner]) -> World {
-    let mut world = World::new(0, manners);
+/// Like `compact`, with a given number of commands. Four commands fill one part.
+fn compact_after(commands: u8, behaviors: &[Behavior]) -> World {
+    let mut world = World::new(0, behaviors);
     for other in &mut world.others {
         for n in 1..=commands {
             let command = vec![n; PART_BYTES / 4];
@@ -29,7 +29,7 @@ fn cut_after(commands: u8, manners: &[Manner]) -> World {
         }
         other.committed = other.log.last();
     }
-    world.cut();
+    world.compact();
     world
 }
 
@@ -42,7 +42,7 @@ fn check(world: &World) {
 
 #[tokio::test(start_paused = true)]
 async fn who_lacks_what_was_cut_gets_the_state_of_one_member_in_parts() {
-    let mut world = cut(&[Manner::Honest; 3]);
+    let mut world = compact(&[Behavior::Honest; 3]);
     let mut session = world.session(&batches_of(100));
     let end = world.run(&mut session).await;
     assert_eq!(end, world.others[0].committed);
@@ -57,7 +57,7 @@ async fn who_lacks_what_was_cut_gets_the_state_of_one_member_in_parts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_copy_is_saved_in_another_thread_where_the_machine_gives_one() {
-    let mut world = cut(&[Manner::Honest; 2]);
+    let mut world = compact(&[Behavior::Honest; 2]);
     for other in &mut world.others {
         other.machine.1 = Saves::Copied;
     }
@@ -69,8 +69,8 @@ async fn a_copy_is_saved_in_another_thread_where_the_machine_gives_one() {
 
 #[tokio::test(start_paused = true)]
 async fn members_of_equal_position_share_the_work_and_nobody_waits_for_one_that_stalls() {
-    for manner in [Manner::Honest, Manner::Silent, Manner::Garbles] {
-        let mut world = cut_after(200, &[Manner::Honest, Manner::Honest, manner]);
+    for behavior in [Behavior::Honest, Behavior::Silent, Behavior::Garbles] {
+        let mut world = compact_after(200, &[Behavior::Honest, Behavior::Honest, behavior]);
         world.joiner.machine.1 = Saves::Copied;
         let start = Instant::now();
         let mut session = world.session(&batches_of(100));
@@ -79,13 +79,13 @@ async fn members_of_equal_position_share_the_work_and_nobody_waits_for_one_that_
         let parts: Vec<_> = world.others.iter().map(|other| other.parts).collect();
         assert!(
             parts.iter().all(|parts| *parts >= 8),
-            "{manner:?}: {parts:?}"
+            "{behavior:?}: {parts:?}"
         );
         assert!(
             parts.iter().sum::<usize>() < 51 + 3 * 8,
-            "{manner:?}: {parts:?}"
+            "{behavior:?}: {parts:?}"
         );
-        assert!(start.elapsed() < Duration::from_secs(5), "{manner:?}");
+        assert!(start.elapsed() < Duration::from_secs(5), "{behavior:?}");
     }
 }
 
@@ -104,7 +104,7 @@ async fn half(world: &mut World, session: &mut LogReplaySession<Notes>) -> usize
 // Guarantees: G1
 #[tokio::test(start_paused = true)]
 async fn a_state_goes_on_from_another_member_where_the_first_is_lost() {
-    let mut world = cut(&[Manner::Honest; 2]);
+    let mut world = compact(&[Behavior::Honest; 2]);
     let mut session = world.session(&batches_of(100));
     let first = half(&mut world, &mut session).await;
     world.lose(first);
@@ -117,7 +117,7 @@ async fn a_state_goes_on_from_another_member_where_the_first_is_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_goes_on_with_what_the_one_before_has_left() {
-    let mut world = cut(&[Manner::Honest; 2]);
+    let mut world = compact(&[Behavior::Honest; 2]);
     let sync = batches_of(100);
     let mut session = world.session(&sync);
     half(&mut world, &mut session).await;
@@ -133,8 +133,8 @@ async fn a_session_goes_on_with_what_the_one_before_has_left() {
 // Guarantees: G1
 #[tokio::test(start_paused = true)]
 async fn whoever_gives_a_bad_state_is_done_without() {
-    for manner in [Manner::Garbles, Manner::Strays, Manner::Silent] {
-        let mut world = cut(&[manner, manner, Manner::Honest]);
+    for behavior in [Behavior::Garbles, Behavior::Strays, Behavior::Silent] {
+        let mut world = compact(&[behavior, behavior, Behavior::Honest]);
         let sync = batches_of(100).with_fetch_timeout(Duration::from_secs(5));
         let mut session = world.session(&sync);
         world.run(&mut session).await;
@@ -144,7 +144,7 @@ async fn whoever_gives_a_bad_state_is_done_without() {
 
 #[tokio::test(start_paused = true)]
 async fn who_is_behind_itself_gives_no_state() {
-    let mut world = cut(&[Manner::Honest; 2]);
+    let mut world = compact(&[Behavior::Honest; 2]);
     let target = world.others[0].committed;
     world.others[1].committed = Cursor::new(1.into(), 7.into());
     let mut session = world.session(&batches_of(100));
@@ -156,7 +156,7 @@ async fn who_is_behind_itself_gives_no_state() {
 #[tokio::test(start_paused = true)]
 async fn a_machine_that_does_not_take_the_state_of_anybody_says_so() {
     for (saves, said) in [(Saves::Only, "implement"), (Saves::Panics, "panicked")] {
-        let mut world = cut(&[Manner::Honest; 2]);
+        let mut world = compact(&[Behavior::Honest; 2]);
         world.joiner.machine.1 = saves;
         let mut session = world.session(&batches_of(100));
         poll_fn(|cx| {
@@ -174,7 +174,7 @@ async fn a_machine_that_does_not_take_the_state_of_anybody_says_so() {
 #[tokio::test(start_paused = true)]
 async fn logs_are_cut_where_the_state_is_saved_and_nowhere_else() {
     for (saves, safe) in [(Saves::Yes, Some(Index::from(20))), (Saves::Not, None)] {
-        let mut world = cut(&[Manner::Honest]);
+        let mut world = compact(&[Behavior::Honest]);
         let member = &mut world.others[0];
         member.machine.1 = saves;
         let provider = batches_of(1).create_provider(member);
@@ -186,7 +186,7 @@ async fn logs_are_cut_where_the_state_is_saved_and_nowhere_else() {
 
 #[tokio::test(start_paused = true)]
 async fn saved_states_are_few_and_do_not_stay() {
-    let mut world = cut(&[Manner::Honest]);
+    let mut world = compact(&[Behavior::Honest]);
     let (joiner, member) = (world.joiner.id(), &mut world.others[0]);
     let mut provider = batches_of(1).create_provider(member);
     let mut states = Vec::new();
@@ -199,7 +199,7 @@ async fn saved_states_are_few_and_do_not_stay() {
             states.push(parts[0]);
         }
     }
-    assert_eq!(states.len(), 2, "who fetches one keeps it for a while");
+    assert_eq!(states.len(), 2, "recently requested snapshots are not evicted");
     let start = Instant::now();
     poll_fn(|cx| provider.poll(cx, member)).await;
     assert!(start.elapsed() >= Duration::from_secs(30));

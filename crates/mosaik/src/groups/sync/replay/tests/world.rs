@@ -91,7 +91,7 @@ impl StateMachine for Notes {
     }
 
     fn restore(&mut self, mut from: &mut dyn Read) -> io::Result<bool> {
-        assert_ne!(self.1, Saves::Panics, "what cannot be read");
+        assert_ne!(self.1, Saves::Panics, "simulated decoding panic");
         self.0.clear();
         let mut numbers = [0; 32];
         let restores = matches!(self.1, Saves::Yes | Saves::Copied);
@@ -115,7 +115,7 @@ impl StateMachine for Notes {
 
 /// How a member answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
+pub(super) enum Behavior {
     Honest,
     /// Reports its availability, then stops answering.
     Silent,
@@ -141,7 +141,7 @@ pub(super) enum Manner {
     Strays,
 }
 
-impl Manner {
+impl Behavior {
     pub(super) const BAD: [Self; 9] = [
         Self::Silent,
         Self::Refuses,
@@ -221,7 +221,7 @@ pub(super) struct Member {
     pub(super) committed: Cursor,
     pub(super) outbox: Vec<(PeerId, Message)>,
     bonds: BondsSender,
-    pub(super) manner: Manner,
+    pub(super) behavior: Behavior,
     /// Number of commands sent.
     pub(super) served: usize,
     /// Number of command requests received.
@@ -247,7 +247,7 @@ impl Member {
             committed: Cursor::zero(),
             outbox: Vec::new(),
             bonds: BondsSender::new(),
-            manner: Manner::Honest,
+            behavior: Behavior::Honest,
             served: 0,
             asked: 0,
             largest: 0,
@@ -357,8 +357,8 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Creates one member per manner, each holding `commands` commands across three terms.
-    pub(super) fn new(commands: u64, manners: &[Manner]) -> Self {
+    /// Creates one member per behavior, each holding `commands` commands across three terms.
+    pub(super) fn new(commands: u64, behaviors: &[Behavior]) -> Self {
         let mut world = Self {
             joiner: Member::new(1),
             others: Vec::new(),
@@ -366,8 +366,8 @@ impl World {
             reordered: false,
             arriving: usize::MAX,
         };
-        for manner in manners {
-            let other = world.meet(*manner);
+        for behavior in behaviors {
+            let other = world.meet(*behavior);
             for index in 1..=commands {
                 let (term, time) = (1 + 3 * (index - 1) / commands, 1_000 + index / 7);
                 let command = index.to_le_bytes().to_vec();
@@ -379,9 +379,9 @@ impl World {
     }
 
     /// Adds a member and bonds it with the joiner.
-    pub(super) fn meet(&mut self, manner: Manner) -> &mut Member {
+    pub(super) fn meet(&mut self, behavior: Behavior) -> &mut Member {
         let mut other = Member::new(2 + self.others.len() as u8);
-        other.manner = manner;
+        other.behavior = behavior;
         let bond = BondState::new(
             Digest::random(),
             PeerCell::new(Arc::new(other.entry.clone())),
@@ -393,7 +393,7 @@ impl World {
     }
 
     /// Makes the other members apply and compact their logs.
-    pub(super) fn cut(&mut self) {
+    pub(super) fn compact(&mut self) {
         self.joiner.machine.1 = Saves::Yes;
         for other in &mut self.others {
             let held = other.log.get_range(&other.log.available());
@@ -465,7 +465,7 @@ impl World {
             }
             let provider = other.provider.take();
             let mut provider = provider.unwrap_or_else(|| Sync::default().create_provider(other));
-            let refused = provider.receive(travelled(&message).0, joiner, other);
+            let refused = provider.receive(round_trip(&message).0, joiner, other);
             assert!(refused.is_ok(), "requests are for providers");
             other.provider = Some(provider);
         }
@@ -481,8 +481,8 @@ impl World {
                 }
                 let is_part = matches!(answer, LogReplaySyncMessage::PartResponse(..));
                 other.parts += usize::from(is_part);
-                for answer in other.manner.answer(answer) {
-                    let (answer, bytes) = travelled(&answer);
+                for answer in other.behavior.answer(answer) {
+                    let (answer, bytes) = round_trip(&answer);
                     other.largest = other.largest.max(bytes);
                     self.answers.push_back((other.id(), answer));
                 }
@@ -508,7 +508,7 @@ impl World {
 }
 
 /// Encodes and decodes a message, and returns it with its encoded length.
-fn travelled(message: &Message) -> (Message, usize) {
+fn round_trip(message: &Message) -> (Message, usize) {
     let bytes = try_serialize(message).unwrap();
     (deserialize(&bytes).unwrap(), bytes.len())
 }
