@@ -65,7 +65,7 @@ pub(crate) trait Machine: Send + Sync {
     /// Switches to another lineage, keeping the log and the state.
     fn continue_lineage(&self, lineage: Digest);
 
-    /// Asks how far the log may be compacted. The reply is [`Command::MayCut`].
+    /// Asks how far the log may be compacted. The reply is [`Command::MayCompact`].
     fn check_compaction(&self, epoch: u64);
 
     /// Reports that the log was compacted up to command `upto`.
