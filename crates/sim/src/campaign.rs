@@ -61,7 +61,7 @@ pub fn run_all(
                 passed.fetch_add(1, Ordering::Relaxed);
                 continue;
             };
-            let mut failed = failed.lock().expect("nobody panics with the list locked");
+            let mut failed = failed.lock().expect("the lock is not poisoned");
             failed.push((number, failure));
             if failed.len() >= enough {
                 next.store(first + count, Ordering::Relaxed);
@@ -75,7 +75,7 @@ pub fn run_all(
     });
     let mut failed = failed
         .into_inner()
-        .expect("nobody panicked with the list locked");
+        .expect("the lock is not poisoned");
     failed.sort_by_key(|(number, _)| *number);
     Outcome {
         passed: passed.into_inner(),

@@ -76,7 +76,7 @@ impl Image {
             Record::Snapshot(snapshot) => self.snapshot = Some(snapshot),
             Record::Core(Write::HardState(bytes)) => {
                 let before = core::mem::take(&mut self.hard);
-                self.hard = HardState::decode(bytes.clone()).expect("the core reads what it wrote");
+                self.hard = HardState::decode(bytes.clone()).expect("stored hard state decodes");
                 // A direct switch to another lineage inherits the log, so the snapshot stays valid.
                 if !self.hard.lineage.is_none()
                     && let Some(snapshot) = &mut self.snapshot
@@ -89,7 +89,7 @@ impl Image {
             Record::Core(Write::Truncate(from)) => {
                 assert!(
                     from > self.base.index,
-                    "a truncation reaches into what was compacted"
+                    "truncation of compacted entries"
                 );
                 while self.entries.back().is_some_and(|entry| entry.index >= from) {
                     self.entries.pop_back();
@@ -124,7 +124,7 @@ impl Image {
                     self.base = entry.position();
                 }
             }
-            Record::Core(other) => unreachable!("a write the simulator does not know: {other:?}"),
+            Record::Core(other) => unreachable!("unsupported write: {other:?}"),
         }
     }
 }

@@ -111,7 +111,7 @@ fn ask(world: &mut World, node: usize, until: Nanos) -> Result<(), Failure> {
             }
             if world.now() >= until {
                 let what = if read { "read" } else { "write" };
-                let facts = format!("a {what} at {} ends as {ended:?}", node_name(node));
+                let facts = format!("a {what} at {} returned {ended:?}", node_name(node));
                 return Err(world.failure(PROGRESS, facts));
             }
             pass(world, 50 * MILLI)?;

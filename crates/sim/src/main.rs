@@ -252,7 +252,7 @@ fn all_mutants(arguments: &Arguments) -> bool {
         |number| {
             let name = names[number as usize];
             if let Some((_, why)) = open::UNNOTICED.iter().find(|(known, _)| *known == name) {
-                println!("  {name}: not noticed, {why}");
+                println!("  {name}: not detected, {why}");
                 return Ok(());
             }
             let found = mutants::hunt(name, &arguments.options)?;

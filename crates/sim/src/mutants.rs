@@ -41,7 +41,7 @@ pub fn with<T>(mutant: Option<&'static str>, body: impl FnOnce() -> T) -> T {
     #[cfg(feature = "mutants")]
     mosaik_protocol::consensus::mutants::plant(mutant);
     #[cfg(not(feature = "mutants"))]
-    assert!(mutant.is_none(), "this build plants nothing");
+    assert!(mutant.is_none(), "this build has no mutants");
     body()
 }
 
@@ -79,5 +79,5 @@ pub fn hunt(name: &'static str, options: &Options) -> Result<String, Failure> {
                 .find_map(|(name, _)| scenario_notices(name))
         })
         .or_else(|| (SEEDS[0]..SEEDS[1]).find_map(seed_notices))
-        .ok_or_else(|| Failure::new("every mutant is noticed", format!("{name} was not")))
+        .ok_or_else(|| Failure::new("every mutant is detected", format!("{name} survived")))
 }

@@ -245,7 +245,7 @@ impl Node {
     /// Returns the key of node `id`. Keys encode the node's letter for traces, and sort by `id`.
     pub fn key(id: usize) -> PeerKey {
         let mut bytes = [0; 32];
-        bytes[..5].fill(b'a' + u8::try_from(id).expect("worlds are small"));
+        bytes[..5].fill(b'a' + u8::try_from(id).expect("the node index fits in a byte"));
         PeerKey(bytes)
     }
 

@@ -56,7 +56,7 @@ impl Rng {
     /// # Panics
     /// When `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "an empty range has no numbers");
+        assert!(bound > 0, "the bound must be positive");
         // The bias of the multiplication method is below 2^-32 for the bounds used here.
         ((u128::from(self.bits()) * u128::from(bound)) >> 64) as u64
     }

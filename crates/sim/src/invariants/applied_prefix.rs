@@ -14,7 +14,7 @@ pub(super) struct AppliedPrefix {
 
 impl Invariant for AppliedPrefix {
     fn name(&self) -> &'static str {
-        "applied prefix equal on all"
+        "all members apply the same prefix"
     }
 
     fn see(
@@ -60,7 +60,7 @@ impl Invariant for AppliedPrefix {
                 let committed = line.and_then(|line| line.entry(index));
                 if committed.is_some_and(|committed| committed != *applied) {
                     return Err(format!(
-                        "applies another entry at {} than was committed there",
+                        "applies an entry at {} that differs from the committed one",
                         applied.entry.position()
                     ));
                 }

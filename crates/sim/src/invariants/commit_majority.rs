@@ -56,7 +56,7 @@ fn check_quorum<'m>(
 
 impl Invariant for CommitMajority {
     fn name(&self) -> &'static str {
-        "commit only by a stored majority"
+        "committed entries are durable on a majority"
     }
 
     fn see(

@@ -10,7 +10,7 @@ pub(super) struct CommittedStays;
 
 impl Invariant for CommittedStays {
     fn name(&self) -> &'static str {
-        "committed never changes"
+        "committed entries never change"
     }
 
     fn see(
@@ -35,7 +35,7 @@ impl Invariant for CommittedStays {
                     .is_some_and(|term| term <= subject.term);
                 let committed = line.entry(*from).map(|committed| committed.entry.term);
                 if counted && entry.is_some_and(|entry| Some(entry.term) == committed) {
-                    return Err(format!("cuts its log from {from}, which is committed"));
+                    return Err(format!("truncates its log from {from}, which is committed"));
                 }
             }
             Fact::Starts => {

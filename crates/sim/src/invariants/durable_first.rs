@@ -19,7 +19,7 @@ fn vote_is_stored(message: &Message, scene: &Scene<'_>) -> bool {
 
 impl Invariant for DurableFirst {
     fn name(&self) -> &'static str {
-        "durable before the message"
+        "state is durable before messages depend on it"
     }
 
     fn see(
@@ -32,7 +32,7 @@ impl Invariant for DurableFirst {
             return Ok(());
         };
         if message.from.peer != subject.member.peer {
-            return Err(format!("sends in the name of {}", message.from));
+            return Err(format!("sends with the wrong sender id {}", message.from));
         }
         match &message.body {
             Body::Vote { .. }
@@ -50,7 +50,7 @@ impl Invariant for DurableFirst {
                 let stored = durable.covers();
                 if durable.hard.lineage == message.lineage && *matched > stored {
                     return Err(format!(
-                        "confirms {matched}, but has stored its log up to {stored} only"
+                        "acknowledges {matched}, but has stored its log up to {stored} only"
                     ));
                 }
                 let leader = scene.stored(&message.to).filter(|image| {
@@ -74,7 +74,7 @@ impl Invariant for DurableFirst {
                         == Some(&message.to)
                 {
                     return Err(format!(
-                        "confirms {matched} of term {theirs:?}, but has stored term {ours:?} there"
+                        "acknowledges {matched} of term {theirs:?}, but has stored term {ours:?} there"
                     ));
                 }
                 Ok(())

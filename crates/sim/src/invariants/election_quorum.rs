@@ -11,7 +11,7 @@ pub(super) struct ElectionQuorum;
 
 impl Invariant for ElectionQuorum {
     fn name(&self) -> &'static str {
-        "elected by a stored majority, one vote each"
+        "a leader has a majority of durable votes, one per voter"
     }
 
     fn see(
@@ -45,7 +45,7 @@ impl Invariant for ElectionQuorum {
                 }
                 let for_it: Vec<_> = members.voters().iter().filter(|v| voted(v)).collect();
                 Err(format!(
-                    "leads term {} by {for_it:?} of the voters {:?}",
+                    "leads term {} with votes from {for_it:?} out of {:?}",
                     subject.term,
                     members.voters()
                 ))

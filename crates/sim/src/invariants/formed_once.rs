@@ -37,7 +37,7 @@ fn members(lineage: Lineage, scene: &Scene<'_>) -> usize {
 
 impl Invariant for FormedOnce {
     fn name(&self) -> &'static str {
-        "a group that more than half of all nodes found forms once"
+        "a group bootstraps once if min_voters is a majority of all nodes"
     }
 
     fn see(
@@ -62,7 +62,7 @@ impl Invariant for FormedOnce {
                 let mut whole = others.filter(|lineage| members(**lineage, scene) >= needed);
                 if let Some(other) = whole.next() {
                     return Err(format!(
-                        "leads {}, and {other} has had a leader before",
+                        "leads {}, but lineage {other} already had a leader",
                         subject.lineage
                     ));
                 }

@@ -10,7 +10,7 @@ pub(super) struct GaplessIndices;
 
 impl Invariant for GaplessIndices {
     fn name(&self) -> &'static str {
-        "public indices gapless"
+        "command indices have no gaps"
     }
 
     fn see(
@@ -42,7 +42,7 @@ impl Invariant for GaplessIndices {
         };
         if before.is_some_and(|before| before != applied.before) {
             return Err(format!(
-                "numbers the commands of {} behind {}, not behind {before:?}",
+                "numbers the commands of {} after {} instead of {before:?}",
                 applied.entry.position(),
                 applied.before
             ));

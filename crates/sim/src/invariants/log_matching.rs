@@ -29,14 +29,14 @@ impl Invariant for LogMatching {
         let mut previous = subject.written.last();
         for entry in entries {
             if entry.index != previous.index.next() {
-                return Err(format!("appends {} behind {previous}", entry.position()));
+                return Err(format!("appends {} after {previous}", entry.position()));
             }
             let place = (*lineage, entry.index, entry.term);
             let content = (previous.term, entry.body.clone());
             let known = self.places.entry(place).or_insert_with(|| content.clone());
             if *known != content {
                 return Err(format!(
-                    "has another entry at {} than others",
+                    "has an entry at {} that differs from other members' entries",
                     entry.position()
                 ));
             }

@@ -198,7 +198,7 @@ impl Invariants {
 
 /// Returns the node's letter in traces and scenarios: `a`, `b`, ….
 pub fn node_name(node: usize) -> char {
-    char::from(b'a' + u8::try_from(node).expect("worlds are small"))
+    char::from(b'a' + u8::try_from(node).expect("the node index fits in a byte"))
 }
 
 #[cfg(test)]

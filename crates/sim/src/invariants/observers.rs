@@ -11,7 +11,7 @@ pub(super) struct Observers;
 
 impl Invariant for Observers {
     fn name(&self) -> &'static str {
-        "observers never counted"
+        "observers never vote or lead"
     }
 
     fn see(&mut self, subject: &Subject<'_>, fact: &Fact<'_>, _: &Scene<'_>) -> Result<(), String> {

@@ -40,7 +40,7 @@ impl Once {
 
 impl Invariant for Once {
     fn name(&self) -> &'static str {
-        "operations applied once"
+        "operations are applied once and in order"
     }
 
     fn see(&mut self, subject: &Subject<'_>, fact: &Fact<'_>, _: &Scene<'_>) -> Result<(), String> {

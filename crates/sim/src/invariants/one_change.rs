@@ -12,7 +12,7 @@ pub(super) struct OneChange;
 
 impl Invariant for OneChange {
     fn name(&self) -> &'static str {
-        "one uncommitted membership change"
+        "at most one uncommitted membership change"
     }
 
     fn see(&mut self, subject: &Subject<'_>, fact: &Fact<'_>, _: &Scene<'_>) -> Result<(), String> {

@@ -7,7 +7,7 @@ pub(super) struct OneLeader;
 
 impl Invariant for OneLeader {
     fn name(&self) -> &'static str {
-        "one leader a term and lineage"
+        "at most one leader per term and lineage"
     }
 
     fn see(

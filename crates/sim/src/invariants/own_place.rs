@@ -11,7 +11,7 @@ pub(super) struct OwnPlace;
 
 impl Invariant for OwnPlace {
     fn name(&self) -> &'static str {
-        "a leader keeps its own place"
+        "a leader never admits another incarnation of itself"
     }
 
     fn see(&mut self, subject: &Subject<'_>, fact: &Fact<'_>, _: &Scene<'_>) -> Result<(), String> {
@@ -27,7 +27,7 @@ impl Invariant for OwnPlace {
             let mut others = members.members().map(|(member, _)| *member);
             let other = others.find(|member| member.peer == me.peer && *member != me);
             if let Some(other) = other.filter(|_| subject.leading) {
-                return Err(format!("leads as {me} and lets {other} in"));
+                return Err(format!("leads as {me} and admits {other}"));
             }
         }
         Ok(())

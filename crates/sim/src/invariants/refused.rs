@@ -14,7 +14,7 @@ pub(super) struct Refused {
 
 impl Invariant for Refused {
     fn name(&self) -> &'static str {
-        "refused commands never applied"
+        "refused commands are never applied"
     }
 
     fn see(&mut self, _: &Subject<'_>, fact: &Fact<'_>, scene: &Scene<'_>) -> Result<(), String> {

@@ -11,7 +11,7 @@ pub(super) struct Transfer;
 
 impl Invariant for Transfer {
     fn name(&self) -> &'static str {
-        "leadership is handed to who has it all"
+        "leadership is transferred only to an up-to-date member"
     }
 
     fn see(
@@ -29,7 +29,7 @@ impl Invariant for Transfer {
         let ours = subject.written.last().index;
         match scene.stored(&message.to).map(crate::disk::Image::covers) {
             Some(theirs) if theirs < ours => Err(format!(
-                "tells {} to stand, which has {theirs} of {ours}",
+                "tells {} to campaign with its log at {theirs} instead of {ours}",
                 message.to
             )),
             _ => Ok(()),

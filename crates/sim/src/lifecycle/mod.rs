@@ -237,7 +237,7 @@ impl History {
             if !self.write(node)? {
                 return Err(self
                     .world
-                    .failure("H4: the advice helps", format!("not at node {node}")));
+                    .failure("H4: recovery ends a stall", format!("node {node} still cannot write")));
             }
         }
         self.pass(5 * SECOND)?;

@@ -76,7 +76,7 @@ fn state(world: &World, node: &Node) -> Vec<u64> {
 pub(super) fn explain_refusal(world: &World, node: usize) -> Result<(), Failure> {
     let name = node_name(node);
     if !is_stalled(&world.nodes[node]) {
-        return Err(world.failure("H4: a refused writer is told why", format!("{name} is not")));
+        return Err(world.failure("H4: a refused writer is told why", format!("{name} reports no stall")));
     }
     let is_accounted_for = |other: &Node| {
         !other.durable
@@ -87,7 +87,7 @@ pub(super) fn explain_refusal(world: &World, node: usize) -> Result<(), Failure>
     if world.nodes.iter().all(is_accounted_for) {
         return Err(world.failure(
             "in-memory groups on one machine continue",
-            format!("{name} waits"),
+            format!("{name} is stalled"),
         ));
     }
     Ok(())
@@ -176,7 +176,7 @@ impl Oracle {
         if !runs || is_led || is_stalled(node) || node.view.lineage.is_none() {
             user.silent_since = None;
         } else if now - *user.silent_since.get_or_insert(now) > 10 * SECOND {
-            let facts = format!("{} has heard nothing", node_name(node.id));
+            let facts = format!("{} has no leader and reports no stall", node_name(node.id));
             return Err(world.failure("H4: a stall is reported within 10 s", facts));
         }
         Ok(())
@@ -243,7 +243,7 @@ impl Oracle {
             .find(|owed| **owed < tag && !past.contains(owed))
         {
             let facts = format!("#{tag} was written without #{lost}, which a peer held");
-            return Err(world.failure("H1: nobody starts without a peer's state", facts));
+            return Err(world.failure("H1: no member ignores a peer's existing state", facts));
         }
         let is_in_line = |other: Lineage| {
             let chronicle = &world.chronicle;
@@ -287,7 +287,7 @@ impl Oracle {
                 };
                 if let Some(old) = state[at..].iter().find(is_earlier) {
                     return Err(world.failure(
-                        "H2: old never replaces new",
+                        "H2: an older write never replaces a newer one",
                         format!("{name} applied #{old} after #{tag}"),
                     ));
                 }
@@ -299,7 +299,7 @@ impl Oracle {
                     && !holds.is_disjoint(taken_back)
                 {
                     return Err(world.failure(
-                        "H2: a restore stays",
+                        "H2: writes undone by a restore stay undone",
                         format!("{name} holds some of {taken_back:?}"),
                     ));
                 }
@@ -334,6 +334,6 @@ impl Oracle {
             return Ok(());
         }
         let agreement = world.agreement(&crate::finale::members(world), false);
-        agreement.map_err(|facts| world.failure("one history in the end", facts))
+        agreement.map_err(|facts| world.failure("members converge on one history", facts))
     }
 }

@@ -93,7 +93,7 @@ pub(super) const CHECKS: &[Check] = &[
             core.and_then(|core| core.stall())
                 .is_some_and(|stall| !stall.missing.is_empty() || stall.generations.is_some())
         });
-        require(told, || "no cause is named".to_owned())
+        require(told, || "no stall cause is reported".to_owned())
     }),
     ("nobody leads", |stage, _| {
         require(leaders(stage).is_empty(), || tell_leaders(stage))
@@ -110,7 +110,7 @@ pub(super) const CHECKS: &[Check] = &[
         let settled = wanted != 1 || !fresh || !stage.world.filters.is_empty();
         require(
             lineages.len() as u64 == wanted && (settled || stage.divided),
-            || format!("lineages are {lineages:?}, somebody without: {fresh}"),
+            || format!("lineages are {lineages:?}, a node has none: {fresh}"),
         )
     }),
     ("{nodes} agree|agrees", |stage, holes| {
@@ -130,24 +130,24 @@ pub(super) const CHECKS: &[Check] = &[
     }),
     ("{node} belongs to nothing", |stage, holes| {
         let lineage = stage.world.nodes[holes.node(0)].view.lineage;
-        require(lineage.is_none(), || format!("it is of {lineage}"))
+        require(lineage.is_none(), || format!("the node is in lineage {lineage}"))
     }),
     ("{node} votes", |stage, holes| {
-        require(votes(stage, holes.node(0))?, || "it does not".to_owned())
+        require(votes(stage, holes.node(0))?, || "the node does not vote".to_owned())
     }),
     ("{node} does not vote", |stage, holes| {
-        require(!votes(stage, holes.node(0))?, || "it does".to_owned())
+        require(!votes(stage, holes.node(0))?, || "the node votes".to_owned())
     }),
     ("{node} has kept its place", |stage, holes| {
         let (node, members) = (holes.node(0), membership(stage).ok_or("nobody leads")?);
         let (was, is) = (stage.lives[node], stage.world.nodes[node].member);
         require(was == is && members.is_voter(&is), || {
-            format!("it was {was} and is {is}, and {:?} vote", members.voters())
+            format!("the member was {was} and is {is}; voters: {:?}", members.voters())
         })
     }),
     ("{node} holds {number} in {key}", |stage, holes| {
         let held = stage.world.nodes[holes.node(0)].machine.read(holes.keys[0]);
-        require(held == holes.numbers[0], || format!("it holds {held}"))
+        require(held == holes.numbers[0], || format!("the value is {held}"))
     }),
     (
         "{nodes} has|have applied {number} command|commands",
@@ -164,22 +164,22 @@ pub(super) const CHECKS: &[Check] = &[
     ),
     ("the term is unchanged", |stage, _| {
         require(stage.term() == stage.remembered, || {
-            format!("it is {}", stage.term())
+            format!("the term is {}", stage.term())
         })
     }),
     ("the term has grown", |stage, _| {
         require(stage.term() > stage.remembered, || {
-            format!("it is {}", stage.term())
+            format!("the term is {}", stage.term())
         })
     }),
     ("the write|read hangs", |stage, _| {
         require(!succeeded(stage), || {
-            format!("it ended as {:?}", last_ended(stage))
+            format!("the outcome is {:?}", last_ended(stage))
         })
     }),
     ("the write|read succeeds", |stage, _| {
         require(succeeded(stage), || {
-            format!("it ended as {:?}", last_ended(stage))
+            format!("the outcome is {:?}", last_ended(stage))
         })
     }),
 ];

@@ -199,7 +199,7 @@ const ACTIONS: &[Action] = &[
             if stage.world.duplicate(holes.node(0), 0, reached_by)? {
                 return Ok(());
             }
-            Err(stage.world.failure("the story", "it cannot run twice"))
+            Err(stage.world.failure("the scenario is valid", "cannot duplicate the node"))
         },
     ),
     ("{nodes} reach|reaches the other one", |stage, holes| {
@@ -397,7 +397,7 @@ const ACTIONS: &[Action] = &[
         }
         Err(stage
             .world
-            .failure("reads give what was written", format!("{ended:?}")))
+            .failure("reads return the written value", format!("{ended:?}")))
     }),
     ("{time} pass|passes", |stage, holes| {
         finale::pass(&mut stage.world, holes.numbers[0])
@@ -484,7 +484,7 @@ impl Stage {
             match ended {
                 Some(ended @ Ended::Answered(_)) => return Ok(ended),
                 _ if self.world.now() >= until => {
-                    let facts = format!("asking ends as {ended:?}");
+                    let facts = format!("the request returned {ended:?}");
                     return Err(self.world.failure("the group answers", facts));
                 }
                 Some(_) => {
@@ -537,7 +537,7 @@ impl Stage {
             if world.nodes[first].leads() {
                 Ok(())
             } else {
-                Err("its first does not lead".into())
+                Err("the first listed node does not lead".into())
             }
         })?;
         finale::pass(&mut self.world, 50 * MILLI)
@@ -580,7 +580,7 @@ impl Stage {
                 return Ok(());
             }
         }
-        Err(Failure::new("sentences are understood", sentence))
+        Err(Failure::new("scenario statements parse", sentence))
     }
 }
 
@@ -611,7 +611,7 @@ pub fn run_named(name: &str, options: &Options, trace: fn() -> Trace) -> Result<
         .iter()
         .find(|(known, _)| *known == name)
         .map(|(_, script)| *script);
-    let script = script.ok_or_else(|| Failure::new("scenarios are known", name))?;
+    let script = script.ok_or_else(|| Failure::new("the scenario exists", name))?;
     mutants::with(options.mutant, || run_script(script, trace()))
 }
 
@@ -620,7 +620,7 @@ fn run_script(script: &str, trace: Trace) -> Result<(), Failure> {
     let count = sentences
         .next()
         .and_then(|(_, sentence)| node_count(&sentence));
-    let count = count.ok_or_else(|| Failure::new("a story begins", "with its nodes"))?;
+    let count = count.ok_or_else(|| Failure::new("the scenario is valid", "missing node count"))?;
     let mut stage = Stage::new(count as usize, 1, trace);
     for (line, sentence) in sentences {
         stage.world.tell(line as u64, || format!("=== {sentence}"));
@@ -638,6 +638,6 @@ fn run_script(script: &str, trace: Trace) -> Result<(), Failure> {
     } else {
         Err(stage
             .world
-            .failure("the group comes together", "a majority is lost"))
+            .failure("the group converges", "a majority is lost"))
     }
 }

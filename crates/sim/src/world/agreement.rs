@@ -27,7 +27,7 @@ impl World {
                 return Err(format!("{name} is down"));
             }
             if node.view.lineage.is_none() || node.lineage != node.view.lineage {
-                return Err(format!("{name} is of no lineage"));
+                return Err(format!("{name} has no lineage"));
             }
             let state = (node.applied.0, node.machine.digest);
             lineages.entry(node.view.lineage).or_default().insert(state);
@@ -41,13 +41,13 @@ impl World {
         }
         for (lineage, states) in &lineages {
             if states.len() > 1 {
-                return Err(format!("in {lineage} members are at {states:?}"));
+                return Err(format!("the members of {lineage} are at {states:?}"));
             }
             if leaders
                 .get(lineage)
                 .is_none_or(|leaders| leaders.len() != 1)
             {
-                return Err(format!("in {lineage} lead {:?}", leaders.get(lineage)));
+                return Err(format!("the leaders of {lineage} are {:?}", leaders.get(lineage)));
             }
         }
         Ok(())
@@ -93,7 +93,7 @@ impl World {
 fn tell(lineage: Lineage, key: u8, operations: &[Operation], verdict: &Verdict) -> String {
     let Verdict::Violated { longest } = verdict else {
         return format!(
-            "key {key} of {lineage}: {} operations are too hard",
+            "key {key} of {lineage}: search limit exceeded for {} operations",
             operations.len()
         );
     };
@@ -109,5 +109,5 @@ fn tell(lineage: Lineage, key: u8, operations: &[Operation], verdict: &Verdict) 
         .rev()
         .map(|at| &operations[*at])
         .collect::<Vec<_>>();
-    format!("key {key} of {lineage}: after {last:?} nothing explains {stuck:?}")
+    format!("key {key} of {lineage}: cannot linearize {stuck:?} after {last:?}")
 }

@@ -136,7 +136,7 @@ impl World {
             if !self.nodes[node].is_up() {
                 return Ok(());
             }
-            return Err(self.failure("a proposal ends once", format!("{id}: {outcome:?}")));
+            return Err(self.failure("a proposal completes once", format!("{id}: {outcome:?}")));
         };
         match outcome {
             Outcome::Committed { first } => {
@@ -147,11 +147,11 @@ impl World {
                     let tag = command.map(|(.., command)| command.tag);
                     if tag != Some(waiting.tag) {
                         let facts = format!(
-                            "{} says #{} is command {at} of {lineage}, where #{tag:?} is",
+                            "{} reports #{} as command {at} of {lineage}, but that is #{tag:?}",
                             node_name(node),
                             waiting.tag
                         );
-                        return Err(self.failure("acknowledged where it stands", facts));
+                        return Err(self.failure("acknowledgements have the correct index", facts));
                     }
                     self.acknowledged.insert(waiting.tag, lineage);
                     self.answered_in.insert(waiting.operation, lineage);
@@ -179,12 +179,12 @@ impl World {
             if !self.nodes[node].is_up() {
                 return Ok(());
             }
-            return Err(self.failure("a read ends once", format!("{id}: {outcome:?}")));
+            return Err(self.failure("a read completes once", format!("{id}: {outcome:?}")));
         };
         let ended = if let ReadOutcome::Ready(index) = outcome {
             if self.nodes[node].applied < index {
                 let facts = format!("{index} after {}", self.nodes[node].applied);
-                return Err(self.failure("what a read needs was handed out before", facts));
+                return Err(self.failure("a read waits until its index is applied", facts));
             }
             self.fact(
                 node,

@@ -146,10 +146,10 @@ impl World {
             if times > MAX_EXPIRED_DEADLINES {
                 let role = core.role();
                 let facts = format!(
-                    "{} as {role:?} is due at once all the time",
+                    "{} as {role:?} keeps setting deadlines that are already due",
                     node_name(node)
                 );
-                return Err(self.failure("deadlines move on", facts));
+                return Err(self.failure("deadlines advance", facts));
             }
         }
         let life = state.life;
@@ -385,7 +385,7 @@ impl World {
         let confirms = Confirms::Taken(Box::new(meta), upto);
         self.tell(upto.0, || format!("{} takes a snapshot", node_name(node)));
         self.sync_later(node, Sync { record, confirms })
-            .expect("a snapshot changes nothing that an invariant looks at");
+            .expect("taking a snapshot violates no invariant");
     }
 
     /// Fetches a snapshot from `source`, or else from any reachable node that has it.
@@ -458,7 +458,7 @@ impl World {
         self.nodes[node].lineage = into;
         if !self.chronicle.inherit(from, into, applied) {
             let facts = format!("{} follows {into} at {applied}", node_name(node));
-            return Err(self.failure("a descendant holds the state that is taken into it", facts));
+            return Err(self.failure("a descendant lineage contains its followers' state", facts));
         }
         self.fact(node, &Fact::Continues { from, applied })
     }
@@ -507,7 +507,7 @@ impl World {
             }
             News::Violation { peer, what } => {
                 let facts = format!("{} of {peer}: {what}", node_name(node));
-                return Err(self.failure("correct members accuse nobody", facts));
+                return Err(self.failure("correct members report no protocol violations", facts));
             }
             _ => {}
         }

@@ -64,7 +64,7 @@ impl World {
         let hard = image
             .hard_state
             .clone()
-            .map(|bytes| HardState::decode(bytes).expect("the core reads what it wrote"));
+            .map(|bytes| HardState::decode(bytes).expect("stored hard state decodes"));
         let lineage = hard.as_ref().map_or(Lineage::NONE, |hard| hard.lineage);
         let snapshot = image
             .snapshot
