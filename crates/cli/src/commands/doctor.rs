@@ -27,13 +27,13 @@ use {
 };
 
 pub(crate) const HELP: &str = "\
-The command joins the network as a node of its own. Run it on both machines, while the programs run. Unlike other
-commands it reaches as far as programs do unless --preset says otherwise.
+Joins the network as a separate node. Run it on both machines while your programs are running.
+Unlike most commands, it defaults to the same preset as programs do; --preset overrides this.
 
-Exit code 0 means that others were reached: any, or all that --peer names.";
+Exits with 0 if at least one peer was reached, including every peer given with --peer.";
 
 /// Advice for a peer whose address is unknown.
-const LOCATE: &str = "If it runs, name its address as well: --peer ID@HOST:PORT";
+const LOCATE: &str = "If the peer is running, give its address: --peer ID@HOST:PORT";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Extra wait once the result seems final: more peers may appear, or a refusal may be reversed.
 const GRACE: Duration = Duration::from_millis(500);
@@ -46,7 +46,7 @@ const MAX_LISTED: usize = 8;
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
-    /// How long to try.
+    /// How long to search for peers.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "15", value_parser = parse_time)]
     pub(crate) wait: Duration,
     /// Write one JSON object.
@@ -300,11 +300,11 @@ fn look_at_own_addresses(facts: &Facts) -> Step {
         (false, true) => step(
             name,
             State::Fails,
-            format!("{listed}: this machine is in no network. Connect it"),
+            format!("{listed}: this machine has no network connection"),
         ),
         (false, false) => {
             let text = format!(
-                "{listed}: with the preset {}, only this machine is reached",
+                "{listed}: the preset {} only reaches this machine",
                 facts.preset
             );
             step(name, State::Works, text)
@@ -315,7 +315,7 @@ fn look_at_own_addresses(facts: &Facts) -> Step {
 fn look_at_machine(facts: &Facts) -> Step {
     let name = "same machine";
     if facts.preset == Preset::Isolated {
-        return step(name, State::Off, "the preset isolated does not look");
+        return step(name, State::Off, "not used with the preset isolated");
     }
     let found = facts.here.get(&facts.id).map_or(0, BTreeSet::len);
     if found > 0 {
@@ -325,9 +325,9 @@ fn look_at_machine(facts: &Facts) -> Step {
             format!("{} of this network", counted(found)),
         );
     }
-    let text = "no program of this user runs in this network here";
+    let text = "none of your programs on this machine is in this network";
     if let Some(other) = facts.similar_name() {
-        let text = format!("{text}, but one runs in {other:?}, which is another network");
+        let text = format!("{text}, but one is in the similarly named network {other:?}");
         return step(name, State::Fails, text);
     }
     let others: Vec<String> = facts
@@ -347,15 +347,15 @@ fn look_at_machine(facts: &Facts) -> Step {
 fn look_at_multicast(facts: &Facts) -> Step {
     let name = "multicast DNS";
     if !facts.leaves_the_machine() {
-        let text = format!("the preset {} does not use it", facts.preset);
+        let text = format!("not used with the preset {}", facts.preset);
         return step(name, State::Off, text);
     }
     match facts.found_by(FoundBy::Multicast) {
         0 => step(
             name,
             State::Nothing,
-            "nobody in the local network answered. Some networks block it, such as those of guests and of data \
-             centres; name a peer with --peer ID@HOST:PORT there",
+            "no peer on the local network answered. Guest and data centre networks often block \
+             multicast; in that case, use --peer ID@HOST:PORT",
         ),
         found => step(name, State::Works, format!("{} answered", counted(found))),
     }
@@ -375,18 +375,18 @@ fn look_at_dht(facts: &Facts) -> Step {
         return step(name, State::Fails, problem.clone());
     }
     if dht.looked_at.is_none() {
-        return step(name, State::Fails, "it has not answered yet; --wait longer");
+        return step(name, State::Fails, "no answer yet; try a longer --wait");
     }
     let published = match (dht.published_at, dht.has_address) {
         (Some(_), _) => "this node is published there",
         (None, true) => "this node is not published there yet",
         (None, false) => {
-            "this node has nothing to publish: it has no relay and knows no public address of its own"
+            "this node has nothing to publish: it has no relay and no known public address"
         }
     };
     match dht.peers.len() {
         0 => {
-            let text = format!("it answers, and has nobody else of this network; {published}");
+            let text = format!("reachable, but lists no other node of this network; {published}");
             step(name, State::Nothing, text)
         }
         found => step(
@@ -405,14 +405,14 @@ fn look_at_relay(facts: &Facts) -> Step {
     }
     if !facts.relays.is_empty() {
         let text = format!(
-            "{}: no answer, or this node is not let in. Does it run, and does it serve this network?",
+            "{}: no answer, or access denied. Check that the relay is running and serves this network",
             some_of(&facts.relays)
         );
         return step(name, State::Fails, text);
     }
     if facts.preset == Preset::Internet {
-        let text = "none answers. Is there a connection to the internet, without a login page that has to be filled in \
-                    first, and without a proxy that opens encrypted connections?";
+        let text = "no relay answered. Check the internet connection, and look for a login page \
+                    (captive portal) or a proxy that intercepts TLS";
         return step(name, State::Fails, text);
     }
     step(name, State::Off, "not used with this preset")
@@ -426,7 +426,7 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
         let is_wanted = facts.wanted.contains(&peer);
         if facts.reached.contains(&peer) {
             if is_wanted {
-                steps.push(step("peer", State::Works, format!("{peer} is reached")));
+                steps.push(step("peer", State::Works, format!("{peer} is reachable")));
             }
             continue;
         }
@@ -439,7 +439,7 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
             .map(ToString::to_string)
             .collect();
         if has_no_address(attempt) {
-            let text = format!("nobody knows where {peer} is. {LOCATE}");
+            let text = format!("no address is known for {peer}. {LOCATE}");
             steps.push(step("peer", State::Fails, text));
             continue;
         }
@@ -463,18 +463,18 @@ fn advice(obstacle: &Obstacle) -> &'static str {
     match obstacle {
         // The TLS handshake showed a key that does not match the expected id.
         Obstacle::Unreachable(why) if why.contains("UnknownIssuer") => {
-            "Another node answers at this address: is the id right?"
+            "A different node answers at this address; check the peer id"
         }
         Obstacle::Unreachable(_) => {
-            "Does it still run, and do both firewalls let UDP through? Where they do not, both need a relay"
+            "Check that the peer is running. If a firewall blocks UDP, both nodes need a relay"
         }
-        Obstacle::OtherNetwork => "Give both the same name, letter by letter",
-        Obstacle::TicketRefusedHere(_) => "Get it a ticket that this network accepts",
+        Obstacle::OtherNetwork => "Use exactly the same network name on both nodes",
+        Obstacle::TicketRefusedHere(_) => "Give the peer a ticket that this network accepts",
         Obstacle::TicketRefusedThere => {
-            "It runs and answers, but requires a valid ticket; its log gives the reason for the refusal"
+            "The peer requires a valid ticket; its log gives the reason for the refusal"
         }
-        Obstacle::Clocks { .. } => "Set the clock that is wrong",
-        _ => "Are both of the same version?",
+        Obstacle::Clocks { .. } => "Synchronize the clocks of both machines",
+        _ => "Check that both nodes run the same version",
     }
 }
 
@@ -496,7 +496,7 @@ fn conclude(facts: &Facts) -> String {
     if let Some(attempt) = failed.clone().find(|attempt| has_no_address(attempt))
         && missing.contains(&&attempt.address.id)
     {
-        return format!("nobody knows where {} is", attempt.address.id);
+        return format!("no address is known for {}", attempt.address.id);
     }
     // Prefer a refusal to an unreachable peer, which may simply have exited.
     let obstacle = failed
@@ -507,7 +507,7 @@ fn conclude(facts: &Facts) -> String {
         let elsewhere = facts.here.iter().find(|(_, peers)| peers.contains(&peer));
         if let (Obstacle::OtherNetwork, Some((other, _))) = (obstacle, elsewhere) {
             return format!(
-                "{peer} was found in another network: it is in {other}, and this name is {}",
+                "{peer} is in the network {other}, but the given name maps to {}",
                 facts.id
             );
         }
@@ -515,7 +515,7 @@ fn conclude(facts: &Facts) -> String {
     }
     if let Some(other) = facts.similar_name() {
         return format!(
-            "the names differ: a program of this machine uses {other:?}, and you have given {:?}",
+            "the names differ: a program on this machine uses {other:?}, but you gave {:?}",
             facts.name
         );
     }
@@ -523,22 +523,22 @@ fn conclude(facts: &Facts) -> String {
         return format!("{} has not answered yet", attempt.address.id);
     }
     if let (Some(peer), true) = (missing.first(), reached > 0) {
-        return format!("{peer} was not found, though {} reached", counted(reached));
+        return format!("{peer} was not found among the {} reached", counted(reached));
     }
     let is_offline =
         facts.leaves_the_machine() && !facts.own.ip_addrs().any(|at| !at.ip().is_loopback());
     if is_offline {
-        return "this machine is in no network".to_owned();
+        return "this machine has no network connection".to_owned();
     }
     if facts.dht.problem.is_some() && facts.own.relay_urls().next().is_some() {
-        return "UDP seems to be blocked here: a relay answers, and the DHT does not. Nobody else of this network was \
+        return "UDP seems to be blocked here: a relay answers, but the DHT does not. No peer was \
                 found"
             .to_owned();
     }
     let shown = names::shown(&facts.name);
     format!(
-        "nobody else of the network {shown} was found. Does another program run now, with this very name and a preset \
-         that reaches as far?"
+        "no peer was found in the network {shown}. Check that another program is running with \
+         exactly this network name, and that both presets cover the path between them"
     )
 }
 
@@ -644,13 +644,13 @@ mod tests {
 
     #[test]
     fn the_conclusion_tells_the_causes_apart() {
-        concludes(&facts(), &["nobody else of the network weather"]);
+        concludes(&facts(), &["no peer was found in the network weather"]);
         let mut blocked = facts();
         blocked.dht.problem = Some("no DHT node answers".to_owned());
         concludes(&blocked, &["UDP seems to be blocked"]);
         let mut offline = facts();
         offline.own = EndpointAddr::new(peer(0)).with_ip_addr(([127, 0, 0, 1], 1).into());
-        concludes(&offline, &["in no network"]);
+        concludes(&offline, &["no network connection"]);
         let date = |seconds| {
             let date = std::time::UNIX_EPOCH + Duration::from_secs(seconds);
             date.into()
@@ -692,7 +692,7 @@ mod tests {
         facts.reached.insert(peer(1));
         assert!(diagnose(&facts).is_healthy);
         facts.wanted = vec![peer(1), peer(2)];
-        concludes(&facts, &["was not found, though 1 node"]);
+        concludes(&facts, &["was not found among the 1 node"]);
         facts.reached.insert(peer(2));
         assert!(diagnose(&facts).is_healthy);
     }

@@ -108,7 +108,7 @@ async fn the_doctor_asks_others_where_a_peer_is_that_is_named_by_its_id() {
     let (last, steps) = doctor(Place::new(), both, 0).await;
     assert_eq!(last, "reached: 2 nodes", "{steps}");
     let (last, steps) = doctor(Place::new(), args(&format!("--peer {id}")), 1).await;
-    assert!(last.contains("nobody knows where"), "{last}\n{steps}");
+    assert!(last.contains("no address is known for"), "{last}\n{steps}");
     known.close().await;
     wanted.close().await;
 }
