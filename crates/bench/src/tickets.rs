@@ -1,4 +1,4 @@
-//! What it costs to admit a peer by its ticket, and what it costs others.
+//! Measures the cost of ticket validation, and its effect on stream throughput.
 
 use {
     crate::{
@@ -42,41 +42,41 @@ pub(crate) const FIGURES: &[Figure] = &[
     ),
     Figure::new(
         "tickets-tdx",
-        "check of a TDX quote of a new machine",
+        "check of a TDX quote from a new machine",
         "µs",
         None,
         Some(Goal::AtMost(1_000.0)),
     ),
     Figure::new(
         "tickets-snp",
-        "check of a real SEV-SNP report that is new",
+        "uncached check of a real SEV-SNP report",
         "µs",
         None,
         Some(Goal::AtMost(1_000.0)),
     ),
     Figure::new(
         "tickets-beside",
-        "8 B items while 1,000 new peers' TDX tickets are judged",
+        "8 B items while 1,000 new peers' TDX tickets are validated",
         "items/s",
         Some("alone"),
         Some(Goal::RatioAtLeast(0.9)),
     ),
     Figure::new(
         "tickets-thousand",
-        "1,000 new peers' TDX tickets judged beside a stream that takes all it can",
+        "validation of 1,000 new peers' TDX tickets beside a saturated stream",
         "s",
         None,
         None,
     ),
 ];
 
-/// Peers that come at once.
+/// The number of peers that request admission simultaneously.
 const PEERS: usize = 1_000;
 
-/// Rounds between two looks at the clock.
+/// The number of iterations per clock reading.
 const ROUNDS: u32 = 100;
 
-/// Measures one of the figures; `None` if it is another one's.
+/// Measures the figure `name`. Returns `None` if it is not in [`FIGURES`].
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
     let known = match name {
         "tickets-check" => false,
@@ -105,7 +105,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
                 let since = Instant::now();
                 for _ in 0..ROUNDS {
                     let checked = policy.check(token, peer.as_bytes(), now);
-                    assert!(checked.is_ok(), "it is a good ticket");
+                    assert!(checked.is_ok(), "the ticket is valid");
                 }
                 since.elapsed()
             };
@@ -116,7 +116,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
     Some(Outcome::alone(time))
 }
 
-/// Every quote is of a machine that was not seen before: what concerns all of them is checked once.
+/// Times quotes from distinct machines. Their shared collateral is verified only once.
 fn check_tdx(window: Duration) -> Outcome {
     const MACHINES: usize = 200;
     let (vendor, requirements) = (Vendor::new(), tdx::Requirements::DEFAULT);
@@ -129,9 +129,9 @@ fn check_tdx(window: Duration) -> Outcome {
             .collect();
         let since = Instant::now();
         for quote in &quotes {
-            let quote = Quote::parse(quote).expect("it is a quote");
+            let quote = Quote::parse(quote).expect("the quote parses");
             let checked = tdx::verify(&quote, &collateral, &anchor, now, &requirements);
-            checked.expect("the quote is good");
+            checked.expect("the quote is valid");
         }
         time += since.elapsed();
         rounds += MACHINES;
@@ -146,26 +146,26 @@ fn check_snp(window: Duration) -> Outcome {
     let requirements = snp::Requirements::DEFAULT;
     let (started, mut rounds) = (Instant::now(), 0);
     while started.elapsed() < window {
-        let report = snp::Report::parse(&evidence).expect("it is a report");
-        snp::verify(&report, then.into(), &requirements).expect("the report is good");
+        let report = snp::Report::parse(&evidence).expect("the report parses");
+        snp::verify(&report, then.into(), &requirements).expect("the report is valid");
         rounds += 1;
     }
     Outcome::alone(started.elapsed().as_secs_f64() * 1e6 / f64::from(rounds))
 }
 
-/// The rate of a stream while peers are judged, next to its rate before and after; and how long they took.
+/// Returns a stream's rate during ticket validation against its baseline, and the validation time.
 async fn beside(window: Duration) -> (Outcome, Outcome) {
     let vendor = Vendor::new();
     let store = CollateralStore::new(vendor.anchor());
     let now = SystemTime::now().into();
-    let news = store.add(vendor.publish(&Publication::at(now)), now);
-    news.expect("the collateral is good");
+    let added = store.add(vendor.publish(&Publication::at(now)), now);
+    added.expect("the collateral is valid");
     let node = nodes::start(None).await;
     let network = *node.network_id();
     let tickets: Vec<_> = (0..PEERS)
         .map(|_| {
             let peer = SecretKey::generate().public();
-            // Each has a processor of its own.
+            // Each peer has a different simulated processor.
             let ticket = vendor.device().ticket(*peer.as_bytes(), network, now);
             (peer, Ticket::new(TICKET_CLASS, ticket.into()))
         })
@@ -176,7 +176,7 @@ async fn beside(window: Duration) -> (Outcome, Outcome) {
         let (started, items) = (Instant::now(), counter.get());
         let policy = Tdx::any_genuine().with_collateral(store);
         let admitted = admitted_of(&node, policy, tickets).await;
-        assert_eq!(admitted, PEERS, "all tickets are good");
+        assert_eq!(admitted, PEERS, "all tickets are valid");
         let (took, items) = (started.elapsed(), counter.get() - items);
         let after = counter.rate(window / 2).await;
         let alone = f64::midpoint(before.a_second, after.a_second);
