@@ -10,7 +10,7 @@ use {
 };
 
 /// A Unix time at which the quote is valid.
-const GOOD: &str = "1752919234";
+const VALID_AT: &str = "1752919234";
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("the path is UTF-8")
@@ -46,7 +46,7 @@ fn registers_of_a_log_are_those_of_its_quote() {
 fn a_quote_is_genuine_at_its_time_and_no_later() {
     let [quote, collateral] = ["tdx_quote", "tdx_quote_collateral.json"].map(tdx_sample);
     let verify = ["verify", text(&quote), "--collateral", text(&collateral)];
-    let verdict = json(&[&verify[..], &["--at", GOOD]].concat());
+    let verdict = json(&[&verify[..], &["--at", VALID_AT]].concat());
     assert_eq!(verdict["genuine"], true);
     assert_eq!(verdict["family"], "b0c06f000000");
     let now = attest(&verify);

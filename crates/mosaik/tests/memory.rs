@@ -39,14 +39,14 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The number of warm-up rounds. The `MORE` rounds that follow must not increase memory use.
-const FIRST: u32 = 6;
-const MORE: u32 = 12;
+/// The number of warm-up rounds. The `TEST_ROUNDS` rounds that follow must not increase memory use.
+const WARMUP_ROUNDS: u32 = 6;
+const TEST_ROUNDS: u32 = 12;
 /// The allowed growth in bytes, for tombstones and spare table capacity. For comparison, a leaked
 /// node costs 500 KiB and a leaked subscription 40 KiB.
 const SLACK: isize = 300 << 10;
 
-/// Two nodes join `staying`, stream items and leave, only one of them gracefully.
+/// Two nodes join `staying`, stream items and leave. One is closed, and the other is dropped.
 async fn churn(staying: &Network) {
     let id = *staying.network_id();
     let producing = node_knowing(id, staying).await;
@@ -75,7 +75,7 @@ async fn churn(staying: &Network) {
 async fn memory_returns_to_where_it_was_after_churn() {
     let metrics = tokio::runtime::Handle::current().metrics();
     let staying = node(network_id()).await;
-    for _ in 0..FIRST {
+    for _ in 0..WARMUP_ROUNDS {
         churn(&staying).await;
     }
     let mut tasks = usize::MAX;
@@ -86,7 +86,7 @@ async fn memory_returns_to_where_it_was_after_churn() {
     })
     .await;
     let bound = HELD.load(Relaxed) + SLACK;
-    for _ in 0..MORE {
+    for _ in 0..TEST_ROUNDS {
         churn(&staying).await;
     }
     until(&format!("at most {bound} bytes are held"), || {

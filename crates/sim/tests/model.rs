@@ -272,7 +272,7 @@ impl World {
     }
 
     /// Drops messages that their receiver would always ignore, to reduce the state space.
-    fn forget_what_is_late(&mut self) {
+    fn drop_stale_messages(&mut self) {
         let nodes = &self.nodes;
         self.messages.retain(|message| match message {
             Message::Vote { to, term, .. } | Message::Append { to, term, .. } => {
@@ -495,7 +495,7 @@ impl Model for Group {
             Action::Deliver(message) => {
                 world.messages.remove(&message);
                 world.deliver(message, *self);
-                world.forget_what_is_late();
+                world.drop_stale_messages();
             }
             Action::Change(id, members) => {
                 world.changes += 1;
@@ -569,13 +569,13 @@ impl Model for Group {
 }
 
 /// A safety limit on explored states, far above the number that the correct model has.
-const STATES: usize = 6_000_000;
+const MAX_STATES: usize = 6_000_000;
 
 fn exhaust(rules: Group) {
     let checker = rules
         .checker()
         .threads(2)
-        .target_state_count(STATES)
+        .target_state_count(MAX_STATES)
         .spawn_bfs()
         .join();
     println!(
@@ -584,7 +584,7 @@ fn exhaust(rules: Group) {
         checker.unique_state_count()
     );
     assert!(
-        checker.state_count() < STATES,
+        checker.state_count() < MAX_STATES,
         "the scope was not exhausted"
     );
     for property in ["one leader a term and lineage", "committed never changes"] {
@@ -628,7 +628,7 @@ fn finds(rules: Group, property: &'static str) {
         .checker()
         .threads(2)
         .finish_when(HasDiscoveries::AnyOf([property].into()))
-        .target_state_count(STATES)
+        .target_state_count(MAX_STATES)
         .spawn_bfs()
         .join();
     assert!(

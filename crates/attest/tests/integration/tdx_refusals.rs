@@ -10,13 +10,13 @@ use {
     },
 };
 
-const GOOD: u64 = 1 << 28;
+const VALID_ATTRIBUTES: u64 = 1 << 28;
 
 fn now() -> DateTime<Utc> {
     "2026-05-01T12:00:00Z".parse().unwrap()
 }
 
-fn judge_by(
+fn validate_with(
     quote: &[u8],
     collateral: &Collateral,
     anchor: &TrustAnchor,
@@ -51,12 +51,12 @@ impl World {
         }
     }
 
-    fn judge(&self, publish: impl FnOnce(&mut Publication)) -> Result<Claims, Refusal> {
+    fn validate(&self, publish: impl FnOnce(&mut Publication)) -> Result<Claims, Refusal> {
         let mut publication = Publication::at(now());
         publish(&mut publication);
         let collateral = self.vendor.publish(&publication);
         let quote = self.device.quote(&[7; 64]);
-        judge_by(
+        validate_with(
             &quote,
             &collateral,
             &self.vendor.anchor(),
@@ -65,7 +65,7 @@ impl World {
     }
 
     fn refused(&self, publish: impl FnOnce(&mut Publication)) -> Refusal {
-        self.judge(publish).unwrap_err()
+        self.validate(publish).unwrap_err()
     }
 }
 
@@ -80,7 +80,7 @@ fn advisories() -> Vec<String> {
 #[test]
 fn a_device_in_order_is_accepted() {
     let world = World::with_device(|device| device.with_mrtd([1; 48]).with_rtmr(2, [3; 48]));
-    let claims = world.judge(|_| ()).unwrap();
+    let claims = world.validate(|_| ()).unwrap();
     assert_eq!(claims.report_data, [7; 64]);
     assert_eq!(claims.measurements.mrtd().as_bytes(), &[1; 48]);
     assert_eq!(claims.measurements.rtmr2().as_bytes(), &[3; 48]);
@@ -96,22 +96,22 @@ fn only_the_trusted_root_counts() {
         theirs.vendor.publish(&publication),
     );
     let quote = ours.device.quote(&[0; 64]);
-    let judge = |quote: &[u8], collateral, anchor: &TrustAnchor| {
-        judge_by(quote, collateral, anchor, &Requirements::DEFAULT).unwrap_err()
+    let validate = |quote: &[u8], collateral, anchor: &TrustAnchor| {
+        validate_with(quote, collateral, anchor, &Requirements::DEFAULT).unwrap_err()
     };
     // Evidence from the simulated vendor does not verify against Intel's root.
     assert_eq!(
-        judge(&quote, &our_collateral, &TrustAnchor::Intel),
+        validate(&quote, &our_collateral, &TrustAnchor::Intel),
         Refusal::OtherRoot
     );
     let anchor = ours.vendor.anchor();
     assert_eq!(
-        judge(&quote, &their_collateral, &anchor),
+        validate(&quote, &their_collateral, &anchor),
         Refusal::CollateralIssuer
     );
     let forged = theirs.device.quote(&[0; 64]);
     assert_eq!(
-        judge(&forged, &our_collateral, &anchor),
+        validate(&forged, &our_collateral, &anchor),
         Refusal::QuoteIssuer
     );
 }
@@ -121,12 +121,12 @@ fn guests_that_others_can_read_or_move_are_refused() {
     let refused = |attributes| {
         World::with_device(|device| device.with_attributes(attributes)).refused(|_| ())
     };
-    assert_eq!(refused(GOOD | 1), Refusal::Debug);
-    assert_eq!(refused(GOOD | 1 << 29), Refusal::Migratable);
-    assert_eq!(refused(GOOD | 1 << 17), Refusal::ServiceGuest);
+    assert_eq!(refused(VALID_ATTRIBUTES | 1), Refusal::Debug);
+    assert_eq!(refused(VALID_ATTRIBUTES | 1 << 29), Refusal::Migratable);
+    assert_eq!(refused(VALID_ATTRIBUTES | 1 << 17), Refusal::ServiceGuest);
     assert_eq!(refused(0), Refusal::MemoryFaults);
     // This attribute is refused even though the quote verification library accepts it.
-    assert_eq!(refused(GOOD | 1 << 63), Refusal::Attributes(1 << 63));
+    assert_eq!(refused(VALID_ATTRIBUTES | 1 << 63), Refusal::Attributes(1 << 63));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn revoked_certificates_are_refused() {
     assert_eq!(refused, Refusal::CertificateRevoked);
     assert!(
         world
-            .judge(|published| published.revoked = vec![serial + 1])
+            .validate(|published| published.revoked = vec![serial + 1])
             .is_ok()
     );
     let refused = world.refused(|published| published.is_authority_revoked = true);
@@ -190,7 +190,7 @@ fn changed_report_data_are_refused() {
     let collateral = vendor.publish(&Publication::at(now()));
     let mut quote = device.quote(&[7; 64]);
     quote[48 + 584 - 1] ^= 1;
-    let refused = judge_by(
+    let refused = validate_with(
         &quote,
         &collateral,
         &vendor.anchor(),
@@ -203,36 +203,36 @@ fn changed_report_data_are_refused() {
 fn exceptions_are_made_by_name() {
     let World { vendor, device } = World::new();
     let quote = device.quote(&[7; 64]);
-    let judge = |status, requirements| {
+    let validate = |status, requirements| {
         let mut publication = Publication::at(now());
         publication.status = status;
         let collateral = vendor.publish(&publication);
-        judge_by(&quote, &collateral, &vendor.anchor(), &requirements)
+        validate_with(&quote, &collateral, &vendor.anchor(), &requirements)
     };
     let default = || Requirements::DEFAULT;
     let (short, long) = (TimeDelta::minutes(59), TimeDelta::minutes(61));
-    assert!(judge(TcbStatus::OutOfDate, default().allow_out_of_date_for(long)).is_ok());
-    assert!(judge(TcbStatus::OutOfDate, default().allow_out_of_date_for(short)).is_err());
+    assert!(validate(TcbStatus::OutOfDate, default().allow_out_of_date_for(long)).is_ok());
+    assert!(validate(TcbStatus::OutOfDate, default().allow_out_of_date_for(short)).is_err());
     assert!(
-        judge(
+        validate(
             TcbStatus::SWHardeningNeeded,
             default().allow_hardening_needed()
         )
         .is_ok()
     );
     let configuration = default().allow_configuration_needed();
-    assert!(judge(TcbStatus::ConfigurationNeeded, configuration.clone()).is_ok());
+    assert!(validate(TcbStatus::ConfigurationNeeded, configuration.clone()).is_ok());
     // Each `allow_*` option waives only its own condition.
     let both = TcbStatus::ConfigurationAndSWHardeningNeeded;
-    assert!(judge(both, configuration.clone()).is_err());
-    assert!(judge(both, configuration.allow_hardening_needed()).is_ok());
+    assert!(validate(both, configuration.clone()).is_err());
+    assert!(validate(both, configuration.allow_hardening_needed()).is_ok());
     let everything = default()
         .allow_hardening_needed()
         .allow_configuration_needed()
         .allow_relaunch_advised()
         .allow_out_of_date_for(TimeDelta::days(9999));
     assert_eq!(
-        judge(TcbStatus::Revoked, everything).unwrap_err(),
+        validate(TcbStatus::Revoked, everything).unwrap_err(),
         Refusal::Revoked
     );
 }

@@ -146,7 +146,7 @@ fn bytes_that_are_no_ticket_are_refused() {
 fn only_the_programs_that_are_named_are_admitted() {
     let (device, store) = world();
     let ticket = ticket(&device, statement(PEER));
-    let judge = |policy: Tdx| check(&policy.with_collateral(store.clone()), &ticket).err();
+    let validate = |policy: Tdx| check(&policy.with_collateral(store.clone()), &ticket).err();
     let other = [0x33; 48];
     let refused = |register, have: [u8; 48]| {
         Some(Refusal::Measurement(
@@ -154,33 +154,33 @@ fn only_the_programs_that_are_named_are_admitted() {
             Measurement::new(have).to_string(),
         ))
     };
-    assert_eq!(judge(Tdx::new()), Some(Refusal::NoCriteria));
-    assert_eq!(judge(Tdx::default()), Some(Refusal::NoCriteria));
-    assert_eq!(judge(Tdx::any_genuine()), None);
+    assert_eq!(validate(Tdx::new()), Some(Refusal::NoCriteria));
+    assert_eq!(validate(Tdx::default()), Some(Refusal::NoCriteria));
+    assert_eq!(validate(Tdx::any_genuine()), None);
     assert_eq!(
-        judge(Tdx::new().require_rtmr1(other)),
+        validate(Tdx::new().require_rtmr1(other)),
         refused("RTMR1", KERNEL)
     );
     // Zero is a value like any other, not "no requirement".
     assert_eq!(
-        judge(Tdx::new().require_rtmr1([0; 48])),
+        validate(Tdx::new().require_rtmr1([0; 48])),
         refused("RTMR1", KERNEL)
     );
     let kernel = |kernel| MeasurementsCriteria::new().require_rtmr1(Measurement::new(kernel));
     let base = || Tdx::new().require_rtmr2(FILES);
     assert_eq!(
-        judge(base().allow_variant(kernel(other))),
+        validate(base().allow_variant(kernel(other))),
         refused("RTMR1", KERNEL)
     );
     let both = base()
         .allow_variant(kernel(other))
         .allow_variant(kernel(KERNEL));
-    assert_eq!(judge(both), None);
+    assert_eq!(validate(both), None);
     // A variant without criteria would admit every guest.
     let open = Tdx::new()
         .allow_variant(kernel(other))
         .allow_variant(MeasurementsCriteria::new());
-    assert_eq!(judge(open), Some(Refusal::NoCriteria));
+    assert_eq!(validate(open), Some(Refusal::NoCriteria));
 }
 
 #[test]

@@ -16,13 +16,13 @@ fn judge_at(evidence: &[u8], now: &str) -> Result<Claims, Refusal> {
     verify(&Report::parse(evidence)?, now, &Requirements::DEFAULT)
 }
 
-fn judge(evidence: &[u8]) -> Result<Claims, Refusal> {
+fn validate(evidence: &[u8]) -> Result<Claims, Refusal> {
     judge_at(evidence, "2026-01-01T00:00:00Z")
 }
 
 #[test]
 fn a_genuine_processor_is_accepted_while_its_certificate_is_valid() {
-    let claims = judge(&snp_evidence()).unwrap();
+    let claims = validate(&snp_evidence()).unwrap();
     assert_eq!(claims.product, Product::Milan);
     let firmware = Firmware {
         bootloader: 3,
@@ -42,17 +42,17 @@ fn a_genuine_processor_is_accepted_while_its_certificate_is_valid() {
 
 #[test]
 fn every_flipped_bit_and_every_truncation_is_refused() {
-    const SIGNED: usize = 0x2a0;
+    const SIGNED_BYTES: usize = 0x2a0;
     let mut evidence = snp_evidence();
     // In the signature, flip only one bit per byte.
-    let of_signature = (SIGNED..REPORT_BYTES).map(|byte| byte * 8 + byte % 8);
-    for bit in (0..SIGNED * 8).chain(of_signature) {
+    let of_signature = (SIGNED_BYTES..REPORT_BYTES).map(|byte| byte * 8 + byte % 8);
+    for bit in (0..SIGNED_BYTES * 8).chain(of_signature) {
         evidence[bit / 8] ^= 1 << (bit % 8);
-        assert!(judge(&evidence).is_err(), "bit {bit}");
+        assert!(validate(&evidence).is_err(), "bit {bit}");
         evidence[bit / 8] ^= 1 << (bit % 8);
     }
     for length in 0..evidence.len() {
-        assert!(judge(&evidence[..length]).is_err(), "{length} bytes");
+        assert!(validate(&evidence[..length]).is_err(), "{length} bytes");
     }
 }
 

@@ -51,12 +51,12 @@ impl Sample {
         self.at.parse().unwrap()
     }
 
-    fn judge(&self, bytes: &[u8], now: DateTime<Utc>) -> Result<Claims, Refusal> {
-        judge(bytes, &self.collateral(), now)
+    fn validate(&self, bytes: &[u8], now: DateTime<Utc>) -> Result<Claims, Refusal> {
+        validate(bytes, &self.collateral(), now)
     }
 }
 
-fn judge(bytes: &[u8], collateral: &Collateral, now: DateTime<Utc>) -> Result<Claims, Refusal> {
+fn validate(bytes: &[u8], collateral: &Collateral, now: DateTime<Utc>) -> Result<Claims, Refusal> {
     let (anchor, requirements) = (TrustAnchor::Intel, Requirements::DEFAULT);
     verify(
         &Quote::parse(bytes)?,
@@ -70,19 +70,19 @@ fn judge(bytes: &[u8], collateral: &Collateral, now: DateTime<Utc>) -> Result<Cl
 #[test]
 fn genuine_machines_are_accepted_while_their_collateral_is_good() {
     for sample in [V4, V5, WITH_LOG] {
-        let claims = sample.judge(&sample.quote(), sample.at()).unwrap();
+        let claims = sample.validate(&sample.quote(), sample.at()).unwrap();
         assert_eq!(claims.advisories, [""; 0]);
         assert_eq!(claims.multithreading, Some(true));
         assert!(claims.until >= sample.at());
         let collateral = sample.collateral();
         let second = TimeDelta::seconds(1);
         let (before, after) = (collateral.starts() - second, collateral.ends() + second);
-        let refused = sample.judge(&sample.quote(), before).unwrap_err();
+        let refused = sample.validate(&sample.quote(), before).unwrap_err();
         assert_eq!(
             refused,
             Refusal::CollateralFromTheFuture(collateral.starts())
         );
-        let refused = sample.judge(&sample.quote(), after).unwrap_err();
+        let refused = sample.validate(&sample.quote(), after).unwrap_err();
         assert_eq!(refused, Refusal::CollateralExpired(collateral.ends()));
     }
 }
@@ -90,14 +90,14 @@ fn genuine_machines_are_accepted_while_their_collateral_is_good() {
 #[test]
 fn a_machine_below_every_level_is_refused() {
     let collateral = OUTDATED.collateral();
-    let refused = judge(&OUTDATED.quote(), &collateral, collateral.ends()).unwrap_err();
+    let refused = validate(&OUTDATED.quote(), &collateral, collateral.ends()).unwrap_err();
     assert_eq!(refused, Refusal::BelowAllLevels);
 }
 
 /// Verifies the older sample's quote against the newer sample's collateral.
 #[test]
 fn a_machine_that_gets_no_updates_is_refused_a_year_later() {
-    let refused = judge(&V4.quote(), &V5.collateral(), V5.at()).unwrap_err();
+    let refused = validate(&V4.quote(), &V5.collateral(), V5.at()).unwrap_err();
     assert!(matches!(refused, Refusal::OutOfDate(_)), "{refused:?}");
 }
 
@@ -122,7 +122,7 @@ fn every_truncation_is_refused() {
         let quote = sample.quote();
         let meaningful = Quote::parse(&quote).unwrap().as_bytes().len();
         for length in 0..meaningful {
-            let refused = judge(&quote[..length], &collateral, now);
+            let refused = validate(&quote[..length], &collateral, now);
             assert!(refused.is_err(), "{length} bytes of {meaningful}");
         }
     }
@@ -136,7 +136,7 @@ fn every_flipped_bit_of_the_signed_part_is_refused() {
         let mut bytes = sample.quote();
         for bit in 0..signed * 8 {
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let refused = judge(&bytes, &collateral, now);
+            let refused = validate(&bytes, &collateral, now);
             let refused = refused.expect_err(&format!("bit {bit}"));
             assert!(
                 !matches!(refused, Refusal::Other(_)),

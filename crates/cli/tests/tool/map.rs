@@ -94,7 +94,7 @@ fn stop(mut tool: Process) {
 }
 
 /// Waits for a stall message, and returns the arguments of the recovery command that it suggests.
-fn remedy(tool: &Process) -> String {
+fn recovery_args(tool: &Process) -> String {
     let stall = says(tool, "the map is stalled");
     let command = stall
         .split('`')
@@ -234,12 +234,12 @@ fn a_stall_is_reported_with_a_command_that_recovers_a_waiting_newcomer() {
     impatient.wait_lines(1);
     lost.kill();
 
-    let recover = remedy(&watcher);
+    let recover = recovery_args(&watcher);
     shell.fails(&recover, 1, "Start a writer that votes");
     let newcomer = shell.start("map keep MAP");
     let mut get = shell.start("map get MAP apple");
-    assert_eq!(remedy(&newcomer), recover);
-    assert_eq!(remedy(&get), recover);
+    assert_eq!(recovery_args(&newcomer), recover);
+    assert_eq!(recovery_args(&get), recover);
     assert_eq!(impatient.wait(seconds(30)).code(), Some(124));
     let nodes = shell.status("-n shop");
     assert_eq!(nodes.len(), 3);

@@ -105,14 +105,14 @@ macro_rules! twice {
 }
 
 /// The number of commands that makes a fork win. Every losing fork in these tests commits fewer.
-const MORE: u8 = 40;
+const WINNING_COMMANDS: u8 = 40;
 
 // Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_and_additions_carry_over_and_conflicts_are_reported() {
     let nodes = strangers().await;
     let [winner, loser] = twice!(Map<char, u32>, nodes);
-    for _ in 0..MORE {
+    for _ in 0..WINNING_COMMANDS {
         ok(winner.add('n', 1)).await;
     }
     ok(winner.insert('k', 1)).await;
@@ -179,7 +179,7 @@ async fn a_write_that_the_loser_never_committed_carries_over() {
     let others = nodes(network, 3).await;
     let winners: Vec<_> = others.iter().map(|node| open(node, among(3))).collect();
     within("online", winners[0].when().online()).await;
-    for _ in 0..MORE {
+    for _ in 0..WINNING_COMMANDS {
         ok(winners[0].insert(0, 0)).await;
     }
     within("online", side[0].1.when().online()).await;
@@ -209,7 +209,7 @@ async fn finished_jobs_stay_finished_and_claims_end() {
     ok(loser.insert(0, 'l', 0)).await;
     let kept = ok(winner.claim_next(LEASE)).await;
     let ended = ok(loser.claim_next(LEASE)).await;
-    for _ in 0..MORE {
+    for _ in 0..WINNING_COMMANDS {
         ok(winner.insert(1, 'b', 0)).await;
     }
     for job in ['b', 'c'] {
@@ -234,22 +234,22 @@ async fn removals_from_sets_and_vectors_spare_the_values_of_the_winner() {
     let nodes = strangers().await;
     let sets = twice!(Set<u8>, nodes);
     let lists = twice!(mosaik::collections::Vec<u8>, nodes);
-    for value in 0..MORE {
+    for value in 0..WINNING_COMMANDS {
         ok(sets[0].insert(value)).await;
         ok(lists[0].push_back(value)).await;
     }
     ok(sets[1].insert(99)).await;
     ok(sets[1].clear()).await;
-    ok(sets[1].extend([0, MORE])).await;
-    ok(lists[1].extend([99, MORE])).await;
+    ok(sets[1].extend([0, WINNING_COMMANDS])).await;
+    ok(lists[1].extend([99, WINNING_COMMANDS])).await;
     ok(lists[1].pop_front()).await;
     meet(&nodes).await;
     for (set, list) in sets.iter().zip(&lists) {
         until("the set", || {
-            set.iter().collect::<BTreeSet<_>>().into_iter().eq(0..=MORE)
+            set.iter().collect::<BTreeSet<_>>().into_iter().eq(0..=WINNING_COMMANDS)
         })
         .await;
-        until("the vector", || list.iter().eq(0..=MORE)).await;
+        until("the vector", || list.iter().eq(0..=WINNING_COMMANDS)).await;
         assert_eq!(set.displaced_count() + list.displaced_count(), 0);
     }
 }
@@ -278,7 +278,7 @@ async fn cells_keep_the_value_of_the_winner_and_report_the_other() {
 async fn a_lock_of_the_losing_side_is_lost() {
     let nodes = strangers().await;
     let [winner, loser] = twice!(Lock, nodes);
-    for _ in 0..MORE {
+    for _ in 0..WINNING_COMMANDS {
         ok(ok(winner.acquire()).await.release()).await;
     }
     let guard = ok(loser.acquire()).await;

@@ -125,12 +125,12 @@ async fn a_stall_reaches_writers_readers_and_watchers_and_recovering_ends_it() {
     let (mut nodes, maps) = keepers(&directories).await;
     assert_eq!(maps[0].recover().await, Err(ManageError::NotStalled));
     let guest = node_knowing(*nodes[0].network_id(), &nodes[0]).await;
-    let impatient = config(ConsensusConfig {
+    let short_timeout = config(ConsensusConfig {
         forward_timeout: Duration::from_millis(500),
         query_timeout: Duration::from_millis(500),
         ..late()
     });
-    let map = Letters::writer_with_config(&guest, "map", impatient.without_vote());
+    let map = Letters::writer_with_config(&guest, "map", short_timeout.without_vote());
     within("online", map.when().online()).await;
     let (mut plain, mut updates) = (map.changes(), map.changes().with_stalls());
     assert!(matches!(plain.next().await, Some(Update::Content { .. })));

@@ -45,7 +45,7 @@ const CLIENTS: usize = 8;
 /// The number of faults injected per run.
 const FAULTS: u64 = 3;
 /// The number of completed operations that shows that a member is making progress.
-const SOME: usize = 20;
+const MIN_OPERATIONS: usize = 20;
 
 /// The lock's lease, set to the minimum allowed.
 const LEASE: Duration = Duration::from_secs(1);
@@ -175,7 +175,7 @@ const PAIR: [u8; 2] = [100, 101];
 const FENCED: u8 = 102;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-enum Said {
+enum Report {
     Asked(u64, u64, Thing, Call),
     Told(u64, u64, Answer),
     /// The operation with this id definitely did not take effect.
@@ -196,7 +196,7 @@ struct Identity {
     is_routed: bool,
 }
 
-fn say(said: &Said) {
+fn say(said: &Report) {
     println!("{MARK}{}", serde_json::to_string(said).expect("it encodes"));
 }
 
@@ -306,12 +306,12 @@ async fn live(identity: Identity) {
     for client in clients {
         client.await.expect("a client ends");
     }
-    say(&Said::Stopped);
+    say(&Report::Stopped);
     if told.expect("it only reads").is_some() {
         // The parent sends the second line once the clients of all members have stopped.
         let told = tokio::task::spawn_blocking(line).await;
         if told.expect("it only reads").is_some() {
-            say(&Said::Content(things.content().await));
+            say(&Report::Content(things.content().await));
         }
     }
     let ended = tokio::task::spawn_blocking(line).await;
@@ -337,7 +337,7 @@ fn outcome<T>(id: u64, written: Result<Version, Error<T>>) -> Option<Answer> {
         Ok(version) => Some(Answer::Applied(version.applied())),
         Err(error) => {
             if error.is_surely_not_done() {
-                say(&Said::Refused(id));
+                say(&Report::Refused(id));
             }
             None
         }
@@ -346,7 +346,7 @@ fn outcome<T>(id: u64, written: Result<Version, Error<T>>) -> Option<Answer> {
 
 fn read(id: u64, value: Result<Option<u8>, Error<()>>) -> Option<Answer> {
     if value.is_err() {
-        say(&Said::Refused(id));
+        say(&Report::Refused(id));
     }
     value.ok().map(Answer::Value)
 }
@@ -364,7 +364,7 @@ impl Things {
         let mut value = || (draw(random) % 5) as u8;
         let mut option = || Some(value()).filter(|value| *value != 0);
         let (one, other, new, action) = (option(), option(), option(), draw(random) % 5);
-        let asked = |call| say(&Said::Asked(id, now(), thing, call));
+        let asked = |call| say(&Report::Asked(id, now(), thing, call));
         let Self {
             map,
             set,
@@ -466,7 +466,7 @@ impl Things {
             (Thing::Fenced, _) => self.hold(id, action, random).await,
         };
         match answer {
-            Some(answer) => say(&Said::Told(id, now(), answer)),
+            Some(answer) => say(&Report::Told(id, now(), answer)),
             // Back off while the collection is unavailable.
             None => tokio::time::sleep(Duration::from_millis(20)).await,
         }
@@ -485,13 +485,13 @@ impl Things {
             // Read the clock first: if the guard is still held afterwards, it was held at `at`.
             let at = now();
             if guard.as_ref().is_some_and(Guard::is_held) {
-                say(&Said::Holds(token.number(), at));
+                say(&Report::Holds(token.number(), at));
             }
         };
         tell();
         let value = draw(random) as u8;
         let call = Call::Fenced(token.number(), value);
-        say(&Said::Asked(id, now(), Thing::Fenced, call));
+        say(&Report::Asked(id, now(), Thing::Fenced, call));
         let written = self.map.fenced(token).insert(FENCED, value).await;
         let answer = outcome(id, written);
         tokio::time::sleep(Duration::from_millis(draw(random) % 20)).await;
@@ -564,22 +564,22 @@ impl Heard {
             return;
         };
         match said {
-            Said::Asked(id, at, thing, call) => {
+            Report::Asked(id, at, thing, call) => {
                 self.asked.insert(id, (at, thing, call));
             }
-            Said::Told(id, at, answer) => {
+            Report::Told(id, at, answer) => {
                 self.told.insert(id, (at, answer));
                 self.answers[member] += 1;
             }
-            Said::Refused(id) => {
+            Report::Refused(id) => {
                 self.refused.insert(id);
             }
-            Said::Holds(token, at) => {
+            Report::Holds(token, at) => {
                 let (first, last) = self.held.entry(token).or_insert((at, at));
                 (*first, *last) = (at.min(*first), at.max(*last));
             }
-            Said::Stopped => self.stopped[member] = true,
-            Said::Content(content) => {
+            Report::Stopped => self.stopped[member] = true,
+            Report::Content(content) => {
                 self.contents.insert(member, content);
             }
         }
@@ -683,12 +683,12 @@ impl Members {
         let before = self.heard.0.lock().expect("not poisoned").answers;
         self.wait("all members go on", |heard| {
             let mut both = heard.answers.iter().zip(before);
-            both.all(|(now, before)| *now >= before + SOME)
+            both.all(|(now, before)| *now >= before + MIN_OPERATIONS)
         });
     }
 
     /// Injects one random fault and then heals it.
-    fn strike(&mut self, random: &mut u64) {
+    fn inject_fault(&mut self, random: &mut u64) {
         let mut pass = |most_ms| {
             std::thread::sleep(Duration::from_millis(draw(random) % most_ms));
             draw(random)
@@ -775,7 +775,7 @@ fn some_order_explains_what_all_clients_are_told_whatever_happens_to_members() {
         let mut members = Members::start();
         members.wait_progress();
         for _ in 0..FAULTS {
-            members.strike(&mut random);
+            members.inject_fault(&mut random);
         }
         members.wait_progress();
         println!("{} answers", members.conclude());

@@ -78,7 +78,7 @@ async fn a_declaration_says_who_may_write() {
 }
 
 /// Returns the configuration for a late joiner whose forwarded writes time out quickly.
-fn impatient() -> CollectionConfig {
+fn short_timeout() -> CollectionConfig {
     let forward_timeout = Duration::from_secs(1);
     crate::config(ConsensusConfig {
         forward_timeout,
@@ -130,7 +130,7 @@ async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heed
     let second = node_knowing(network, &first).await;
     second.discovery().add_ticket(Clerks::ticket(b"forged"));
     let anybody = Clerks::and_others(Expiration::Never);
-    let open = impatient().require_writer_ticket(anybody).without_vote();
+    let open = short_timeout().require_writer_ticket(anybody).without_vote();
     let guest = Map::<u8, char>::writer_with_config(&second, "prices", open);
     assert_eq!(guest.group_id(), prices.group_id());
     until("it reads", || guest.get(&1) == Some('a')).await;

@@ -1,6 +1,6 @@
 //! Kills a process during log compaction.
 //!
-//! The child is this test binary, started with [`PLACE`] set. It prints its acknowledged writes and
+//! The child is this test binary, started with [`DATA_DIR_VAR`] set. It prints its acknowledged writes and
 //! the start of each snapshot.
 
 use {
@@ -22,14 +22,14 @@ use {
 };
 
 /// Environment variable that holds the child's data directory.
-const PLACE: &str = "MOSAIK_TEST_LEDGER";
+const DATA_DIR_VAR: &str = "MOSAIK_TEST_LEDGER";
 /// The tests that serve as entry points of child processes.
 const PROCESS: &str = "kill::process";
 const PAIR: &str = "kill::pair";
 /// The prefix of the output lines that the parent parses.
 const MARK: &str = "@ ";
 /// The state's size in bytes, large enough for several chunks.
-const STATE: usize = 3 << 20;
+const STATE_BYTES: usize = 3 << 20;
 
 fn say(what: &str) {
     let mut out = std::io::stdout().lock();
@@ -41,11 +41,11 @@ fn say(what: &str) {
 /// A child process that commits and reports consecutive numbers until it is killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process() {
-    let Ok(place) = std::env::var(PLACE) else {
+    let Ok(place) = std::env::var(DATA_DIR_VAR) else {
         return;
     };
     let node = on_disk(Digest::from("ledger"), Path::new(&place), None).await;
-    let member = join_saving(&node, STATE, || {
+    let member = join_saving(&node, STATE_BYTES, || {
         say("saves");
         Ok(())
     });
@@ -63,7 +63,7 @@ async fn process() {
 /// persist its state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pair() {
-    let Ok(place) = std::env::var(PLACE) else {
+    let Ok(place) = std::env::var(DATA_DIR_VAR) else {
         return;
     };
     let (network, place) = (Digest::from("ledger"), Path::new(&place));
@@ -74,7 +74,7 @@ async fn pair() {
     };
     let machine = |on_save| Bookkeeper {
         saves: true,
-        filler: STATE,
+        filler: STATE_BYTES,
         on_save,
         ..Bookkeeper::default()
     };
@@ -106,7 +106,7 @@ async fn pair() {
 fn live(process: &str, place: &Path, mut is_enough: impl FnMut(&str) -> bool) -> Option<u64> {
     let mut command = test_command(None, process);
     command
-        .env(PLACE, place)
+        .env(DATA_DIR_VAR, place)
         .stdout(Stdio::piped())
         .stderr(Stdio::inherit());
     let mut child = ChildGuard::spawn(&mut command);

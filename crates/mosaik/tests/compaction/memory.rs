@@ -61,15 +61,15 @@ async fn the_log_is_bounded_however_much_is_written() {
 
 /// A shared log store that the test can inspect.
 #[derive(Clone, Default)]
-struct Window(Arc<Mutex<InMemoryLogStore<Command>>>);
+struct SharedStore(Arc<Mutex<InMemoryLogStore<Command>>>);
 
-impl Window {
+impl SharedStore {
     fn look<T>(&self, look: impl FnOnce(&mut InMemoryLogStore<Command>) -> T) -> T {
         look(&mut self.0.lock().expect("not poisoned"))
     }
 }
 
-impl Storage<Command> for Window {
+impl Storage<Command> for SharedStore {
     fn append(&mut self, command: Command, term: Term) -> Index {
         self.look(|store| store.append(command, term))
     }
@@ -106,7 +106,7 @@ impl Storage<Command> for Window {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_store_of_commands_is_cut_with_the_log() {
     let node = node(network_id()).await;
-    let store = Window::default();
+    let store = SharedStore::default();
     let group = node
         .groups()
         .with_key("the key")

@@ -85,7 +85,7 @@ impl Stranger {
     }
 
     /// Writes `bytes` to a new lane, and returns the code with which the node stops the lane.
-    async fn cut_for(&self, bytes: &[u8]) -> Option<u64> {
+    async fn stop_code_for(&self, bytes: &[u8]) -> Option<u64> {
         let mut lane = self.lane().await;
         lane.write_all(bytes).await.expect("written");
         let stopped = within("the lane's end", lane.stopped()).await;
@@ -273,7 +273,7 @@ async fn lanes_with_nonsense_are_cut_and_the_group_goes_on() {
         ("a frame for a group there never was", nobody),
     ];
     for (what, bytes) in cases {
-        assert_eq!(stranger.cut_for(&bytes).await, Some(400), "{what}");
+        assert_eq!(stranger.stop_code_for(&bytes).await, Some(400), "{what}");
     }
     // A message without a bond is tolerated: it may have been in flight when a bond ended.
     let mut lane = stranger.lane().await;
@@ -347,7 +347,7 @@ async fn a_lane_on_which_nobody_proves_anything_is_closed() {
         assert!(stopped.expect("the link lives").is_some());
     }
     assert_eq!(
-        stranger.cut_for(&[0, 0, 0]).await,
+        stranger.stop_code_for(&[0, 0, 0]).await,
         Some(400),
         "half a frame"
     );

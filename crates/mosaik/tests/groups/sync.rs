@@ -192,15 +192,15 @@ impl StateSyncSession for NoSession {
 
 /// A shared log store that the test can inspect.
 #[derive(Clone, Default)]
-struct Window(Shared<InMemoryLogStore<u64>>);
+struct SharedStore(Shared<InMemoryLogStore<u64>>);
 
-impl Window {
+impl SharedStore {
     fn look<T>(&self, look: impl FnOnce(&mut InMemoryLogStore<u64>) -> T) -> T {
         look(&mut self.0.lock().expect("not poisoned"))
     }
 }
 
-impl Storage<u64> for Window {
+impl Storage<u64> for SharedStore {
     fn append(&mut self, command: u64, term: Term) -> Index {
         self.look(|store| store.append(command, term))
     }
@@ -233,7 +233,7 @@ impl Storage<u64> for Window {
 struct Member {
     group: Group<Sum>,
     trace: Shared<Trace>,
-    store: Window,
+    store: SharedStore,
 }
 
 /// Joins a group that needs `voters` members to bootstrap.
@@ -249,7 +249,7 @@ fn join(node: &Network, voters: usize) -> Member {
         .with_min_voters(voters as u32)
         .build()
         .expect("a configuration that works");
-    let (trace, store) = (Shared::<Trace>::default(), Window::default());
+    let (trace, store) = (Shared::<Trace>::default(), SharedStore::default());
     let machine = Sum {
         total: 0,
         trace: Arc::clone(&trace),

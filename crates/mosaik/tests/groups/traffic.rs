@@ -51,7 +51,7 @@ impl StateMachine for Scale {
 }
 
 /// Returns a configuration for `members` initial voters, with timeouts that tolerate heavy load.
-fn patient(members: usize) -> ConsensusConfig {
+fn long_timeouts(members: usize) -> ConsensusConfig {
     ConsensusConfig {
         forward_timeout: seconds(60),
         query_timeout: seconds(60),
@@ -63,12 +63,12 @@ fn scale(node: &Network, key: &str, members: usize) -> Group<Scale> {
     node.groups()
         .with_key(key)
         .with_state_machine(Scale::default())
-        .with_consensus_config(patient(members))
+        .with_consensus_config(long_timeouts(members))
         .join()
 }
 
 /// The size of a large command in bytes.
-const LARGE: usize = 3 << 20;
+const COMMAND_BYTES: usize = 3 << 20;
 const COUNT: usize = 5;
 
 // Guarantees: G1
@@ -81,7 +81,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
         .collect();
     let light: Vec<_> = nodes
         .iter()
-        .map(|node| join_with(node, patient(nodes.len())))
+        .map(|node| join_with(node, long_timeouts(nodes.len())))
         .collect();
     for node in 0..2 {
         within("online", heavy[node].when().online()).await;
@@ -105,7 +105,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
     let beside: Vec<_> = beside.collect();
     // Submit on both nodes, so that large commands flow in both directions.
     let sides = heavy.iter().map(|group| {
-        let commands = (0..COUNT).map(|_| group.execute(vec![7; LARGE]));
+        let commands = (0..COUNT).map(|_| group.execute(vec![7; COMMAND_BYTES]));
         within("large commands", join_all(commands))
     });
     for outcome in join_all(sides).await.into_iter().flatten() {
@@ -126,7 +126,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
             .query((), Consistency::Strong)
             .await
             .expect("answered");
-        assert_eq!(held.result, 2 * (COUNT * LARGE) as u64);
+        assert_eq!(held.result, 2 * (COUNT * COMMAND_BYTES) as u64);
     }
     for node in nodes {
         within("close", node.close()).await;

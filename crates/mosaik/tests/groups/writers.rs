@@ -52,7 +52,7 @@ impl StateMachine for Tally {
 
 const CLASS: &str = "writer";
 
-/// A validator that accepts ticket holders, or every peer if `are_all` is set.
+/// A validator that accepts `writer` tickets, or any ticket if `are_all` is set.
 struct Writers {
     are_all: bool,
 }

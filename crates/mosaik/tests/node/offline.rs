@@ -14,7 +14,7 @@ use {
 
 const NETWORK: &str = "MOSAIK_TEST_OFFLINE_NODE";
 /// The maximum number of warnings and errors that a node may log during the test.
-const FEW_LINES: usize = 5;
+const MAX_LOG_LINES: usize = 5;
 
 /// Entry point of a child node, which reports its peers until stdin closes. Needs [`NETWORK`] set.
 #[test]
@@ -118,6 +118,6 @@ fn the_default_preset_finds_who_is_near_without_an_internet_and_logs_no_storm() 
         node.close_input();
         node.succeed(seconds(60));
         let logged = node.said().join("\n");
-        assert!(logged.lines().count() <= FEW_LINES, "it logged:\n{logged}");
+        assert!(logged.lines().count() <= MAX_LOG_LINES, "it logged:\n{logged}");
     }
 }

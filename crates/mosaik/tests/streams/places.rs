@@ -25,22 +25,22 @@ use {
 
 /// A backoff that returns a few short delays and then `after`. `reached` counts the latter.
 #[derive(Clone)]
-struct Then {
+struct ScriptedBackoff {
     after: Option<Duration>,
     short: u32,
     reached: Arc<AtomicUsize>,
 }
 
 /// The number of short delays, enough for a peer's entry to propagate.
-const SHORT: u32 = 20;
+const SHORT_DELAYS: u32 = 20;
 /// A delay that outlasts every test.
 const HOUR: Duration = Duration::from_hours(1);
 
-impl Then {
+impl ScriptedBackoff {
     fn new(after: Option<Duration>) -> Self {
         Self {
             after,
-            short: SHORT,
+            short: SHORT_DELAYS,
             reached: Arc::default(),
         }
     }
@@ -54,9 +54,9 @@ impl Then {
     }
 }
 
-impl Backoff for Then {
+impl Backoff for ScriptedBackoff {
     fn reset(&mut self) {
-        self.short = SHORT;
+        self.short = SHORT_DELAYS;
     }
 
     fn next_backoff(&mut self) -> Option<Duration> {
@@ -145,7 +145,7 @@ async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
         .build()
         .unwrap();
     let b = node_knowing(id, &a).await;
-    let gives_up = Then::new(None);
+    let gives_up = ScriptedBackoff::new(None);
     let _consumer = b
         .streams()
         .consumer::<u32>()
@@ -168,7 +168,7 @@ async fn a_refused_consumer_asks_again_when_its_own_entry_changes() {
         .build()
         .unwrap();
     let b = node_knowing(id, &a).await;
-    let waits = Then::new(Some(HOUR));
+    let waits = ScriptedBackoff::new(Some(HOUR));
     let _consumer = b
         .streams()
         .consumer::<u32>()
@@ -187,7 +187,7 @@ async fn a_freed_place_is_taken_however_long_the_backoff_waits() {
     let b = node_knowing(id, &a).await;
     let consume = |at: &Network| {
         let builder = at.streams().consumer::<u32>().with_stream_id("place");
-        let mut waits = Then::new(Some(HOUR));
+        let mut waits = ScriptedBackoff::new(Some(HOUR));
         waits.short = 0;
         builder.with_backoff(waits).build()
     };

@@ -43,7 +43,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<Id, Node>,
     /// The `(from, to)` pairs whose messages are dropped.
     pub(crate) cut: BTreeSet<(Id, Id)>,
-    flying: BTreeMap<(Instant, u64), Message>,
+    in_flight: BTreeMap<(Instant, u64), Message>,
     sequence: u64,
     next_id: u64,
     /// Every leader seen.
@@ -71,7 +71,7 @@ impl Cluster {
             now: Instant::from_millis(1_000),
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sequence: 0,
             next_id: 0,
             leaders: BTreeMap::new(),
@@ -143,7 +143,7 @@ impl Cluster {
             .map_or(Vec::new(), |(_, data)| data.clone());
         let core = Core::new(node.config.clone(), restored, self.now, &mut out).unwrap();
         node.core = Some(core);
-        self.carry_out(id, out);
+        self.execute_outputs(id, out);
         self.input(id, Input::Clock(UnixMillis(self.now.as_millis())));
         self.relink(id);
     }
@@ -240,7 +240,7 @@ impl Cluster {
         let Some(core) = &mut node.core else { return };
         let mut out = Vec::new();
         core.handle(now, input, &mut out);
-        self.carry_out(id, out);
+        self.execute_outputs(id, out);
         self.check(id);
     }
 
@@ -269,7 +269,7 @@ impl Cluster {
     }
 
     /// Executes outputs in order. Any outputs that they trigger join the end of the queue.
-    fn carry_out(&mut self, id: Id, outputs: Vec<Output>) {
+    fn execute_outputs(&mut self, id: Id, outputs: Vec<Output>) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.todo.extend(outputs);
         if std::mem::replace(&mut node.working, true) {
@@ -415,12 +415,12 @@ impl Cluster {
         }
         let at = self.now + self.nodes[&from].delay;
         self.sequence += 1;
-        self.flying.insert((at, self.sequence), message);
+        self.in_flight.insert((at, self.sequence), message);
     }
 
     /// Advances to the next message delivery or timer, unless it is after `limit`.
     fn step(&mut self, limit: Instant) -> bool {
-        let message = self.flying.first_key_value().map(|((at, _), _)| *at);
+        let message = self.in_flight.first_key_value().map(|((at, _), _)| *at);
         let timers = self
             .nodes
             .values()
@@ -437,7 +437,7 @@ impl Cluster {
         };
         self.now = self.now.max(next);
         if message.is_some_and(|at| at <= self.now) {
-            let (_, message) = self.flying.pop_first().unwrap();
+            let (_, message) = self.in_flight.pop_first().unwrap();
             let (from, to) = (message.from.peer.0[0], message.to.peer.0[0]);
             if !self.cut.contains(&(from, to)) {
                 self.input(to, Input::Receive(message));

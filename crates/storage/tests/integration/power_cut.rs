@@ -15,7 +15,7 @@ const GROUPS: u64 = 3;
 const IN_FLIGHT: u64 = 6;
 
 /// Writes until the power fails. Returns each group's last acknowledged and last submitted batch.
-fn write_until_dark(
+fn write_until_power_cut(
     store: &mut DiskStore,
     workloads: &[Workload],
     ahead: &mut [MemoryStore],
@@ -79,7 +79,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
         .collect();
     let mut models: Vec<MemoryStore> = workloads.iter().map(|_| MemoryStore::new()).collect();
     drop(open(&disk));
-    let (mut dark_while_opening, mut survivors) = (0, 0);
+    let (mut cuts_while_opening, mut survivors) = (0, 0);
     for cut in 0..CUTS {
         // Every fourth failure comes early, to interrupt the recovery from the previous one.
         disk.cut_power_after(rng.below(if cut % 4 == 0 { 4 } else { 600 }));
@@ -87,7 +87,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
         let mut ends = None;
         match opened {
             Ok(mut store) => {
-                ends = Some(write_until_dark(
+                ends = Some(write_until_power_cut(
                     &mut store,
                     &workloads,
                     &mut models.clone(),
@@ -98,7 +98,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
                     error.to_string().contains("power is off"),
                     "cut {cut}: {error}"
                 );
-                dark_while_opening += 1;
+                cuts_while_opening += 1;
             }
         }
         disk.restore_power();
@@ -119,9 +119,9 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
             disk.restore_power();
         }
     }
-    println!("{dark_while_opening} cuts while opening, {survivors} times more than acknowledged");
+    println!("{cuts_while_opening} cuts while opening, {survivors} times more than acknowledged");
     assert!(
-        dark_while_opening > 5,
-        "cuts hit recovery as well: {dark_while_opening}"
+        cuts_while_opening > 5,
+        "cuts hit recovery as well: {cuts_while_opening}"
     );
 }

@@ -48,7 +48,7 @@ impl Authority for Keys {
     }
 
     fn topics(&self, entry: &[u8]) -> Vec<Topic> {
-        let Some((count, rest)) = entry.get(HEAD..).and_then(<[u8]>::split_first) else {
+        let Some((count, rest)) = entry.get(HEADER_BYTES..).and_then(<[u8]>::split_first) else {
             return Vec::new();
         };
         let topics = rest.as_chunks::<4>().0.iter().take(usize::from(*count));
@@ -57,7 +57,7 @@ impl Authority for Keys {
 }
 
 /// The length of an entry's header: signature, key, version and date.
-const HEAD: usize = 64 + 32 + 3 * 8;
+const HEADER_BYTES: usize = 64 + 32 + 3 * 8;
 
 /// A signed entry of about `len` bytes, without topics.
 pub(crate) fn entry(peer: NodeKey, version: Version, issued: UnixMillis, len: usize) -> Bytes {
