@@ -16,24 +16,22 @@ use {
     },
 };
 
-/// Decoded entries kept between the catalog's check and the driver's use of them, which follows
-/// at once; a comparison brings at most a few hundred.
-const RECENT: usize = 512;
+/// Capacity of the cache of decoded entries. One catalog sync brings at most a few hundred.
+const RECENT_CAPACITY: usize = 512;
 /// Capacity of the cache of verified entry headers, about 100 bytes each.
-const HEADS: usize = 4_096;
+const HEAD_CACHE_CAPACITY: usize = 4_096;
 
 /// Entries by the digest of their bytes, in the order they were verified.
 type Recent = VecDeque<(Digest, Arc<SignedPeerEntry>)>;
 
-/// Signs with the local key, verifies with everybody's, and decodes entries.
+/// Signs with the local key, verifies peers' signatures, and decodes entries.
 #[derive(Debug)]
 pub(super) struct Keys {
     secret: SecretKey,
     network: NetworkId,
-    /// Entries verified last, by the digest of their bytes: the catalog reports an accepted
-    /// entry as bytes, and decoding and verifying it twice would double the cost of joining.
+    /// The catalog reports accepted entries as bytes. This cache avoids verifying them twice.
     recent: Arc<Mutex<Recent>>,
-    heads: Mutex<Heads>,
+    heads: Mutex<HeadCache>,
     life: Life,
     other_life: Foreign,
     gate: Gate,
@@ -42,12 +40,12 @@ pub(super) struct Keys {
 /// Caches the headers of verified entries. The same entry arrives over many paths, and verifying
 /// its signature is the main cost of handling each copy.
 #[derive(Debug, Default)]
-struct Heads {
+struct HeadCache {
     heads: HashMap<Digest, Head>,
     oldest: VecDeque<Digest>,
 }
 
-impl Heads {
+impl HeadCache {
     fn get(&self, digest: &Digest) -> Option<Head> {
         self.heads.get(digest).copied()
     }
@@ -57,7 +55,7 @@ impl Heads {
             return;
         }
         self.oldest.push_back(digest);
-        if self.oldest.len() > HEADS
+        if self.oldest.len() > HEAD_CACHE_CAPACITY
             && let Some(oldest) = self.oldest.pop_front()
         {
             self.heads.remove(&oldest);
@@ -68,7 +66,7 @@ impl Heads {
 /// The last seen entry signed by another incarnation of this node.
 type Foreign = Arc<Mutex<Option<Arc<SignedPeerEntry>>>>;
 
-/// Takes the entries that [`Keys`] verified.
+/// Gives access to the entries that [`Keys`] has verified.
 #[derive(Clone, Debug)]
 pub(super) struct Verified {
     recent: Arc<Mutex<Recent>>,
@@ -139,7 +137,7 @@ impl Authority for Keys {
         let signed = self.check(entry)?;
         let head = head(&signed);
         let signed = Arc::new(signed);
-        if !self.gate.lets_in(&signed) {
+        if !self.gate.admits(&signed) {
             return Err(EntryFault::NotAdmitted);
         }
         self.heads.lock().put(digest, head);
@@ -147,7 +145,7 @@ impl Authority for Keys {
             *self.other_life.lock() = Some(Arc::clone(&signed));
         }
         let mut recent = self.recent.lock();
-        if recent.len() == RECENT {
+        if recent.len() == RECENT_CAPACITY {
             recent.pop_front();
         }
         recent.push_back((digest, signed));
@@ -177,7 +175,7 @@ impl Verified {
     /// Caches a verified entry.
     pub(super) fn remember(&self, digest: Digest, entry: Arc<SignedPeerEntry>) {
         let mut recent = self.recent.lock();
-        if recent.len() == RECENT {
+        if recent.len() == RECENT_CAPACITY {
             recent.pop_front();
         }
         recent.push_back((digest, entry));

@@ -19,7 +19,7 @@ pub struct Catalog {
     local_id: PeerId,
     network_id: NetworkId,
     local: Arc<SignedPeerEntry>,
-    /// Shared with other snapshots until one of them changes.
+    /// Copy-on-write, shared between snapshots.
     signed: Arc<BTreeMap<PeerId, Arc<SignedPeerEntry>>>,
     unsigned: Arc<BTreeMap<PeerId, Arc<PeerEntry>>>,
 }

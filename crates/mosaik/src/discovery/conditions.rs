@@ -8,10 +8,9 @@ use {
     tokio::sync::watch,
 };
 
-/// Decides by a peer's entry whether it counts.
 pub(crate) type Predicate = Arc<dyn Fn(&PeerEntry) -> bool + Send + Sync>;
 
-/// Which peers count.
+/// Selects the peers that count towards a condition.
 #[derive(Clone, Default)]
 pub(crate) struct Filter {
     pub(crate) tags: Vec<Tag>,
@@ -184,7 +183,7 @@ macro_rules! conditions {
                             Poll::Ready(()) => self.waiting = None,
                         }
                     }
-                    // Marked as seen before it is looked at, so that no change is missed.
+                    // Mark the value as seen before evaluating it, so that no change is missed.
                     let map = ::std::sync::Arc::clone(&self.watched.borrow_and_update());
                     if self.is_met_by(&map) {
                         return Poll::Ready(());

@@ -10,41 +10,36 @@ use {
     std::{path::PathBuf, sync::Arc, time::Duration},
 };
 
-/// How discovery behaves. Each description ends with the default, and the defaults suit most
-/// networks.
+/// The discovery configuration. The defaults suit most networks.
 ///
 /// Nodes of the same network may use different settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Config {
     /// Number of events that a receiver of [`Discovery::events`](super::Discovery::events) may fall
-    /// behind before it misses some. 100.
+    /// behind before it misses some. Default: 100.
     pub events_backlog: usize,
-    /// Peers to contact at start. Empty.
+    /// Peers to contact at startup. Default: none.
     pub bootstrap_peers: Vec<EndpointAddr>,
-    /// Tags of the local peer. Empty.
+    /// Tags of the local peer. Default: none.
     pub tags: Vec<Tag>,
-    /// How long a silent peer stays in the catalog after its last sign of life, whatever else is
-    /// known about it. A peer that announces itself less often than this leaves the catalog in
-    /// between, and is discovered anew each time. 5 min.
+    /// The longest time that a silent peer stays in the catalog. A peer that announces itself less
+    /// often is repeatedly removed and rediscovered. Default: 5 min.
     pub purge_after: Duration,
-    /// How far ahead of the local clock an entry may be dated before it is refused. 50 s.
+    /// How far an entry's timestamp may be ahead of the local clock. Default: 50 s.
     pub max_time_drift: Duration,
-    /// Average time between two announcements by which the local peer shows that it is alive. 45 s.
+    /// Mean interval between this node's heartbeat announcements. Default: 45 s.
     pub announce_interval: Duration,
-    /// How much the announce interval varies at random, as a fraction of it from 0 to 1. 0.5.
+    /// Random variation of the announce interval, as a fraction from 0 to 1. Default: 0.5.
     pub announce_jitter: f32,
-    /// Whether to look for peers without the distributed hash table (DHT) of BitTorrent, which networks with
-    /// the preset [`Internet`](crate::network::Preset::Internet) use otherwise. `false`.
+    /// Disables discovery through the distributed hash table (DHT), which the preset
+    /// [`Internet`](crate::network::Preset::Internet) otherwise uses. Default: `false`.
     pub no_dht_bootstrap: bool,
-    /// Average time between two round-trip measurements of a peer. The actual time varies between
-    /// half and one and a half times this value. 30 s.
+    /// Mean interval between round-trip measurements of a peer, with 50% jitter. Default: 30 s.
     pub rtt_probe_interval: Duration,
-    /// Producers, consumers and callers do not use peers with a longer round-trip time than this,
-    /// though such peers stay in the catalog. Peers that have not been measured yet are used.
-    /// `None`.
+    /// Producers, consumers and callers ignore peers with a longer round-trip time. Such peers stay
+    /// in the catalog, and unmeasured peers are used. Default: `None`.
     pub max_rtt: Option<Duration>,
-    /// How long closing the network waits until the neighbours know that this peer is leaving. 500
-    /// ms.
+    /// How long closing the network waits for the leave message to be sent. Default: 500 ms.
     pub graceful_departure_window: Duration,
 }
 
@@ -185,7 +180,7 @@ impl ConfigBuilder {
         self
     }
 
-    /// Looks for peers without the DHT, and does not let others find this node there.
+    /// Disables DHT lookups and publishing.
     #[must_use]
     pub const fn no_dht_bootstrap(mut self) -> Self {
         self.0.no_dht_bootstrap = true;
@@ -196,9 +191,8 @@ impl ConfigBuilder {
     ///
     /// By default, anyone who knows the network's name can find its nodes there.
     ///
-    /// Give all nodes the same one. Text is hashed, so use a random one that nobody can guess, such as 64 hex
-    /// digits. The secret does not keep anybody out who learns a node's address in another way; that is what
-    /// [`require_ticket`](Self::require_ticket) is for.
+    /// Use the same random secret on all nodes, such as 64 hex digits. To keep out peers that learn
+    /// an address in another way, use [`require_ticket`](Self::require_ticket).
     ///
     /// The secret, like the publishing and private DHT settings, is stored in this builder and not
     /// in the built [`Config`].
@@ -243,9 +237,9 @@ impl ConfigBuilder {
         self
     }
 
-    /// Only peers with a ticket that `validator` accepts take part in discovery. If there are several
-    /// validators, each of them must accept a ticket of the peer. Give all nodes the same ones, and each a
-    /// ticket as soon as it has started.
+    /// Restricts discovery to peers with a ticket that `validator` accepts. With several
+    /// validators, each must accept a ticket. Give all nodes the same validators, and add each
+    /// node's ticket as soon as the node has started.
     ///
     /// A peer without a ticket learns only the entry of the node that it contacts. It is not added
     /// to catalogs, so its streams, consumers and members are not discovered. A peer whose ticket
@@ -261,7 +255,6 @@ impl ConfigBuilder {
         self
     }
 
-    /// How a node with this configuration and data directory uses the DHT.
     pub(crate) fn dht(&self, data_dir: Option<PathBuf>) -> DhtAccess {
         DhtAccess::new(self.2.clone(), data_dir)
     }
@@ -286,7 +279,7 @@ pub enum ConfigBuilderError {
     /// A required setting is missing.
     #[error("`{0}` must be initialized")]
     UninitializedField(&'static str),
-    /// A setting has a value that cannot work.
+    /// A setting has an invalid value.
     #[error("{0}")]
     ValidationError(String),
 }

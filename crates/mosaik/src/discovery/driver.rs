@@ -29,30 +29,30 @@ use {
 };
 
 /// Maximum number of incoming messages handled per loop iteration.
-const BATCH: usize = 64;
+const MAX_BATCH: usize = 64;
 /// Backoff bounds for rejoining the gossip overlay while this node has no neighbours.
 const REJOIN_MIN: Duration = Duration::from_secs(1);
 const REJOIN_MAX: Duration = Duration::from_secs(10);
-/// Peers asked to become neighbours at one time.
+/// Number of known peers contacted per rejoin attempt.
 const REJOIN_PEERS: usize = 3;
 /// Largest network in which a new node joins the gossip overlay immediately. Larger ones delay the
 /// join, which costs about ten connections, because many nodes may be starting together. Meanwhile,
 /// catalog syncs deliver entries over existing links.
-const JOIN_AT_ONCE: usize = 8;
+const MAX_NODES_TO_JOIN_AT_ONCE: usize = 8;
 /// Base join delay in larger networks. A capped random delay per known node is added.
 const JOIN_AFTER: Duration = Duration::from_secs(1);
 const JOIN_SPREAD_PER_NODE: Duration = Duration::from_millis(40);
 const JOIN_SPREAD_MAX: Duration = Duration::from_secs(10);
 /// Mean interval between asking a peer for its copy of this node's entry, to detect duplicates.
-const WHO_AM_I: Duration = Duration::from_secs(4);
+const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// Timeout of the initial duplicate identity check, for nodes that wait for its result.
-const WHO_AM_I_WITHIN: Duration = Duration::from_secs(4);
+const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of queued gossip neighbour candidates.
-const WANTED: usize = 16;
-/// Lost peers that are remembered.
-const LOST: usize = 16;
+const MAX_CANDIDATES: usize = 16;
+/// Maximum number of lost peers to redial after an outage.
+const MAX_LOST_PEERS: usize = 16;
 /// Number of peers that get local changes directly while there is no gossip neighbour.
-const TOLD_DIRECTLY: usize = 8;
+const DIRECT_FANOUT: usize = 8;
 
 /// The task that owns discovery's I/O.
 pub(super) struct Driver {
@@ -60,7 +60,7 @@ pub(super) struct Driver {
     pub(super) transport: Transport,
     pub(super) gossip: Gossip,
     pub(super) arrivals: mpsc::Receiver<Arrived>,
-    pub(super) neighbor_news: mpsc::Receiver<Neighbor>,
+    pub(super) neighbor_events: mpsc::Receiver<Neighbor>,
     pub(super) bootstrap: Vec<PeerId>,
     pub(super) rtt_probe_interval: Duration,
     /// Gossip neighbours. Gossip uses its own connections.
@@ -69,9 +69,9 @@ pub(super) struct Driver {
     /// Addresses of peers whose links were lost. After a local outage this node must redial them,
     /// because all peers may have forgotten it.
     pub(super) lost: VecDeque<EndpointAddr>,
-    /// Peers to ask to become neighbours, when it is time.
+    /// Gossip neighbour candidates, contacted when the join timer fires.
     pub(super) wanted: Vec<PeerId>,
-    /// Takes the addresses of other processes that may have this node's key.
+    /// Queues suspected duplicate identities to be contacted.
     pub(super) calls: mpsc::Sender<EndpointAddr>,
 }
 
@@ -81,7 +81,7 @@ struct Timers {
     return_after_yielding: Option<Instant>,
     who_am_i: Instant,
     /// Deadline after which this node joins without a result from the duplicate identity check.
-    not_told: Option<Instant>,
+    duplicate_check: Option<Instant>,
     join: Option<Instant>,
     rejoin: Instant,
     rejoin_delay: Backoff,
@@ -102,32 +102,32 @@ impl Driver {
             publish: None,
             forget_consumers: None,
             return_after_yielding: None,
-            who_am_i: Instant::now() + WHO_AM_I,
-            not_told: None,
+            who_am_i: Instant::now() + DUPLICATE_CHECK_INTERVAL,
+            duplicate_check: None,
             join: None,
             rejoin: Instant::now() + REJOIN_MIN,
             rejoin_delay: Backoff::new(REJOIN_MIN, REJOIN_MAX),
             measure: Instant::now() + self.measure_delay(),
         };
         self.relink();
-        if self.state.is_quiet() {
+        if self.state.is_suspended() {
             for peer in self.linked.clone() {
-                self.ask_who_i_am(peer, &mut timers);
+                self.start_duplicate_check(peer, &mut timers);
             }
         }
         loop {
             let machine = self.state.next_deadline();
             let wake_at = timers.next(self.neighbors.is_empty()).min(machine);
-            let is_quiet = self.state.is_quiet();
+            let is_suspended = self.state.is_suspended();
             tokio::select! {
                 biased;
                 () = self.state.wake.notified() => {}
-                Some(first) = self.arrivals.recv(), if !is_quiet => self.take_arrivals(first),
-                Some(news) = self.neighbor_news.recv(), if !is_quiet => self.neighbor(news),
+                Some(first) = self.arrivals.recv(), if !is_suspended => self.take_arrivals(first),
+                Some(change) = self.neighbor_events.recv(), if !is_suspended => self.neighbor(change),
                 event = link_events.recv() => match event {
                     Ok(event) => {
-                        if let LinkEvent::Up(peer) = event && is_quiet {
-                            self.ask_who_i_am(peer, &mut timers);
+                        if let LinkEvent::Up(peer) = event && is_suspended {
+                            self.start_duplicate_check(peer, &mut timers);
                         }
                         self.link(event);
                     }
@@ -150,22 +150,22 @@ impl Driver {
                         self.transport.who_am_i(address.clone());
                     }
                 }
-                () = tokio::time::sleep_until(wake_at) => self.on_time(&mut timers),
+                () = tokio::time::sleep_until(wake_at) => self.on_timer(&mut timers),
             }
             self.act(&mut timers);
         }
     }
 
     fn take_arrivals(&mut self, first: Arrived) {
-        let mut inputs = Vec::with_capacity(BATCH.min(1 + self.arrivals.len()));
+        let mut inputs = Vec::with_capacity(MAX_BATCH.min(1 + self.arrivals.len()));
         // Hold each message's memory permit until its input has been handled.
-        let mut rooms = Vec::with_capacity(inputs.capacity());
+        let mut reservations = Vec::with_capacity(inputs.capacity());
         let mut next = Some(first);
         while let Some(arrived) = next {
-            let (input, room) = arrived.into_parts();
+            let (input, reservation) = arrived.into_parts();
             inputs.push(input);
-            rooms.push(room);
-            next = (inputs.len() < BATCH)
+            reservations.push(reservation);
+            next = (inputs.len() < MAX_BATCH)
                 .then(|| self.arrivals.try_recv().ok())
                 .flatten();
         }
@@ -175,7 +175,7 @@ impl Driver {
     fn act(&mut self, timers: &mut Timers) {
         for action in self.state.take_actions() {
             match action {
-                Action::Broadcast(bytes) if self.neighbors.is_empty() => self.tell(&bytes),
+                Action::Broadcast(bytes) if self.neighbors.is_empty() => self.send_directly(&bytes),
                 Action::Broadcast(bytes) => self.gossip.broadcast(bytes),
                 Action::Send { peer, bytes } => self.transport.send(peer, bytes),
                 Action::Probe { peer, nonce } => self.transport.probe(peer, nonce),
@@ -203,21 +203,20 @@ impl Driver {
     }
 
     /// Asks an initial peer for its copy of this node's entry.
-    fn ask_who_i_am(&self, peer: PeerId, timers: &mut Timers) {
+    fn start_duplicate_check(&self, peer: PeerId, timers: &mut Timers) {
         timers
-            .not_told
-            .get_or_insert_with(|| Instant::now() + WHO_AM_I_WITHIN);
+            .duplicate_check
+            .get_or_insert_with(|| Instant::now() + DUPLICATE_CHECK_TIMEOUT);
         self.transport.who_am_i(peer);
     }
 
-    /// Asks a peer to become a neighbour: at once, unless this node has just started in a network
-    /// that many others may be starting in too.
+    /// Asks a peer to become a gossip neighbour. The first join is delayed in a large network.
     fn want(&mut self, peer: PeerId, timers: &mut Timers) {
         let nodes = self.state.snapshot().signed_peers_count();
-        if !self.neighbors.is_empty() || nodes <= JOIN_AT_ONCE {
+        if !self.neighbors.is_empty() || nodes <= MAX_NODES_TO_JOIN_AT_ONCE {
             return self.gossip.join(vec![peer]);
         }
-        if self.wanted.len() < WANTED && !self.wanted.contains(&peer) {
+        if self.wanted.len() < MAX_CANDIDATES && !self.wanted.contains(&peer) {
             self.wanted.push(peer);
         }
         timers.join.get_or_insert_with(|| {
@@ -230,22 +229,22 @@ impl Driver {
     }
 
     /// Sends a broadcast directly to connected peers. The rest get it by catalog sync.
-    fn tell(&self, gossip: &Bytes) {
+    fn send_directly(&self, gossip: &Bytes) {
         let Some(message) = self.state.as_direct(gossip) else {
             return;
         };
         // Use existing links only, to avoid dialling peers that have left.
         let links = self.transport.links().connected().into_iter();
-        for peer in links.take(TOLD_DIRECTLY) {
+        for peer in links.take(DIRECT_FANOUT) {
             self.transport.send(peer, message.clone());
         }
     }
 
-    fn on_time(&mut self, timers: &mut Timers) {
+    fn on_timer(&mut self, timers: &mut Timers) {
         let now = Instant::now();
-        if timers.not_told.is_some_and(|at| at <= now) {
-            timers.not_told = None;
-            self.state.is_not_told();
+        if timers.duplicate_check.is_some_and(|at| at <= now) {
+            timers.duplicate_check = None;
+            self.state.duplicate_check_timed_out();
         }
         if timers.join.is_some_and(|at| at <= now) {
             timers.join = None;
@@ -265,14 +264,14 @@ impl Driver {
             self.state.publish();
         }
         if self.neighbors.is_empty() && timers.join.is_none() && timers.rejoin <= now {
-            if !self.state.is_quiet() {
+            if !self.state.is_suspended() {
                 self.rejoin();
             }
             timers.rejoin_delay.double();
             timers.rejoin = now + timers.rejoin_delay.delay();
         }
         if timers.who_am_i <= now {
-            timers.who_am_i = now + WHO_AM_I.mul_f64(0.5 + random_unit());
+            timers.who_am_i = now + DUPLICATE_CHECK_INTERVAL.mul_f64(0.5 + random_unit());
             let linked = self.transport.links().connected();
             if let Some(peer) = linked.get(random_below(linked.len().max(1))) {
                 self.transport.who_am_i(*peer);
@@ -287,8 +286,8 @@ impl Driver {
         self.state.tick();
     }
 
-    fn neighbor(&mut self, news: Neighbor) {
-        match news {
+    fn neighbor(&mut self, change: Neighbor) {
+        match change {
             Neighbor::Up(peer) => {
                 // Broadcasts sent before the first neighbour connected were lost.
                 if self.neighbors.is_empty()
@@ -329,7 +328,7 @@ impl Driver {
             LinkEvent::Lost(peer) => {
                 self.linked.remove(&peer);
                 if let Some(entry) = self.state.snapshot().get(&peer) {
-                    self.lost.truncate(LOST - 1);
+                    self.lost.truncate(MAX_LOST_PEERS - 1);
                     self.lost.push_front(entry.address().clone());
                 }
                 self.link_down(&peer, LinkLoss::Lost);
@@ -417,7 +416,7 @@ impl Timers {
         [
             self.publish,
             self.forget_consumers,
-            self.not_told,
+            self.duplicate_check,
             yielding,
             self.join,
             rejoin,

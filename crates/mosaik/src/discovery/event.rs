@@ -16,8 +16,8 @@ pub enum Event {
     /// A peer's entry was replaced by a newer one.
     PeerUpdated(PeerEntry),
     /// A peer has been removed from the catalog: it left, fell silent, or was removed by the
-    /// program. Or it may still be there, but has nothing to do with this node, and the network is
-    /// too large to keep all entries (`Limits::crowd_above`).
+    /// program. In a network larger than `Limits::crowd_above`, it may also just have dropped out
+    /// of this node's partial view.
     PeerDeparted(PeerId),
 }
 

@@ -19,16 +19,16 @@ use {
 };
 
 /// Capacity of the validation queue. Dropped entries arrive again with the next sync.
-const WAITING: usize = 1_024;
+const QUEUE_CAPACITY: usize = 1_024;
 /// Maximum number of unknown peers being asked for their entries at once.
 const MAX_UNKNOWN_PEERS: usize = 4_096;
 /// Minimum interval between entry requests to the same peer, which may get its ticket later.
-pub(super) const PAUSE: Duration = Duration::from_millis(200);
+pub(super) const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Entries that await validation before the catalog accepts them.
 pub(super) type Waiting = mpsc::Receiver<Arc<SignedPeerEntry>>;
 
-/// Cheap to clone.
+/// Decides which peers may take part in discovery. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Gate(Option<Arc<Inner>>);
 
@@ -55,7 +55,7 @@ impl Gate {
         me: PeerId,
         validators: &[Arc<dyn TicketValidator>],
     ) -> (Self, Waiting) {
-        let (waiting, entries) = mpsc::channel(WAITING);
+        let (waiting, entries) = mpsc::channel(QUEUE_CAPACITY);
         let inner = (!validators.is_empty()).then(|| {
             Arc::new(Inner {
                 policy: Policy::new(network, "discovery", |_| true, validators),
@@ -78,7 +78,7 @@ impl Gate {
     }
 
     /// Returns whether an entry is admitted. An unvalidated entry is refused for now and queued.
-    pub(super) fn lets_in(&self, entry: &Arc<SignedPeerEntry>) -> bool {
+    pub(super) fn admits(&self, entry: &Arc<SignedPeerEntry>) -> bool {
         let Some(inner) = &self.0 else {
             return true;
         };
@@ -88,13 +88,13 @@ impl Gate {
         let known = inner
             .policy
             .known(&PeerInfo::signed(Arc::clone(entry), None));
-        let is_in = matches!(known, Some(Ok(_)));
-        if !is_in {
+        let is_admitted = matches!(known, Some(Ok(_)));
+        if !is_admitted {
             // Queue rejected entries too: the catalog may hold an older entry of the peer. If the
             // queue is full, the entry arrives again with a later sync.
             let _ = inner.waiting.try_send(Arc::clone(entry));
         }
-        is_in
+        is_admitted
     }
 
     /// Runs the application's validators on a peer.
@@ -105,29 +105,29 @@ impl Gate {
         }
     }
 
-    /// Returns whether an unknown peer may be asked for its entry. If not, retry after [`PAUSE`].
+    /// Limits requests for an unknown peer's entry to one per [`REQUEST_INTERVAL`].
     pub(super) fn may_ask(&self, peer: PeerId) -> bool {
         let Some(inner) = &self.0 else { return true };
         let mut asked = inner.asked.lock();
-        if asked.get(&peer).is_some_and(|at| at.elapsed() < PAUSE) {
+        if asked.get(&peer).is_some_and(|at| at.elapsed() < REQUEST_INTERVAL) {
             return false;
         }
         if asked.len() >= MAX_UNKNOWN_PEERS {
-            asked.retain(|_, at| at.elapsed() < PAUSE);
+            asked.retain(|_, at| at.elapsed() < REQUEST_INTERVAL);
         }
-        let is_room = asked.len() < MAX_UNKNOWN_PEERS;
-        if is_room {
+        let has_capacity = asked.len() < MAX_UNKNOWN_PEERS;
+        if has_capacity {
             asked.insert(peer, Instant::now());
         }
-        is_room
+        has_capacity
     }
 
     /// Validates queued entries and periodically revalidates the catalog, until shutdown.
     pub(super) async fn keep(self, mut waiting: Waiting, state: Arc<State>, gossip: Gossip) {
         let Some(inner) = &self.0 else { return };
-        let mut news = inner.policy.news();
-        let mut look_again = tokio::time::interval(LOOK_AGAIN);
-        look_again.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut updates = inner.policy.updates();
+        let mut recheck = tokio::time::interval(LOOK_AGAIN);
+        recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let expel = |peer: &PeerId| {
             tracing::debug!(peer = %peer.fmt_short(), "peer no longer admitted to discovery");
             state.remove(peer);
@@ -137,18 +137,18 @@ impl Gate {
             tokio::select! {
                 Some(entry) = waiting.recv() => {
                     let peer = PeerInfo::signed(Arc::clone(&entry), None);
-                    let is_in = self.admit(&peer).await.is_ok();
+                    let is_admitted = self.admit(&peer).await.is_ok();
                     let known = state.info(entry.id());
-                    let is_news = known.is_some_and(|known| known.update_version() < entry.update_version());
-                    if is_in {
+                    let is_newer = known.is_some_and(|known| known.update_version() < entry.update_version());
+                    if is_admitted {
                         state.feed(SignedPeerEntry::clone(&entry));
-                    } else if is_news {
+                    } else if is_newer {
                         expel(entry.id());
                     }
                     continue;
                 }
-                Ok(()) = news.changed() => {}
-                _ = look_again.tick() => {}
+                Ok(()) = updates.changed() => {}
+                _ = recheck.tick() => {}
             }
             for peer in state.infos() {
                 if peer.as_signed().is_some() && matches!(inner.policy.known(&peer), Some(Err(_))) {

@@ -15,7 +15,7 @@ use {
             transport::Transport,
             wire::Greeting,
         },
-        state::{Sought, State},
+        state::{SeekGuard, State},
     },
     crate::{
         peer::{Membership, PeerEntry, PeerInfo, SignedPeerEntry, Ticket, TicketClass},
@@ -46,9 +46,9 @@ use {
 /// How long an unknown peer that contacted us has to show its entry.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queue capacity for suspected duplicate identities that have yet to be contacted.
-const CALLS: usize = 4;
+const SUSPECT_QUEUE_CAPACITY: usize = 4;
 /// Number of connected peers to sync with if this node has not synced with any yet.
-const ASKED: usize = 3;
+const INITIAL_SYNC_PEERS: usize = 3;
 
 /// The peers in the network: the local peer's entry, and the entries of all others. Cheap to clone.
 #[derive(Clone)]
@@ -98,15 +98,15 @@ impl Discovery {
 
         let (transport, arrivals) = Transport::start(links, Arc::clone(&state));
         let bootstrap = config.bootstrap_peers_ids();
-        let (gossip, neighbor_news) =
+        let (gossip, neighbor_events) =
             Gossip::start(links, &endpoint, &transport, Arc::clone(&state), Vec::new());
-        let (calls, wanted) = mpsc::channel(CALLS);
+        let (calls, wanted) = mpsc::channel(SUSPECT_QUEUE_CAPACITY);
         let driver = Driver {
             state: Arc::clone(&state),
             transport: transport.clone(),
             gossip: gossip.clone(),
             arrivals,
-            neighbor_news,
+            neighbor_events,
             bootstrap,
             rtt_probe_interval: config.rtt_probe_interval,
             neighbors: BTreeSet::new(),
@@ -162,8 +162,8 @@ impl Discovery {
         })))
     }
 
-    /// Announces the departure, and resolves when the neighbours have it or
-    /// [`Config::graceful_departure_window`] is over. The local entry changes no more.
+    /// Freezes the local entry and sends the leave message, waiting for at most
+    /// [`Config::graceful_departure_window`].
     pub(crate) async fn leave(&self) {
         let Introducer {
             state, transport, ..
@@ -217,7 +217,7 @@ impl Discovery {
         PeerInfo::signed(self.0.state.me(), None)
     }
 
-    /// The peers that are known now.
+    /// Returns a snapshot of the known peers.
     pub fn catalog(&self) -> Catalog {
         self.0.state.snapshot()
     }
@@ -377,9 +377,9 @@ impl Discovery {
     }
 
     /// Discovers a function's handlers, even with a partial view, until the guard is dropped.
-    pub(crate) fn seek(&self, function: UniqueId) -> Sought {
+    pub(crate) fn seek(&self, function: UniqueId) -> SeekGuard {
         self.0.state.seek(function);
-        Sought {
+        SeekGuard {
             state: Arc::downgrade(&self.0.state),
             function,
         }
@@ -393,12 +393,12 @@ impl Discovery {
             settling, state, ..
         } = &self.0.introducer;
         settling.settled().await;
-        if settling.has_asked_nobody() {
+        if settling.needs_first_sync() {
             // Peers that connected to this node may not have sent their catalogs yet.
             let linked = self.0.introducer.transport.links().connected();
-            let asked = linked.iter().take(ASKED);
-            let compared = asked.map(|peer| state.sync_with(peer));
-            settling.at_most(futures::future::join_all(compared)).await;
+            let asked = linked.iter().take(INITIAL_SYNC_PEERS);
+            let synced = asked.map(|peer| state.sync_with(peer));
+            settling.at_most(futures::future::join_all(synced)).await;
         }
     }
 
@@ -438,8 +438,8 @@ impl Discovery {
         let asking = self.0.introducer.resolve(peer);
         match tokio::time::timeout(RESOLVE_TIMEOUT, asking).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(peer = %peer.fmt_short(), %error, "not resolved"),
-            Err(_) => tracing::debug!(peer = %peer.fmt_short(), "not resolved in time"),
+            Ok(Err(error)) => tracing::debug!(peer = %peer.fmt_short(), %error, "cannot fetch the peer's entry"),
+            Err(_) => tracing::debug!(peer = %peer.fmt_short(), "fetching the peer's entry timed out"),
         }
         self.entry(&peer)
     }
@@ -486,7 +486,7 @@ impl Discovery {
                 peer: node_key(&peer),
                 rtt,
             }),
-            Err(error) => tracing::debug!(peer = %peer.fmt_short(), %error, "not measured"),
+            Err(error) => tracing::debug!(peer = %peer.fmt_short(), %error, "RTT measurement failed"),
         }
     }
 
@@ -530,7 +530,7 @@ impl fmt::Debug for Discovery {
 mod tests {
     use {
         super::*,
-        crate::discovery::{duplicate::twin::Twin, state::Action},
+        crate::discovery::{duplicate::twin::ProcessInfo, state::Action},
         iroh::SecretKey,
         mosaik_primitives::{Digest, Limits},
         mosaik_protocol::catalog::LinkLoss,
@@ -565,10 +565,10 @@ mod tests {
     fn a_round_trip_is_told_when_it_is_new_and_when_it_moves_and_when_it_is_lost() {
         let (mine, theirs) = (SecretKey::generate(), SecretKey::generate());
         let state = state(&mine);
-        let mut told = state.rtts_watch();
-        let mut is_told = || {
-            let changed = told.has_changed().unwrap();
-            told.mark_unchanged();
+        let mut rtts = state.rtts_watch();
+        let mut is_notified = || {
+            let changed = rtts.has_changed().unwrap();
+            rtts.mark_unchanged();
             changed
         };
         let peer = node_key(&theirs.public());
@@ -577,22 +577,22 @@ mod tests {
             state.handle(Input::RttSample { peer, rtt });
         };
         sample(100);
-        assert!(!is_told(), "of a stranger nobody asks");
+        assert!(!is_notified(), "the peer is not in the catalog");
         assert!(state.insert(entry(&theirs)));
         sample(100);
-        assert!(is_told(), "it is new");
+        assert!(is_notified(), "it is new");
         sample(110);
-        assert!(!is_told(), "it hardly moved");
+        assert!(!is_notified(), "it hardly moved");
         sample(400);
-        assert!(is_told(), "it moved");
+        assert!(is_notified(), "it moved");
         let loss = LinkLoss::Closed;
         state.handle(Input::LinkDown { peer, loss });
-        assert!(is_told(), "it is forgotten");
+        assert!(is_notified(), "it is forgotten");
         assert!(state.remove(&theirs.public()));
         sample(400);
         assert!(state.insert(entry(&theirs)));
         sample(400);
-        assert!(is_told(), "it is new again");
+        assert!(is_notified(), "it is new again");
     }
 
     #[test]
@@ -603,8 +603,8 @@ mod tests {
             state.publish();
             state.take_actions()
         };
-        let speaks = |action: &Action| matches!(action, Action::Broadcast(_));
-        assert!(!actions().iter().any(speaks), "it knows of nobody yet");
+        let is_broadcast = |action: &Action| matches!(action, Action::Broadcast(_));
+        assert!(!actions().iter().any(is_broadcast), "it knows of nobody yet");
 
         // A peer reports a possibly stale entry with this node's key and another address.
         let elsewhere = EndpointAddr::new(mine.public()).with_ip_addr(([10, 9, 8, 7], 6).into());
@@ -612,22 +612,22 @@ mod tests {
         state.known_as(Some(&other.clone().sign(&mine).unwrap()));
         let calls = |action: &Action| matches!(action, Action::Call(to) if *to == elsewhere);
         let wanted = actions();
-        assert!(wanted.iter().any(calls) && !wanted.iter().any(speaks));
+        assert!(wanted.iter().any(calls) && !wanted.iter().any(is_broadcast));
         state.comes_first();
-        assert!(actions().iter().any(speaks), "nobody has answered");
+        assert!(actions().iter().any(is_broadcast), "nobody has answered");
 
         let me = state.me();
-        let me = Twin::new(me.life(), me.address().clone(), Duration::from_secs(5));
-        let later = Twin::new(other.life(), elsewhere.clone(), Duration::ZERO);
-        let first = Twin::new(other.life(), elsewhere, Duration::MAX);
-        assert!(!state.met_twin(&me, &later) && *state.place().borrow() == Place::First);
-        assert!(state.met_twin(&me, &first));
+        let me = ProcessInfo::new(me.life(), me.address().clone(), Duration::from_secs(5));
+        let later = ProcessInfo::new(other.life(), elsewhere.clone(), Duration::ZERO);
+        let first = ProcessInfo::new(other.life(), elsewhere, Duration::MAX);
+        assert!(!state.met_duplicate(&me, &later) && *state.place().borrow() == Place::First);
+        assert!(state.met_duplicate(&me, &first));
         assert!(matches!(&*state.place().borrow(), Place::After(first) if first.was_first));
         state.update_local(|entry| entry.add_tags("late"));
         state.leave();
         assert!(
-            !actions().iter().any(speaks),
-            "its farewell would be the other's"
+            !actions().iter().any(is_broadcast),
+            "peers would attribute the leave message to the duplicate"
         );
     }
 

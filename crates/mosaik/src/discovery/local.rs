@@ -33,7 +33,7 @@ impl LocalEntry {
     /// Applies `change`, and returns whether the entry changed.
     ///
     /// # Panics
-    /// When the change makes it another peer's or another network's entry.
+    /// Panics if `change` alters the entry's peer id or network id.
     pub(super) fn update(&mut self, change: impl FnOnce(PeerEntry) -> PeerEntry) -> bool {
         let before = self
             .entry

@@ -73,7 +73,7 @@ pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[
     (
         "mosaik.discovery.refused",
         Unit::Count,
-        "What peers sent to discovery and was turned away, by reason",
+        "Discovery messages rejected, by reason",
     ),
     (
         "mosaik.discovery.catalog.syncs",

@@ -12,8 +12,8 @@ use {
 };
 
 /// Maximum concurrent measurements per consumer.
-const AT_ONCE: usize = 4;
-/// No producer is measured more often, whatever is configured.
+const MAX_CONCURRENT: usize = 4;
+/// Lower bound on the configured measurement interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Returns whether the result of `wanted` depends on the peer's RTT.
@@ -26,13 +26,13 @@ pub(crate) fn decides<T: PartialEq>(peer: &PeerInfo, wanted: impl Fn(&PeerInfo) 
         .any(|rtt| wanted(&peer.with_rtt(rtt)) != now)
 }
 
-/// The producers to be measured, and the measurements under way.
+/// Schedules and runs RTT measurements of a set of peers.
 pub(crate) struct Measuring {
     discovery: Discovery,
     interval: Duration,
-    /// When each is due.
+    /// When each peer's next measurement is due.
     due: HashMap<PeerId, Instant>,
-    under_way: FuturesUnordered<BoxFuture<'static, ()>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 impl Measuring {
@@ -44,7 +44,7 @@ impl Measuring {
             discovery,
             interval,
             due: HashMap::new(),
-            under_way: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
         }
     }
 
@@ -70,7 +70,7 @@ impl Measuring {
                 }
             };
             tokio::select! {
-                Some(()) = self.under_way.next() => {}
+                Some(()) = self.in_flight.next() => {}
                 () = next => {}
             }
         }
@@ -78,7 +78,7 @@ impl Measuring {
 
     /// Starts due measurements, and returns the next deadline if there is spare capacity.
     fn start_due(&mut self) -> Option<Instant> {
-        while self.under_way.len() < AT_ONCE {
+        while self.in_flight.len() < MAX_CONCURRENT {
             let (peer, due) = self.due.iter_mut().min_by_key(|(_, due)| **due)?;
             let now = Instant::now();
             if *due > now {
@@ -87,7 +87,7 @@ impl Measuring {
             *due = now + self.interval;
             let (peer, discovery) = (*peer, self.discovery.clone());
             let measured = async move { discovery.measure(peer).await };
-            self.under_way.push(Box::pin(measured));
+            self.in_flight.push(Box::pin(measured));
         }
         None
     }
@@ -115,12 +115,12 @@ mod tests {
         (first, second, producer)
     }
 
-    /// Awaits `future` for a minute, or longer on a machine that `TIME_FACTOR` says is slow.
+    /// Panics unless `future` completes within a minute, scaled by `TIME_FACTOR`.
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
         let factor = std::env::var("TIME_FACTOR").ok();
         let factor = factor.and_then(|factor| factor.parse().ok());
-        let patience = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0_f64).max(0.1));
-        let ended = tokio::time::timeout(patience, future).await;
+        let time_limit = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0_f64).max(0.1));
+        let ended = tokio::time::timeout(time_limit, future).await;
         ended.unwrap_or_else(|_| panic!("not in time: {what}"));
     }
 

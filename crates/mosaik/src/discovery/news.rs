@@ -1,4 +1,4 @@
-//! [`News`]: buffers catalog events until the snapshot reflects them.
+//! [`EventQueue`]: buffers catalog events until the snapshot reflects them.
 //!
 //! Applications subscribe first and then read the snapshot. If an event preceded its snapshot, an
 //! application that subscribed in between would miss the change.
@@ -32,16 +32,16 @@ pub(super) enum Change {
 
 /// Pending events and their channels, guarded by the same lock as the snapshot.
 #[derive(Debug)]
-pub(super) struct News {
-    untold: Vec<Change>,
+pub(super) struct EventQueue {
+    pending: Vec<Change>,
     events: broadcast::Sender<Event>,
     announces: broadcast::Sender<AnnounceEvent>,
 }
 
-impl News {
+impl EventQueue {
     pub(super) fn new(events_backlog: usize) -> Self {
         Self {
-            untold: Vec::new(),
+            pending: Vec::new(),
             events: broadcast::Sender::new(events_backlog),
             announces: broadcast::Sender::new(ANNOUNCES_BACKLOG),
         }
@@ -53,25 +53,25 @@ impl News {
     }
 
     pub(super) fn push(&mut self, change: Change) {
-        self.untold.push(change);
+        self.pending.push(change);
     }
 
     /// Emits all pending events. Call only after publishing the snapshot.
-    pub(super) fn tell(&mut self) {
-        for change in self.untold.drain(..) {
-            tell(&self.events, || change.event());
-            tell(&self.announces, || change.announcement());
+    pub(super) fn emit(&mut self) {
+        for change in self.pending.drain(..) {
+            emit(&self.events, || change.event());
+            emit(&self.announces, || change.announcement());
         }
     }
 }
 
 /// Builds and sends an event only if there are receivers.
-fn tell<T>(receivers: &broadcast::Sender<T>, news: impl FnOnce() -> Option<T>) {
+fn emit<T>(receivers: &broadcast::Sender<T>, event: impl FnOnce() -> Option<T>) {
     if receivers.receiver_count() > 0
-        && let Some(news) = news()
+        && let Some(event) = event()
     {
         // The last receiver may have just been dropped.
-        let _ = receivers.send(news);
+        let _ = receivers.send(event);
     }
 }
 

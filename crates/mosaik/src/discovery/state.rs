@@ -11,13 +11,13 @@ use {
         authority::{Keys, Verified, node_key, peer_id},
         bootstrap::attempts::Attempts,
         duplicate::{
-            life::{Lives, Place, SharedKey, YIELD},
-            twin::{Twin, leads_elsewhere},
+            life::{Incarnations, Place, SharedKey, YIELD_PERIOD},
+            twin::{ProcessInfo, may_be_duplicate},
         },
         gate::Gate,
         local::LocalEntry,
         metrics::Metrics,
-        news::{Change, News},
+        news::{Change, EventQueue},
     },
     crate::{
         peer::{
@@ -45,14 +45,14 @@ use {
 };
 
 /// Changes of the local entry that come within this time are published together.
-const COALESCE: Duration = Duration::from_millis(5);
+const PUBLISH_DELAY: Duration = Duration::from_millis(5);
 /// A wall clock jump of this many milliseconds republishes the local entry with a new timestamp.
 /// Well below the drift at which peers reject an entry.
-const REDATE_MS: i64 = 5_000;
+const CLOCK_JUMP_MS: i64 = 5_000;
 /// Delay before publishing that a consumer closed. Not urgent, and another may replace it.
 const CONSUMER_LINGER: Duration = Duration::from_millis(250);
 
-/// What the driver has to do for the machine.
+/// I/O or a timer that the state requests from the driver.
 #[derive(Debug)]
 pub(super) enum Action {
     Broadcast(Bytes),
@@ -68,7 +68,7 @@ pub(super) enum Action {
     Publish(Duration),
     /// Publish the reduced consumer counts after this delay.
     ForgetConsumers(Duration),
-    /// The local entry yields to that of another process; publish it again after this time.
+    /// Publishing is paused in favour of a duplicate; resume after this delay.
     Return(Duration),
     /// Call another process that may use this node's key.
     Call(EndpointAddr),
@@ -82,12 +82,12 @@ pub(super) enum Action {
 
 /// Keeps discovery looking for a function's handlers until dropped.
 #[must_use]
-pub(crate) struct Sought {
+pub(crate) struct SeekGuard {
     pub(super) state: Weak<State>,
     pub(super) function: Digest,
 }
 
-impl Drop for Sought {
+impl Drop for SeekGuard {
     fn drop(&mut self) {
         if let Some(state) = self.state.upgrade() {
             state.seek_no_more(&self.function);
@@ -95,7 +95,6 @@ impl Drop for Sought {
     }
 }
 
-/// Everything that is guarded by the lock.
 struct Core {
     machine: catalog::Catalog<Keys>,
     /// Unix time in milliseconds at the machine's `Instant::ZERO`; negative if before 1970. The
@@ -108,21 +107,21 @@ struct Core {
     view: Catalog,
     view_changed: bool,
     /// Events to emit after the next snapshot is published.
-    news: News,
+    event_queue: EventQueue,
     publishing: bool,
     consumers: Consumers,
     forgetting: bool,
     /// Whether the network is so large that this node keeps only a partial view.
-    in_crowd: bool,
-    lives: Lives,
+    has_partial_view: bool,
+    incarnations: Incarnations,
     /// Whether this node resumes from stored state, which another process may have a copy of.
     resumes: bool,
     /// Suspends catalog traffic in both directions.
-    quiet: bool,
+    suspended: bool,
     /// Set once the node has left. Nothing is published afterwards.
     left: bool,
     /// The RTT last reported to watchers, for each peer in the view.
-    told_rtts: HashMap<PeerId, Duration>,
+    reported_rtts: HashMap<PeerId, Duration>,
     rtts_changed: bool,
     actions: VecDeque<Action>,
     /// Callers waiting for a catalog sync with each peer.
@@ -203,8 +202,8 @@ impl State {
             .map_err(|error| Error::Other(error.into()))?;
         let mut local = LocalEntry::new(secret, entry);
         let view = Catalog::new(Arc::clone(local.signed()));
-        let news = News::new(config.events_backlog);
-        let (events, announces) = news.senders();
+        let event_queue = EventQueue::new(config.events_backlog);
+        let (events, announces) = event_queue.senders();
         let state = Self {
             max_message_bytes: machine.max_message_bytes(),
             watch: watch::Sender::new(view.clone()),
@@ -217,16 +216,16 @@ impl State {
                 local,
                 view,
                 view_changed: false,
-                news,
+                event_queue,
                 publishing: false,
                 consumers: Consumers::default(),
                 forgetting: false,
-                in_crowd: false,
-                lives: Lives::new(life),
+                has_partial_view: false,
+                incarnations: Incarnations::new(life),
                 resumes,
-                quiet: resumes,
+                suspended: resumes,
                 left: false,
-                told_rtts: HashMap::new(),
+                reported_rtts: HashMap::new(),
                 rtts_changed: false,
                 actions: VecDeque::new(),
                 syncs: HashMap::new(),
@@ -269,13 +268,13 @@ impl State {
     /// Returns when the next tick is due.
     pub(super) fn next_deadline(&self) -> tokio::time::Instant {
         let core = self.core.lock();
-        let deadline = if core.quiet {
+        let deadline = if core.suspended {
             Instant::FAR_FUTURE
         } else {
             core.machine.next_deadline()
         };
         drop(core);
-        // A deadline in the far future must not leave the clock's range.
+        // Cap the wait, since a far-future deadline would overflow Tokio's `Instant`.
         let wait = deadline
             .since(self.clock.now())
             .min(Duration::from_hours(1));
@@ -283,7 +282,7 @@ impl State {
     }
 
     pub(super) fn tick(&self) {
-        if !self.is_quiet() {
+        if !self.is_suspended() {
             self.handle(Input::Tick);
         }
     }
@@ -318,8 +317,8 @@ impl State {
             .remember(Digest::hash(&bytes), Arc::clone(&entry));
         core.view.set_local(entry);
         core.view_changed = true;
-        if !core.quiet && !core.lives.yields(tokio::time::Instant::now()) {
-            core.lives.published();
+        if !core.suspended && !core.incarnations.yields(tokio::time::Instant::now()) {
+            core.incarnations.published();
             self.feed_machine(core, Input::Publish(bytes));
         }
     }
@@ -328,7 +327,7 @@ impl State {
     pub(super) fn return_after_yielding(&self) {
         let mut core = self.core.lock();
         if !core.left {
-            let latest = core.lives.latest();
+            let latest = core.incarnations.latest();
             core.local.supersede(latest);
             schedule_publish(&mut core);
         }
@@ -359,8 +358,8 @@ impl State {
     }
 
     /// Returns whether this node is suspended because a duplicate may have started first.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.core.lock().quiet
+    pub(super) fn is_suspended(&self) -> bool {
+        self.core.lock().suspended
     }
 
     /// Waits for the duplicate identity check. Fails with the duplicate if it started first.
@@ -382,7 +381,7 @@ impl State {
         }
         let own = core.local.signed();
         let other = entry.filter(|entry| {
-            entry.life() != own.life() && leads_elsewhere(entry.address(), own.address())
+            entry.life() != own.life() && may_be_duplicate(entry.address(), own.address())
         });
         if let Some(other) = other {
             core.actions
@@ -397,7 +396,7 @@ impl State {
     }
 
     /// Handles the case that no queried peer reported its entry for this node's key.
-    pub(super) fn is_not_told(&self) {
+    pub(super) fn duplicate_check_timed_out(&self) {
         if *self.place.borrow() == Place::Unknown {
             self.comes_first();
         }
@@ -406,30 +405,30 @@ impl State {
     /// Records that no earlier process with this node's key is running.
     pub(super) fn comes_first(&self) {
         let mut core = self.core.lock();
-        if std::mem::replace(&mut core.quiet, false) && !core.left {
-            let latest = core.lives.latest();
+        if std::mem::replace(&mut core.suspended, false) && !core.left {
+            let latest = core.incarnations.latest();
             core.local.supersede(latest);
             schedule_publish(&mut core);
         }
         self.finish(core);
         self.place.send_if_modified(|place| {
-            let is_news = *place != Place::First;
+            let changed = *place != Place::First;
             if matches!(place, Place::After(_)) {
                 tracing::warn!(
-                    "the other process with this node's key has ended: this one takes part"
+                    "the other process with this node's key has ended; joining the network"
                 );
             }
             *place = Place::First;
-            is_news
+            changed
         });
     }
 
     /// Describes this process to a duplicate. Returns `None` during shutdown.
-    pub(super) fn as_twin(&self) -> Option<Twin> {
+    pub(super) fn process_info(&self) -> Option<ProcessInfo> {
         let mut core = self.core.lock();
         let uptime = core.local.uptime();
         let entry = core.local.signed();
-        let twin = Twin::new(entry.life(), entry.address().clone(), uptime);
+        let twin = ProcessInfo::new(entry.life(), entry.address().clone(), uptime);
         (!core.left).then_some(twin)
     }
 
@@ -441,25 +440,25 @@ impl State {
     }
 
     /// Handles contact with a duplicate, and returns whether the duplicate started first.
-    pub(super) fn met_twin(&self, mine: &Twin, theirs: &Twin) -> bool {
+    pub(super) fn met_duplicate(&self, mine: &ProcessInfo, theirs: &ProcessInfo) -> bool {
         let shared = SharedKey {
             address: theirs.address.clone(),
             was_first: theirs.was_before(mine),
         };
         let was_first = shared.was_first;
         let mut core = self.core.lock();
-        core.lives.decide(theirs.life, was_first);
+        core.incarnations.decide(theirs.life, was_first);
         if was_first && !core.left {
-            core.quiet = true;
+            core.suspended = true;
             let after = Place::After(shared.clone());
-            let is_news = self.place.send_if_modified(|place| {
-                let is_news = !matches!(place, Place::After(_));
+            let changed = self.place.send_if_modified(|place| {
+                let changed = !matches!(place, Place::After(_));
                 *place = after;
-                is_news
+                changed
             });
-            if is_news {
+            if changed {
                 tracing::error!(
-                    "this node takes no part in the network until that process has ended: {shared}"
+                    "this node is suspended until its duplicate exits: {shared}"
                 );
             }
         }
@@ -477,7 +476,7 @@ impl State {
         }
         core.left = true;
         // Peers would attribute a suspended node's leave message to the earlier duplicate.
-        if !core.quiet {
+        if !core.suspended {
             self.feed_machine(&mut core, Input::Leave);
         }
         self.finish(core);
@@ -496,7 +495,7 @@ impl State {
     pub(super) fn consumer_opened(&self, stream: StreamId) {
         let mut core = self.core.lock();
         if core.consumers.open(stream) {
-            core.tell_consumers();
+            core.publish_consumers();
         }
         self.finish(core);
     }
@@ -516,15 +515,15 @@ impl State {
         let mut core = self.core.lock();
         core.forgetting = false;
         core.consumers.catch_up();
-        core.tell_consumers();
+        core.publish_consumers();
         self.finish(core);
     }
 
     /// Starts looking for a function's handlers, even with a partial view.
     pub(super) fn seek(&self, function: Digest) {
         let mut core = self.core.lock();
-        if core.consumers.seek(function) && core.in_crowd {
-            core.tell_consumers();
+        if core.consumers.seek(function) && core.has_partial_view {
+            core.publish_consumers();
         }
         self.finish(core);
     }
@@ -532,8 +531,8 @@ impl State {
     /// Reverts one call of [`State::seek`].
     pub(super) fn seek_no_more(&self, function: &Digest) {
         let mut core = self.core.lock();
-        if core.consumers.seek_no_more(function) && core.in_crowd {
-            core.tell_consumers();
+        if core.consumers.seek_no_more(function) && core.has_partial_view {
+            core.publish_consumers();
         }
         self.finish(core);
     }
@@ -542,7 +541,7 @@ impl State {
         self.core.lock().left
     }
 
-    /// The local entry as it is now, published or not yet.
+    /// Returns the current local entry, including unpublished changes.
     pub(super) fn me(&self) -> Arc<SignedPeerEntry> {
         Arc::clone(self.core.lock().local.signed())
     }
@@ -580,7 +579,7 @@ impl State {
         };
         core.view_changed = true;
         let is_new = !was_there;
-        core.news.push(Change::Inserted { entry, is_new });
+        core.event_queue.push(Change::Inserted { entry, is_new });
         self.finish(core);
         true
     }
@@ -589,9 +588,9 @@ impl State {
     pub(super) fn remove(&self, peer: &PeerId) -> bool {
         let mut core = self.core.lock();
         let removed = if core.view.remove_unsigned(peer) {
-            core.told_rtts.remove(peer);
+            core.reported_rtts.remove(peer);
             core.view_changed = true;
-            core.news.push(Change::Departed(*peer));
+            core.event_queue.push(Change::Departed(*peer));
             true
         } else {
             let known = *peer != core.view.local_id() && core.view.get_signed(peer).is_some();
@@ -610,14 +609,14 @@ impl State {
         let removed = core.view.clear_unsigned();
         core.view_changed |= !removed.is_empty();
         for peer in &removed {
-            core.told_rtts.remove(peer);
-            core.news.push(Change::Departed(*peer));
+            core.reported_rtts.remove(peer);
+            core.event_queue.push(Change::Departed(*peer));
         }
         self.finish(core);
         !removed.is_empty()
     }
 
-    /// Compares the catalog with a peer's; resolves with whether that worked.
+    /// Starts a catalog sync with a peer. The receiver yields whether it succeeded.
     pub(super) fn sync_with(&self, peer: &PeerId) -> oneshot::Receiver<bool> {
         let (done, outcome) = oneshot::channel();
         let mut core = self.core.lock();
@@ -708,29 +707,29 @@ impl State {
             | Input::LinkDown { peer, .. } => Some(*peer),
             _ => None,
         };
-        self.look_at_clock(core);
+        self.check_clock(core);
         core.machine
             .handle(self.clock.now(), input, &mut core.outputs);
         while let Some(output) = core.outputs.pop_front() {
             self.apply(core, output);
         }
-        if core.machine.is_in_crowd() != core.in_crowd {
-            core.in_crowd = core.machine.is_in_crowd();
+        if core.machine.is_in_crowd() != core.has_partial_view {
+            core.has_partial_view = core.machine.is_in_crowd();
             let nodes = core.machine.network_size();
-            if core.in_crowd {
+            if core.has_partial_view {
                 tracing::info!(
-                    "this network has about {nodes} nodes: this one keeps the entries of those that \
-                     share a stream, function, group or tag with it, and of a few others"
+                    "this network has about {nodes} nodes; keeping only the entries of peers that \
+                     share a stream, function, group or tag with this node, and a small sample"
                 );
             } else {
                 tracing::info!(
-                    "this network has about {nodes} nodes, and this one keeps all entries"
+                    "this network has about {nodes} nodes; keeping all entries"
                 );
             }
-            core.tell_consumers();
+            core.publish_consumers();
         }
         if let Some(peer) = measured {
-            with_peer(&peer, |peer| core.look_at_rtt(&peer));
+            with_peer(&peer, |peer| core.check_rtt(&peer));
         }
         if let Some(entry) = core.verified.take_other_life() {
             self.read_other_life(core, &entry);
@@ -739,7 +738,7 @@ impl State {
 
     /// Reports a wall clock jump to the machine and refreshes the local entry's timestamp. Must run
     /// before the machine checks any timestamps.
-    fn look_at_clock(&self, core: &mut Core) {
+    fn check_clock(&self, core: &mut Core) {
         let epoch_ms = self.clock.epoch_ms();
         if epoch_ms.abs_diff(core.epoch_ms) <= 1_000 {
             return;
@@ -749,10 +748,10 @@ impl State {
         core.machine
             .handle(self.clock.now(), Input::WallClock(wall), &mut core.outputs);
         let moved_ms = epoch_ms.saturating_sub(core.dated_epoch_ms);
-        if moved_ms.saturating_abs() > REDATE_MS && !core.left {
+        if moved_ms.saturating_abs() > CLOCK_JUMP_MS && !core.left {
             tracing::info!(
                 "this machine's clock was set {} {}",
-                rough(moved_ms.unsigned_abs()),
+                rough_duration(moved_ms.unsigned_abs()),
                 if moved_ms > 0 { "ahead" } else { "back" }
             );
             core.dated_epoch_ms = epoch_ms;
@@ -763,24 +762,24 @@ impl State {
 
     fn read_other_life(&self, core: &mut Core, entry: &PeerEntry) {
         let now = tokio::time::Instant::now();
-        let reading = core.lives.read(entry, now);
-        if let Some(other) = reading.name
+        let reaction = core.incarnations.read(entry, now);
+        if let Some(other) = reaction.name
             && !core.left
             && core.local.update(|entry| entry.naming_life(other))
         {
             schedule_publish(core);
         }
-        if reading.name.is_some()
+        if reaction.name.is_some()
             && core.resumes
-            && leads_elsewhere(entry.address(), core.local.signed().address())
+            && may_be_duplicate(entry.address(), core.local.signed().address())
         {
             core.actions
                 .push_back(Action::Call(entry.address().clone()));
         }
-        if reading.yields {
-            core.actions.push_back(Action::Return(YIELD));
+        if reaction.yields {
+            core.actions.push_back(Action::Return(YIELD_PERIOD));
         }
-        if let Some(shared) = reading.shared {
+        if let Some(shared) = reaction.shared {
             self.key_is_shared(shared);
         }
     }
@@ -809,7 +808,7 @@ impl State {
                 self.metrics.refused(reason);
             }
             Output::Superseded(_)
-                if core.left || core.quiet || core.lives.yields(tokio::time::Instant::now()) => {}
+                if core.left || core.suspended || core.incarnations.yields(tokio::time::Instant::now()) => {}
             Output::Superseded(version) => {
                 core.local.supersede(version.into());
                 schedule_publish(core);
@@ -831,14 +830,14 @@ impl State {
             catalog::Event::Discovered(record) => {
                 let entry = core.verified.take(&record.digest, &record.bytes);
                 self.metrics.discovered.increment(1);
-                core.news.push(Change::Discovered(Arc::clone(&entry)));
+                core.event_queue.push(Change::Discovered(Arc::clone(&entry)));
                 core.actions.push_back(Action::Discovered);
                 core.view.put_signed(entry);
             }
             catalog::Event::Updated(record) => {
                 let entry = core.verified.take(&record.digest, &record.bytes);
                 self.metrics.updated.increment(1);
-                core.news.push(Change::Updated(Arc::clone(&entry)));
+                core.event_queue.push(Change::Updated(Arc::clone(&entry)));
                 core.view.put_signed(entry);
             }
             catalog::Event::Departed {
@@ -849,11 +848,11 @@ impl State {
                 with_peer(&peer, |peer| {
                     tracing::debug!(peer = %peer.fmt_short(), ?departure, "departed");
                     core.view.remove_signed(&peer);
-                    core.told_rtts.remove(&peer);
+                    core.reported_rtts.remove(&peer);
                     self.metrics.departed.increment(1);
-                    core.news.push(Change::Departed(peer));
+                    core.event_queue.push(Change::Departed(peer));
                     if departure == Departure::Farewell {
-                        core.news.push(Change::Farewell(peer, version.into()));
+                        core.event_queue.push(Change::Farewell(peer, version.into()));
                     }
                 });
             }
@@ -861,7 +860,7 @@ impl State {
         }
     }
 
-    /// Makes what changed under the lock visible.
+    /// Publishes the snapshot, emits events, releases the lock and wakes the driver if needed.
     fn finish(&self, mut core: MutexGuard<'_, Core>) {
         core.verified.clear();
         if std::mem::take(&mut core.view_changed) {
@@ -871,7 +870,7 @@ impl State {
                 .set(core.view.iter().count() as f64);
             self.watch.send_replace(core.view.clone());
         }
-        core.news.tell();
+        core.event_queue.emit();
         if std::mem::take(&mut core.rtts_changed) {
             self.rtts.send_replace(());
         }
@@ -884,25 +883,25 @@ impl State {
 }
 
 impl Core {
-    fn tell_consumers(&mut self) {
-        let consumed = self.consumers.told(self.in_crowd);
+    fn publish_consumers(&mut self) {
+        let consumed = self.consumers.told(self.has_partial_view);
         if !self.left && self.local.update(|entry| entry.consuming(consumed)) {
             schedule_publish(self);
         }
     }
 
     /// Flags a notification if a peer's RTT is new, was dropped or changed significantly.
-    fn look_at_rtt(&mut self, peer: &PeerId) {
+    fn check_rtt(&mut self, peer: &PeerId) {
         if self.view.get(peer).is_none() {
             return;
         }
-        let told = self.told_rtts.get(peer).copied();
+        let told = self.reported_rtts.get(peer).copied();
         let now = rtt(&self.machine, peer);
         match (told, now) {
             (None, None) => return,
             (Some(told), Some(now)) if told.abs_diff(now) <= told / 8 => return,
-            (_, Some(now)) => self.told_rtts.insert(*peer, now),
-            (Some(_), None) => self.told_rtts.remove(peer),
+            (_, Some(now)) => self.reported_rtts.insert(*peer, now),
+            (Some(_), None) => self.reported_rtts.remove(peer),
         };
         self.rtts_changed = true;
     }
@@ -913,15 +912,15 @@ fn warn_of_clock(peer: &PeerId, theirs: UnixMillis, ours: UnixMillis) {
         peer = %peer.fmt_short(),
         there = %date(theirs.0).format("%FT%TZ"),
         here = %date(ours.0).format("%FT%TZ"),
-        "the peer's clock is {} {} this node's. One of them is wrong, and until it is set right the \
-         two nodes do not find each other",
-        rough(theirs.0.abs_diff(ours.0)),
+        "the peer's clock is {} {} this node's. The two nodes cannot discover each other until the \
+         wrong clock is corrected",
+        rough_duration(theirs.0.abs_diff(ours.0)),
         if theirs > ours { "ahead of" } else { "behind" }
     );
 }
 
 /// Formats a duration, rounded to the largest unit that gives a value of about 2 or more.
-fn rough(ms: u64) -> String {
+fn rough_duration(ms: u64) -> String {
     let seconds = (ms + 500) / 1_000;
     let units = [
         (365 * 86_400, "years"),
@@ -936,7 +935,7 @@ fn rough(ms: u64) -> String {
 
 fn schedule_publish(core: &mut Core) {
     if !std::mem::replace(&mut core.publishing, true) {
-        core.actions.push_back(Action::Publish(COALESCE));
+        core.actions.push_back(Action::Publish(PUBLISH_DELAY));
     }
 }
 

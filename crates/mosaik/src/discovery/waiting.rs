@@ -27,8 +27,8 @@ use {
 };
 
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
-/// Streams that are named in one explanation.
-const NAMED: usize = 8;
+/// Maximum number of streams, and of failed attempts, listed in one warning.
+const MAX_LISTED: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 enum Need {
@@ -52,7 +52,7 @@ struct Waits {
 }
 
 impl Waiting {
-    /// `online` says when there are enough consumers.
+    /// `online` reports whether the producer has enough consumers.
     pub(crate) fn for_consumers(
         discovery: &Discovery,
         stream: StreamId,
@@ -92,7 +92,7 @@ pub(crate) fn name_by_type<D: Datum>(discovery: &Discovery, stream: &StreamId) {
     }
 }
 
-/// A consumer waits for the first producers of its stream; `online` says when there are enough.
+/// Warns if a new consumer does not come online in time.
 pub(crate) fn for_producers(
     discovery: &Discovery,
     stream: StreamId,
@@ -107,7 +107,7 @@ pub(crate) fn for_producers(
     );
 }
 
-/// A caller waits for the first handlers of its function; `online` says when there are enough.
+/// Warns if a new caller does not come online in time.
 pub(crate) fn for_handlers(
     discovery: &Discovery,
     function: FunctionId,
@@ -117,8 +117,8 @@ pub(crate) fn for_handlers(
     explain(discovery, need, EXPLAIN_AFTER, online, |online| *online);
 }
 
-/// A group waits for its members; `is_formed` says when there are enough. Nothing is logged during
-/// the `usual` time that forming takes, or if `is_forming` returns `false` afterwards.
+/// Warns if a group has not formed soon after the `usual` time, unless `is_forming` returns
+/// `false`.
 ///
 /// Also publishes the group's description, so that peers can diagnose mismatches.
 pub(crate) fn for_members<T: Send + Sync + 'static>(
@@ -137,18 +137,18 @@ pub(crate) fn for_members<T: Send + Sync + 'static>(
 fn explain<T: Send + Sync + 'static>(
     discovery: &Discovery,
     need: Need,
-    patience: Duration,
+    delay: Duration,
     state: watch::Receiver<T>,
     is_met: fn(&T) -> bool,
 ) {
-    explain_if(discovery, move || Some(need), patience, state, is_met);
+    explain_if(discovery, move || Some(need), delay, state, is_met);
 }
 
 /// Calls `need` after the timeout, and logs nothing if it returns `None`.
 fn explain_if<T: Send + Sync + 'static>(
     discovery: &Discovery,
     need: impl FnOnce() -> Option<Need> + Send + 'static,
-    patience: Duration,
+    delay: Duration,
     mut state: watch::Receiver<T>,
     is_met: fn(&T) -> bool,
 ) {
@@ -161,7 +161,7 @@ fn explain_if<T: Send + Sync + 'static>(
     tasks.spawn(async move {
         // An error means that the waiter was dropped.
         let met = state.wait_for(is_met);
-        if tokio::time::timeout(patience, met).await.is_err()
+        if tokio::time::timeout(delay, met).await.is_err()
             && let Some(need) = need()
         {
             let mut seen = explanation(&catalog.borrow(), need);
@@ -180,14 +180,14 @@ fn explanation(catalog: &Catalog, need: Need) -> String {
             format!("waiting for handlers of function {}: ", function.short())
         }
         Need::Members(group) => format!(
-            "waiting for members of a group that takes {} to form: ",
+            "waiting for members of a group that needs {} to form: ",
             group.min_voters
         ),
     };
     let others = catalog.peers_count();
     if others == 0 {
-        text += "nobody else of this network was found (is its name the same on both sides, and can \
-                 they reach each other?)";
+        text += "no peers were found (do all nodes use the same network name, and can they reach \
+         each other?)";
         return text;
     }
     let written = match need {
@@ -196,7 +196,7 @@ fn explanation(catalog: &Catalog, need: Need) -> String {
         Need::Handlers(function) => handlers(&mut text, catalog, &function),
         Need::Members(group) => members(&mut text, catalog, &group),
     };
-    written.expect("text takes what is written to it");
+    written.expect("writing to a string cannot fail");
     text
 }
 
@@ -205,11 +205,11 @@ fn obstacles(attempts: &[Attempt]) -> String {
     let failed = attempts.iter().filter_map(|attempt| {
         let obstacle = attempt.obstacle.as_ref()?;
         Some(format!(
-            "; not met: {}, {obstacle}",
+            "; failed to connect to {}: {obstacle}",
             attempt.address.id.fmt_short()
         ))
     });
-    failed.take(NAMED).collect()
+    failed.take(MAX_LISTED).collect()
 }
 
 fn consumers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fmt::Result {
@@ -217,13 +217,13 @@ fn consumers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fm
     match catalog.wanting(stream).count() {
         0 => write!(
             text,
-            "{} of this network, none of which consumes it",
+            "{}, none of which consumes it",
             found(others)
         ),
         some => write!(
             text,
-            "{some} of {others} others of this network consume it, or may, and are not subscribed \
-             (another type, no ticket, or not what `require` and `online_when` ask for?)"
+            "{some} of {others} peers may consume it, but are not subscribed \
+             (check the item types, tickets, `require` and `online_when`)"
         ),
     }
 }
@@ -235,23 +235,23 @@ fn producers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fm
     if some > 0 {
         return write!(
             text,
-            "{some} of {others} others of this network produce it, and this is not subscribed \
-             (another type, no ticket, or not what `require` and `online_when` ask for?)"
+            "{some} of {others} peers produce it, but this consumer is not subscribed \
+             (check the item types, tickets, `require` and `online_when`)"
         );
     }
     write!(
         text,
-        "{} of this network, none of which produces it",
+        "{}, none of which produces it",
         found(others)
     )?;
     let produced: BTreeSet<&StreamId> = catalog.peers().flat_map(PeerEntry::streams).collect();
     if produced.is_empty() {
         return Ok(());
     }
-    let names = produced.iter().take(NAMED).map(|id| name(catalog, id));
+    let names = produced.iter().take(MAX_LISTED).map(|id| name(catalog, id));
     let names: Vec<String> = names.collect();
     write!(text, "; they produce {}", names.join(", "))?;
-    match produced.len().saturating_sub(NAMED) {
+    match produced.len().saturating_sub(MAX_LISTED) {
         0 => Ok(()),
         more => write!(text, " and {more} more"),
     }
@@ -263,13 +263,13 @@ fn handlers(text: &mut String, catalog: &Catalog, function: &FunctionId) -> core
     match catalog.peers().filter(answer).count() {
         0 => write!(
             text,
-            "{} of this network, none of which answers it (other types, or other tickets asked for?)",
+            "{}, none of which serves it (check the types and the required tickets)",
             found(others)
         ),
         some => write!(
             text,
-            "{some} of {others} others of this network answer it, and are not called (no ticket, or not \
-             what `require` and `online_when` ask for?)"
+            "{some} of {others} peers serve it, but this caller is offline (check the tickets, \
+             `require` and `online_when`)"
         ),
     }
 }
@@ -293,7 +293,7 @@ fn members(text: &mut String, catalog: &Catalog, group: &Membership) -> core::fm
             Difference::Voters(their_min, their_max) => write!(
                 text,
                 "; {peers} with the same key but min_voters {their_min} and max_voters {their_max}, \
-                 where this has {min} and {max}"
+                 while this node has {min} and {max}"
             ),
             Difference::Machine => write!(
                 text,
@@ -311,9 +311,9 @@ fn members(text: &mut String, catalog: &Catalog, group: &Membership) -> core::fm
 
 fn found(others: usize) -> String {
     if others == 1 {
-        "found 1 other".to_owned()
+        "found 1 peer".to_owned()
     } else {
-        format!("found {others} others")
+        format!("found {others} peers")
     }
 }
 
@@ -340,7 +340,7 @@ mod tests {
     }
 
     /// Builds a catalog that contains `others`.
-    fn sees(others: impl IntoIterator<Item = PeerEntry>) -> Catalog {
+    fn catalog_with(others: impl IntoIterator<Item = PeerEntry>) -> Catalog {
         let local = entry(0).sign(&SecretKey::from_bytes(&[0; 32])).unwrap();
         let mut catalog = Catalog::new(Arc::new(local));
         for other in others {
@@ -354,28 +354,28 @@ mod tests {
     fn it_says_who_is_there_instead() {
         let stream = StreamId::from("readings");
         let need = Need::Producers(stream);
-        let nobody = explanation(&sees([]), need);
-        assert!(nobody.contains("nobody else of this network"), "{nobody}");
+        let nobody = explanation(&catalog_with([]), need);
+        assert!(nobody.contains("no peers were found"), "{nobody}");
 
         let other = entry(1).add_streams("reading").naming_stream("reading");
         let unnamed = entry(2).add_streams("x");
-        let others = explanation(&sees([other, unnamed]), need);
+        let others = explanation(&catalog_with([other, unnamed]), need);
         assert!(
-            others.contains("found 2 others of this network, none"),
+            others.contains("found 2 peers, none"),
             "{others}"
         );
         assert!(others.contains("they produce `reading`") || others.contains(", `reading`"));
         assert!(others.contains(&StreamId::from("x").short().to_string()));
 
-        let there = explanation(&sees([entry(1).add_streams(stream)]), need);
+        let there = explanation(&catalog_with([entry(1).add_streams(stream)]), need);
         assert!(
-            there.contains("1 of 1 others of this network produce it"),
+            there.contains("1 of 1 peers produce it"),
             "{there}"
         );
         let function = FunctionId::from("f");
-        let nobody = explanation(&sees([entry(1)]), Need::Handlers(function));
-        assert!(nobody.contains("none of which answers it"), "{nobody}");
-        let there = explanation(&sees([entry(1)]), Need::Consumers(stream));
+        let nobody = explanation(&catalog_with([entry(1)]), Need::Handlers(function));
+        assert!(nobody.contains("none of which serves it"), "{nobody}");
+        let there = explanation(&catalog_with([entry(1)]), Need::Consumers(stream));
         assert!(there.contains("none of which consumes it"), "{there}");
     }
 
@@ -401,12 +401,12 @@ mod tests {
             member(3, &config("other", 3)),
             entry(4),
         ];
-        let text = explanation(&sees(others), need);
+        let text = explanation(&catalog_with(others), need);
         for part in [
-            "a group that takes 3 to form",
-            "found 4 others, 1 in this group",
+            "a group that needs 3 to form",
+            "found 4 peers, 1 in this group",
             "1 with the same key but min_voters 2",
-            "where this has 3",
+            "while this node has 3",
             "1 in groups with another key",
         ] {
             assert!(text.contains(part), "{part}: {text}");

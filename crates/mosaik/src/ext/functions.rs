@@ -29,7 +29,7 @@ pub trait FunctionCaller {
     /// The caller's type.
     type Caller;
 
-    /// A new caller.
+    /// Creates a caller.
     fn caller(network: &Network) -> Self::Caller;
 
     /// Returns a new caller once it is online.

@@ -12,7 +12,7 @@ use {
 /// Longest sleep before rechecking the wall clock, which keeps running during suspend.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 /// Backoff bounds for failed renewals.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_mins(1);
 
 /// Renews a node's ticket before it expires, until dropped.
@@ -68,31 +68,31 @@ where
     T: Future<Output = Result<(Ticket, Expiration), E>> + Send,
     E: fmt::Display + Send,
 {
-    let mut shown: Option<(UniqueId, Expiration)> = None;
+    let mut published: Option<(UniqueId, Expiration)> = None;
     let mut failures = 0;
     loop {
         let next = match issue().await {
             Ok((ticket, until)) => {
-                let (id, last) = (ticket.id(), shown.map(|(id, _)| id));
+                let (id, last) = (ticket.id(), published.map(|(id, _)| id));
                 discovery.update_local(|entry| {
                     let entry = entry.add_ticket(ticket);
                     let last = last.filter(|last| *last != id);
                     last.into_iter()
                         .fold(entry, crate::peer::PeerEntry::remove_ticket)
                 });
-                shown = Some((id, until));
+                published = Some((id, until));
                 failures = 0;
                 match until.remaining() {
-                    Some(left) => early(left.to_std().unwrap_or_default(), chance()),
+                    Some(left) => renewal_delay(left.to_std().unwrap_or_default(), jitter()),
                     None => return,
                 }
             }
             Err(why) => {
-                let left = shown.and_then(|(_, until)| until.remaining());
+                let left = published.and_then(|(_, until)| until.remaining());
                 let left = left.map_or(0, |left| left.num_seconds());
                 tracing::warn!(%why, left_s = left, "this node's ticket could not be renewed");
                 failures += 1;
-                again(failures, chance())
+                retry_delay(failures, jitter())
             }
         };
         let at =
@@ -103,19 +103,19 @@ where
     }
 }
 
-/// Returns the delay before renewing a ticket that expires in `left`. `chance` is jitter, 0 to 1.
-fn early(left: Duration, chance: f64) -> Duration {
+/// Returns the delay before renewing a ticket that expires in `left`. `jitter` is from 0 to 1.
+fn renewal_delay(left: Duration, jitter: f64) -> Duration {
     // The lower bound prevents a busy loop with very short-lived tickets.
-    left.mul_f64(0.6 + 0.1 * chance).max(RETRY / 4)
+    left.mul_f64(0.6 + 0.1 * jitter).max(RETRY_MIN / 4)
 }
 
 /// Returns the retry delay after `failures` consecutive failures.
-fn again(failures: u32, chance: f64) -> Duration {
-    let wait = Backoff::new(RETRY, RETRY_MAX).after(failures - 1);
-    wait.mul_f64(0.75 + 0.5 * chance)
+fn retry_delay(failures: u32, jitter: f64) -> Duration {
+    let wait = Backoff::new(RETRY_MIN, RETRY_MAX).after(failures - 1);
+    wait.mul_f64(0.75 + 0.5 * jitter)
 }
 
-fn chance() -> f64 {
+fn jitter() -> f64 {
     f64::from(Digest::random().as_bytes()[0]) / 255.0
 }
 
@@ -126,10 +126,10 @@ mod tests {
     #[test]
     fn tickets_are_renewed_early_and_failures_are_not_repeated_without_a_pause() {
         let hour = Duration::from_hours(1);
-        assert_eq!(early(hour, 0.0), Duration::from_mins(36));
-        assert_eq!(early(hour, 1.0), Duration::from_mins(42));
-        assert!(early(Duration::ZERO, 0.0) > Duration::ZERO);
-        let waits: Vec<_> = (1..100).map(|failures| again(failures, 0.5)).collect();
-        assert!(waits.is_sorted() && waits[0] == RETRY && waits[98] == RETRY_MAX);
+        assert_eq!(renewal_delay(hour, 0.0), Duration::from_mins(36));
+        assert_eq!(renewal_delay(hour, 1.0), Duration::from_mins(42));
+        assert!(renewal_delay(Duration::ZERO, 0.0) > Duration::ZERO);
+        let waits: Vec<_> = (1..100).map(|failures| retry_delay(failures, 0.5)).collect();
+        assert!(waits.is_sorted() && waits[0] == RETRY_MIN && waits[98] == RETRY_MAX);
     }
 }

@@ -17,7 +17,7 @@ use {
 /// File poll interval. Two consecutive reads must agree, since the file may be half written.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum file size in bytes.
-const MAX_FILE: u64 = 16 << 20;
+const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Debounce interval for changes to the set.
 const DEBOUNCE: Duration = Duration::from_millis(100);
 
@@ -58,7 +58,7 @@ pub fn revocations_from_file(
     let list = file.list.clone();
     network.discovery().tasks().spawn(async move {
         loop {
-            file.look().await;
+            file.poll().await;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
@@ -77,7 +77,7 @@ struct File {
 }
 
 impl File {
-    async fn look(&mut self) {
+    async fn poll(&mut self) {
         let path = Arc::clone(&self.path);
         let now = tokio::task::spawn_blocking(move || read(&path)).await;
         let now = now.unwrap_or_else(|error| Err(error.to_string()));
@@ -107,10 +107,10 @@ impl File {
 fn read(path: &Path) -> Content {
     let mut content = Vec::new();
     let file = std::fs::File::open(path);
-    let read = file.and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut content));
+    let read = file.and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content));
     match read {
-        Ok(_) if content.len() as u64 > MAX_FILE => {
-            Err(format!("it has more than {MAX_FILE} bytes"))
+        Ok(_) if content.len() as u64 > MAX_FILE_BYTES => {
+            Err(format!("the file has more than {MAX_FILE_BYTES} bytes"))
         }
         Ok(_) => Ok(content),
         Err(error) => Err(error.to_string()),

@@ -76,15 +76,15 @@ impl MapKeys {
             let updated = self.map.when().updated();
             match self.map.get(&key) {
                 // An earlier write with an unknown outcome did succeed.
-                Some(there) if there.id == claim.id => break,
-                Some(there) if there.request != claim.request => return Claiming::Reused,
+                Some(existing) if existing.id == claim.id => break,
+                Some(existing) if existing.request != claim.request => return Claiming::Reused,
                 Some(ClaimedCall {
                     outcome: Some(outcome),
                     ..
                 }) => return Claiming::Known(outcome.into()),
-                Some(there) => {
-                    let is_there = there.handler == me || discovery.entry(&there.handler).is_some();
-                    if !is_there {
+                Some(existing) => {
+                    let is_alive = existing.handler == me || discovery.entry(&existing.handler).is_some();
+                    if !is_alive {
                         return Claiming::Known(Outcome::Failure(Cancelled::REASON));
                     }
                     tokio::select! {
@@ -136,7 +136,7 @@ impl MapClaim<'_> {
             written
         };
         let written = if was_cancelled {
-            // Others find out by themselves if this node is gone.
+            // Best effort: other handlers report the call as cancelled once this node is gone.
             tokio::time::timeout(SHUTDOWN_TIMEOUT, write).await.ok()
         } else {
             Some(write.await)

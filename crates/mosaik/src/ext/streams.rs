@@ -11,7 +11,7 @@ pub trait StreamProducer {
     /// The producer's type.
     type Producer;
 
-    /// Returns the stream's producer. If the network already has one, that one is returned.
+    /// Returns the stream's producer, creating it if this node has none.
     fn producer(network: &Network) -> Self::Producer;
 
     /// Returns the producer once it is online.
@@ -25,7 +25,7 @@ pub trait StreamConsumer {
     /// The consumer's type.
     type Consumer;
 
-    /// A new consumer.
+    /// Creates a consumer.
     fn consumer(network: &Network) -> Self::Consumer;
 
     /// Returns a new consumer once it is online.
@@ -41,7 +41,7 @@ pub type ProducerOf<S> = <S as StreamProducer>::Producer;
 pub type ConsumerOf<S> = <S as StreamConsumer>::Consumer;
 
 impl<T: Datum> ProducerDef<T> {
-    /// A builder of the producer.
+    /// Returns a builder for the stream's producer.
     pub fn open<'s>(&self, network: &'s Network) -> producer::Builder<'s, T> {
         let def = self
             .stream_id
@@ -51,7 +51,7 @@ impl<T: Datum> ProducerDef<T> {
 }
 
 impl<T: Datum> ConsumerDef<T> {
-    /// A builder of a consumer.
+    /// Returns a builder for a consumer of the stream.
     pub fn open<'s>(&self, network: &'s Network) -> consumer::Builder<'s, T> {
         let def = self
             .stream_id

@@ -10,24 +10,24 @@ use {
     std::sync::Arc,
 };
 
-/// Decides by a peer's entry whether it may call or be called.
+/// A predicate that a caller or handler must meet.
 pub(super) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
-/// Each must accept at least one ticket of a peer.
+/// Ticket validators, each of which must accept at least one of a peer's tickets.
 pub(super) type Validators = Vec<Arc<dyn TicketValidator>>;
 
 /// Returns the admission policy, and the combined predicate for the public configuration.
 pub(super) fn policy(
     functions: &Functions,
-    whose: &'static str,
+    owner: &'static str,
     requirements: Vec<Require>,
     validators: &Validators,
 ) -> (Policy, Require) {
     let requirements = Arc::new(requirements);
-    let shown = Arc::clone(&requirements);
+    let for_config = Arc::clone(&requirements);
     let all = move |peer: &PeerInfo| requirements.iter().all(|one| one(peer));
-    let policy = Policy::new(functions.0.links.network_id(), whose, all, validators);
-    let shown = move |peer: &PeerInfo| shown.iter().all(|one| one(peer));
-    (policy, Box::new(shown))
+    let policy = Policy::new(functions.0.links.network_id(), owner, all, validators);
+    let for_config = move |peer: &PeerInfo| for_config.iter().all(|one| one(peer));
+    (policy, Box::new(for_config))
 }
 
 /// Mixes ticket requirements into the id, so only peers with equal requirements find each other.

@@ -32,7 +32,7 @@ pub enum ConfigBuilderError {
     /// A required setting is missing.
     #[error("`{0}` must be initialized")]
     UninitializedField(&'static str),
-    /// A setting has a value that cannot work.
+    /// A setting has an invalid value.
     #[error("{0}")]
     ValidationError(String),
 }
@@ -54,7 +54,7 @@ impl ConfigBuilder {
     pub fn build(self) -> Result<Config, ConfigBuilderError> {
         let call_timeout = self.call_timeout.unwrap_or(CALL_TIMEOUT);
         if call_timeout.is_zero() {
-            return Err("no call can end within no time".to_owned().into());
+            return Err("call_timeout must be greater than zero".to_owned().into());
         }
         Ok(Config { call_timeout })
     }

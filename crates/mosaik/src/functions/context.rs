@@ -78,8 +78,8 @@ impl CallContext {
 
     /// Returns the time until the deadline: zero once it has passed, or `None` if there is none.
     ///
-    /// Calls that are made while this one is answered, in the same task, inherit the time that is
-    /// left, see [`Call::independent`](super::caller::Call::independent).
+    /// Nested calls made from the same task inherit the deadline, unless they use
+    /// [`Call::independent`](super::caller::Call::independent).
     pub fn remaining(&self) -> Option<Duration> {
         let deadline = self.0.deadline?;
         Some(deadline.saturating_duration_since(Instant::now()))

@@ -48,8 +48,7 @@ pub trait Function: Send + Sync + 'static {
         ctx: CallContext,
     ) -> impl Future<Output = Result<Self::Res, Self::Err>> + Send;
 
-    /// The function's id, if its handlers and callers are given no other. It depends on the paths of
-    /// the types, and changes when they are moved or renamed.
+    /// Returns the function's default id, which changes if the types are moved or renamed.
     fn signature() -> FunctionId {
         FunctionId::from_parts(&[
             type_name::<Self>(),
@@ -121,8 +120,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Hash for FunctionDef<Req, Res, E> {
 }
 
 impl Functions {
-    /// Builds a handler, for the function whose id is derived from the types of request and
-    /// answer.
+    /// Builds a handler. The function id is derived from the request and response types.
     pub fn handler<Req: Datum, Res: Datum, E: Datum>(&self) -> handler::Builder<'_, Req, Res, E> {
         self.handler_of(FunctionDef::new())
     }
@@ -135,8 +133,7 @@ impl Functions {
         handler::Builder::new(self, def.function_id)
     }
 
-    /// Builds a caller, for the function whose id is derived from the types of request and
-    /// answer.
+    /// Builds a caller. The function id is derived from the request and response types.
     pub fn caller<Req: Datum, Res: Datum, E: Datum>(&self) -> caller::Builder<'_, Req, Res, E> {
         self.caller_of(FunctionDef::new())
     }

@@ -3,7 +3,7 @@
 use {
     super::{
         config::Config,
-        handler::{BuilderError, Room, Serving, server},
+        handler::{BuilderError, CallQuota, Serving, server},
         metrics::Meter,
     },
     crate::{
@@ -24,7 +24,7 @@ pub(super) struct Inner {
     pub(super) links: Links,
     pub(super) discovery: Discovery,
     pub(super) config: Config,
-    pub(super) room: Room,
+    pub(super) quota: CallQuota,
     pub(super) meter: Meter,
     handlers: RwLock<Handlers>,
 }
@@ -48,7 +48,7 @@ impl Functions {
             links: links.clone(),
             discovery: discovery.clone(),
             config,
-            room: Room::new(links.limits()),
+            quota: CallQuota::new(links.limits()),
             meter: Meter::new(links.network_id()),
             handlers: RwLock::default(),
         }));
@@ -92,7 +92,7 @@ impl Functions {
         Ok(())
     }
 
-    /// Takes no more calls for a handler.
+    /// Unregisters a handler and stops advertising it. Running calls continue.
     pub(super) fn withdraw(&self, serving: &Arc<Serving>) {
         let mut handlers = self.0.handlers.write();
         let id = *serving.id();
@@ -105,7 +105,7 @@ impl Functions {
         }
     }
 
-    /// Takes no more calls, and ends those under way.
+    /// Stops accepting calls and cancels the running ones.
     pub(crate) fn close(&self) {
         let serving = {
             let mut handlers = self.0.handlers.write();

@@ -53,7 +53,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "mosaik.functions.calls.failed",
-        "Calls that ended without an answer: with an error of the function, a panic, or cancelled",
+        "Calls that returned an error, panicked or were cancelled",
     ),
     (
         "mosaik.functions.calls.attempts",
@@ -65,6 +65,6 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("mosaik.functions.handlers.active", "Handlers on this node"),
     (
         "mosaik.functions.calls.inflight",
-        "Calls that handlers of this node work on",
+        "Calls running on this node",
     ),
 ];

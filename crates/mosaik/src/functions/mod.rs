@@ -22,10 +22,10 @@
 //!
 //! # What a call promises
 //!
-//! An answer belongs to its request. A request is executed at most once, unless the function is
-//! declared [idempotent](Function::IDEMPOTENT): only then is it sent again if a handler may have
-//! begun with it. Otherwise the call ends as [`CallError::Unknown`] or [`CallError::Timeout`].
-//! [`CallError::has_run`] tells what is known.
+//! A request is executed at most once, unless the function is declared
+//! [idempotent](Function::IDEMPOTENT). Only idempotent requests are resent after a handler may have
+//! started them; others fail with [`CallError::Unknown`] or [`CallError::Timeout`].
+//! [`CallError::has_run`] tells whether a failed call was executed.
 //!
 //! With an [idempotency key](caller::Call::key), a handler executes a request once and replays its
 //! response for as long as it remembers the key. Other handlers do not know the key.

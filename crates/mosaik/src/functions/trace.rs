@@ -39,7 +39,7 @@ impl TraceContext {
         }
     }
 
-    /// The next step of the same trace.
+    /// Returns a context for a new span in the same trace.
     #[must_use]
     pub fn next(self) -> Self {
         let Self { parent_id, .. } = Self::begin();
@@ -51,7 +51,7 @@ impl TraceContext {
         self.trace_id
     }
 
-    /// Identifies this step.
+    /// Identifies the calling span.
     pub const fn parent_id(&self) -> [u8; 8] {
         self.parent_id
     }

@@ -28,7 +28,7 @@ pub(super) struct Types {
     fingerprint: u64,
 }
 
-/// The shapes' bytes; empty where there is none.
+/// The encoded shapes. A field is empty if its type has no shape.
 #[derive(Serialize, Deserialize)]
 struct Described {
     request: Bytes,
@@ -40,7 +40,7 @@ impl Versioned for Described {
     const VERSION: u16 = 1;
 }
 
-/// How a caller reads what a handler writes.
+/// How a caller decodes a handler's responses and errors.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readings {
     pub(super) answer: Reading,
@@ -147,7 +147,7 @@ mod tests {
         assert!(old.admit(&other_answer.to_wire()).is_err());
         let other_request = Types::of::<u64, u32, ()>();
         assert!(old.admit(&other_request.to_wire()).is_err());
-        // A malformed description.
+        // A malformed description counts as having no shapes, so it matches.
         assert!(old.admit(b"?").is_ok());
     }
 }

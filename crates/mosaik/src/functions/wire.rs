@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! caller     greeting: length u16 LE │ Ask │ the front of the request     then the rest of it
-//! handler    reply:    load u32 LE │ Types, if the caller's differ        see `network::links`
+//! handler    reply:    load u32 LE │ Types, if the caller's differ        see `transport::links`
 //!            frames:   kind u8 │ length u32 LE │ length bytes
-//!                      0 answer     the value; of a function that streams, one of its values
-//!                      1 error      the value that the function returned instead of an answer
+//!                      0 answer     the return value, or one item of a stream
+//!                      1 error      the application error
 //!                      2 failure    code u32 LE (`transport::close`): there is no answer
-//!                      3 end        of a function that streams: there are no more values
+//!                      3 end        the end of a stream
 //! ```
 //!
 //! Lengths are bounded before anything is allocated.
@@ -25,10 +25,10 @@ use {
 };
 
 /// Requests up to this size are inlined in the handshake, which is read before admission.
-const IN_GREETING_BYTES: usize = 8 << 10;
+const MAX_INLINE_BYTES: usize = 8 << 10;
 /// Buffer capacity for a typical request header.
 const ASK_BYTES: usize = 128;
-/// Length of a frame's head.
+/// Size of a frame header.
 const HEAD_BYTES: usize = 5;
 
 /// The request header.
@@ -44,7 +44,7 @@ pub(super) struct Ask {
     /// The idempotency key.
     pub(super) key: Option<Digest>,
     pub(super) trace: Option<TraceContext>,
-    /// Whether the caller takes more than one answer.
+    /// Whether the caller expects a stream of responses.
     pub(super) many: bool,
 }
 
@@ -66,7 +66,7 @@ pub(super) enum AskError {
 impl Ask {
     /// Returns the handshake and the rest of the request.
     pub(super) fn encode(&self, request: &Bytes) -> Result<(Bytes, Bytes), EncodeError> {
-        let front = if request.len() <= IN_GREETING_BYTES {
+        let front = if request.len() <= MAX_INLINE_BYTES {
             request.len()
         } else {
             0
@@ -105,7 +105,7 @@ impl Ask {
 pub(super) struct Reply {
     /// Number of calls in flight at the handler.
     pub(super) load: u32,
-    /// `Types::to_wire` of the handler; empty where the caller's are the same.
+    /// The handler's encoded type shapes. Empty if they equal the caller's.
     pub(super) described: Bytes,
 }
 
@@ -127,7 +127,7 @@ impl Reply {
     }
 }
 
-/// A part of an answer.
+/// One frame of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Frame {
     Answer(Bytes),
@@ -146,7 +146,7 @@ pub(super) enum FrameError {
     Ended(#[from] ReadExactError),
 }
 
-/// A frame's first bytes.
+/// A frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     kind: u8,
@@ -178,7 +178,7 @@ impl Head {
 }
 
 impl Frame {
-    /// The frame's bytes: its front, and its value, which is not copied if it is long.
+    /// Appends the frame to `front`. A large value is returned as the second chunk, uncopied.
     pub(super) fn encode(self, mut front: BytesMut) -> [Bytes; 2] {
         let (kind, value) = match self {
             Self::Answer(value) => (0, value),
@@ -186,10 +186,10 @@ impl Frame {
             Self::Failure(code) => (2, Bytes::copy_from_slice(&code.to_le_bytes())),
             Self::End => (3, Bytes::new()),
         };
-        front.reserve(HEAD_BYTES + value.len().min(IN_GREETING_BYTES));
+        front.reserve(HEAD_BYTES + value.len().min(MAX_INLINE_BYTES));
         front.put_u8(kind);
         front.put_u32_le(value.len() as u32);
-        if value.len() <= IN_GREETING_BYTES {
+        if value.len() <= MAX_INLINE_BYTES {
             front.put_slice(&value);
             return [front.freeze(), Bytes::new()];
         }
@@ -254,13 +254,13 @@ mod tests {
 
     #[test]
     fn short_requests_travel_in_the_greeting_and_long_ones_behind_it() {
-        for len in [0, 1, IN_GREETING_BYTES, IN_GREETING_BYTES + 1, 1 << 20] {
+        for len in [0, 1, MAX_INLINE_BYTES, MAX_INLINE_BYTES + 1, 1 << 20] {
             let request = Bytes::from(vec![5; len]);
             let (greeting, rest) = ask(len as u32).encode(&request).unwrap();
-            let (said, front) = Ask::decode(&greeting).unwrap();
-            assert_eq!(said, ask(len as u32).with_trace(said.trace));
+            let (decoded, front) = Ask::decode(&greeting).unwrap();
+            assert_eq!(decoded, ask(len as u32).with_trace(decoded.trace));
             assert_eq!(front.len() + rest.len(), len);
-            assert_eq!(rest.is_empty(), len <= IN_GREETING_BYTES);
+            assert_eq!(rest.is_empty(), len <= MAX_INLINE_BYTES);
         }
         let (greeting, _) = ask(3).encode(&Bytes::from_static(b"four")).unwrap();
         assert_eq!(Ask::decode(&greeting), Err(AskError::Long));
@@ -276,7 +276,7 @@ mod tests {
     fn frames_say_what_they_are() {
         for frame in [
             Frame::Answer(Bytes::from_static(b"answer")),
-            Frame::Answer(Bytes::from(vec![1; IN_GREETING_BYTES + 1])),
+            Frame::Answer(Bytes::from(vec![1; MAX_INLINE_BYTES + 1])),
             Frame::Error(Bytes::new()),
             Frame::Failure(11_500),
             Frame::End,

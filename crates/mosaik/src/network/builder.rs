@@ -13,9 +13,9 @@ use {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NetworkConfig {
-    /// The network to be part of.
+    /// The network to join.
     pub network_id: NetworkId,
-    /// How far the network reaches.
+    /// Where the node binds and looks for peers.
     pub preset: Preset,
     /// Which relays to use. With `None`, the preset decides.
     pub relay_mode: Option<RelayMode>,
@@ -69,13 +69,13 @@ pub struct NetworkBuilder {
 }
 
 impl NetworkBuilder {
-    /// The network to be part of. Required.
+    /// Sets the network to join. Required.
     pub fn with_network_id<VALUE: Into<NetworkId>>(mut self, value: VALUE) -> Self {
         self.network_id = Some(value.into());
         self
     }
 
-    /// How far the network reaches. Default: [`Preset::from_env`].
+    /// Sets where the node binds and looks for peers. Default: [`Preset::from_env`].
     pub const fn with_preset(mut self, value: Preset) -> Self {
         self.preset = Some(value);
         self
@@ -146,9 +146,8 @@ impl NetworkBuilder {
     /// unless a secret key is set, its identity. The directory is created if it does not exist.
     /// Only one process at a time can use it.
     ///
-    /// On Unix, the directory also contains a socket while the network runs, which only the user that
-    /// the program runs as can use, and root: `mosaik group` shows, backs up and recovers the node's
-    /// groups through it.
+    /// On Unix, the directory also holds the control socket through which `mosaik group` shows,
+    /// backs up and recovers the node's groups. Only the owning user and root can connect to it.
     ///
     /// This makes groups durable: a member writes to disk before it acknowledges, and a restarted
     /// node continues as the same member. Damaged data is never used and never reset, see

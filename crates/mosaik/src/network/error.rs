@@ -20,19 +20,19 @@ pub enum Error {
     /// An address cannot be bound.
     #[error("Invalid address: {0}")]
     InvalidAddress(#[from] InvalidSocketAddr),
-    /// A node cannot work within the given limits.
+    /// The limits are invalid.
     #[error("Limits error: {0}")]
     Limits(#[from] mosaik_primitives::LimitsError),
-    /// The discovery configuration cannot work.
+    /// The discovery configuration is invalid.
     #[error("Discovery config error: {0}")]
     DiscoveryConfig(#[from] discovery::ConfigBuilderError),
-    /// The streams configuration cannot work.
+    /// The streams configuration is invalid.
     #[error("Streams config error: {0}")]
     StreamsConfig(#[from] streams::ConfigBuilderError),
-    /// The functions' configuration cannot work.
+    /// The functions configuration is invalid.
     #[error("Functions config error: {0}")]
     FunctionsConfig(#[from] functions::ConfigBuilderError),
-    /// The groups' configuration cannot work.
+    /// The groups configuration is invalid.
     #[error("Groups config error: {0}")]
     GroupsConfig(#[from] groups::ConfigBuilderError),
     /// The data directory cannot be used: another process is using it, its disk fails, a newer

@@ -41,8 +41,8 @@ use {
 
 /// How long a drop waits for the network to close.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long closing waits for the transport to tell peers that their connections have ended.
-const HANG_UP: Duration = Duration::from_secs(3);
+/// How long closing waits for iroh to notify peers.
+const ENDPOINT_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A running node in a network.
 ///
@@ -204,12 +204,12 @@ impl Network {
         self.local.network_id()
     }
 
-    /// This node.
+    /// Returns the local node's identity and endpoint.
     pub const fn local(&self) -> &LocalNode {
         &self.local
     }
 
-    /// Resolves when the node can be used, which is the case as soon as the network has started.
+    /// Resolves immediately, because a started node is always online.
     pub async fn online(&self) {
         self.local.online().await;
     }
@@ -243,22 +243,22 @@ impl Network {
         }
     }
 
-    /// Discovery: which other nodes there are.
+    /// Returns the discovery subsystem, which tracks the other nodes.
     pub const fn discovery(&self) -> &Discovery {
         &self.discovery
     }
 
-    /// Streams: typed data between nodes.
+    /// Returns the streams subsystem, which sends typed data between nodes.
     pub const fn streams(&self) -> &Streams {
         &self.streams
     }
 
-    /// Functions: calls that other nodes answer.
+    /// Returns the functions subsystem, which makes and serves remote calls.
     pub const fn functions(&self) -> &Functions {
         &self.functions
     }
 
-    /// Groups: state that several nodes agree on.
+    /// Returns the groups subsystem, which replicates state.
     pub const fn groups(&self) -> &Groups {
         &self.groups
     }
@@ -272,12 +272,12 @@ impl Network {
     /// Leaves the network. To do so on SIGTERM, SIGINT and SIGHUP, wait for
     /// [`shutdown_signal`](crate::shutdown_signal) first.
     ///
-    /// Consumers end at once, and so do calls that handlers are answering
-    /// ([`Handler::drain`](crate::functions::Handler::drain) lets them end first). Producers, including those that were dropped before, deliver the
-    /// items they accepted to every consumer that takes something at least every 5 s. Meanwhile the
-    /// node leaves its groups and announces its departure. Then it closes every link. Resolves when
-    /// all tasks of the network have ended and its sockets are closed. Handles that outlive the
-    /// network return errors that say so.
+    /// Consumers stop immediately, and running calls are cancelled (use
+    /// [`Handler::drain`](crate::functions::Handler::drain) to finish them first). Producers, even
+    /// dropped ones, deliver their accepted items to every consumer that makes progress at least
+    /// every 5 s. Meanwhile the node leaves its groups and announces its departure. Then it closes
+    /// every link. Resolves when all tasks have ended and all sockets are closed. Handles that
+    /// outlive the network return errors.
     pub async fn close(mut self) {
         let Some(running) = self.running.take() else {
             return;
@@ -311,7 +311,7 @@ impl Running {
             return Vec::new();
         };
         let sockets = endpoint.bound_sockets();
-        if tokio::time::timeout(HANG_UP, endpoint.close())
+        if tokio::time::timeout(ENDPOINT_CLOSE_TIMEOUT, endpoint.close())
             .await
             .is_err()
         {
@@ -335,14 +335,14 @@ impl Running {
 /// up after half a second, because another process may have taken them.
 async fn released(sockets: &[SocketAddr]) {
     const POLL_INTERVAL: Duration = Duration::from_millis(1);
-    const GIVE_UP: Duration = Duration::from_millis(500);
+    const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
     let free = |socket: &SocketAddr| std::net::UdpSocket::bind(socket).is_ok();
     let all_free = async {
         while !sockets.iter().all(free) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    if tokio::time::timeout(GIVE_UP, all_free).await.is_err() {
+    if tokio::time::timeout(RELEASE_TIMEOUT, all_free).await.is_err() {
         tracing::debug!(?sockets, "sockets are still bound");
     }
 }

@@ -15,7 +15,7 @@ use {
 };
 
 /// The database file, which exists if anything was ever stored.
-const STORED: &str = "groups.redb";
+const STORE_FILE: &str = "groups.redb";
 
 /// Loads the key in `directory`, or creates one if there is neither a key nor a store. A new file
 /// is private to its owner and synced before use.
@@ -24,10 +24,10 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     match File::open(&path) {
         Ok(file) => return read(file).map_err(|error| unusable(&path, &error)),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            return Err(not_ours(&path, &error));
+            return Err(permission_error(&path, &error));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            if directory.join(STORED).try_exists()? {
+            if directory.join(STORE_FILE).try_exists()? {
                 return Err(unusable(
                     &path,
                     &"missing, but the directory contains a store",
@@ -64,7 +64,7 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return load(directory),
         Err(error) => return Err(error),
     }
-    sync_up(directory)?;
+    sync_ancestors(directory)?;
     Ok(key)
 }
 
@@ -77,14 +77,14 @@ pub(super) fn check(directory: &Path) -> io::Result<()> {
             .map_err(|error| unusable(&path, &error)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            Err(not_ours(&path, &error))
+            Err(permission_error(&path, &error))
         }
         Err(error) => Err(unusable(&path, &error)),
     }
 }
 
 /// Syncs the directory and its ancestors, which may also have just been created.
-fn sync_up(directory: &Path) -> io::Result<()> {
+fn sync_ancestors(directory: &Path) -> io::Result<()> {
     #[cfg(unix)]
     for directory in directory.canonicalize()?.ancestors() {
         match File::open(directory).and_then(|directory| directory.sync_all()) {
@@ -112,9 +112,9 @@ fn read(file: File) -> io::Result<SecretKey> {
 }
 
 /// Builds the error for an identity file that another user owns.
-fn not_ours(path: &Path, error: &io::Error) -> io::Error {
+fn permission_error(path: &Path, error: &io::Error) -> io::Error {
     let text = format!(
-        "{}: {error}. Only the user that the directory belongs to can use it, and root",
+        "{}: {error}. Only the directory's owner and root can use it",
         path.display()
     );
     io::Error::new(error.kind(), text)
@@ -144,7 +144,7 @@ mod tests {
             let mode = std::os::unix::fs::PermissionsExt::mode(
                 &fs::metadata(&directory).expect("a directory").permissions(),
             );
-            assert_eq!(mode & 0o077, 0, "what is stored is nobody else's business");
+            assert_eq!(mode & 0o077, 0, "only the owner has access");
         }
         fs::remove_dir_all(&directory).expect("removed");
     }
@@ -188,8 +188,8 @@ mod tests {
             load(&directory).expect_err("another length is noticed");
         }
         fs::remove_file(&path).expect("removed");
-        fs::write(directory.join(STORED), b"logs").expect("written");
-        load(&directory).expect_err("the logs are not another node's");
+        fs::write(directory.join(STORE_FILE), b"logs").expect("written");
+        load(&directory).expect_err("a store needs its original identity");
         assert!(!path.exists());
         fs::remove_dir_all(&directory).expect("removed");
     }

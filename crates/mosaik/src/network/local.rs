@@ -26,12 +26,12 @@ impl LocalNode {
         &self.network_id
     }
 
-    /// The transport's endpoint.
+    /// Returns the iroh endpoint.
     pub const fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
 
-    /// The addresses at which this node can be dialled, as far as it knows them now.
+    /// Returns this node's currently known addresses.
     pub fn addr(&self) -> EndpointAddr {
         self.endpoint.addr()
     }
@@ -41,18 +41,16 @@ impl LocalNode {
         self.endpoint.id()
     }
 
-    /// The secret key that belongs to this node's id, which is the public key.
+    /// Returns this node's secret key. Its public key is the node's id.
     pub fn secret_key(&self) -> &SecretKey {
         self.endpoint.secret_key()
     }
 
-    /// Resolves when the node can be used, that is, when its socket is bound and its protocols are
-    /// served. Both are the case as soon as the network has started.
+    /// Resolves immediately, because a started node has bound its socket and serves its protocols.
     #[expect(clippy::unused_async, reason = "programs await it")]
     pub async fn online(&self) {}
 
-    /// Resolves when the node knows a relay or an address outside loopback at which it can be
-    /// reached.
+    /// Resolves when the node has a relay or a non-loopback address.
     ///
     /// This may never happen: with the presets Isolated and Local, a node has neither.
     pub async fn reachable(&self) {

@@ -1,4 +1,4 @@
-//! Registers the descriptions of the subsystems' metrics. Names and labels are part of the public contract.
+//! Describes the subsystems' metrics. Their names and labels are part of the public API.
 
 use {
     crate::{

@@ -95,7 +95,7 @@ mod system {
 
     type Redirect = fn(File) -> rustix::io::Result<()>;
 
-    /// Discards output that nobody can read, now or later.
+    /// Redirects stdout and stderr to `/dev/null` as soon as their readers close.
     fn guard_output() {
         static GUARDED: Once = Once::new();
         let streams: [(_, Redirect); 2] = [

@@ -16,12 +16,11 @@ use {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NetworkStatus {
-    /// The addresses at which others may reach the node directly, as far as it knows them.
+    /// The node's known direct addresses.
     pub addresses: Vec<SocketAddr>,
-    /// The relay through which it is reached otherwise. `None` if relays are not used, or none has
-    /// answered yet.
+    /// The node's home relay. `None` if relays are disabled or none has responded yet.
     pub relay: Option<RelayHealth>,
-    /// The peers with which it has a connection now, by their ids.
+    /// The connected peers, sorted by id.
     pub peers: Vec<PeerStatus>,
 }
 
@@ -31,7 +30,7 @@ pub struct NetworkStatus {
 pub struct RelayHealth {
     /// The relay.
     pub url: RelayUrl,
-    /// Whether the node is connected to it.
+    /// Whether the node is connected to the relay.
     pub is_connected: bool,
     /// Why the node is not connected, if known.
     pub problem: Option<String>,
@@ -45,7 +44,7 @@ pub struct PeerStatus {
     pub id: PeerId,
     /// The current path to the peer.
     pub path: PeerPath,
-    /// The round trip on that path.
+    /// The round-trip time of the current path.
     pub rtt: Duration,
     /// Why the path leads through a relay; `None` if it does not.
     pub not_direct: Option<NotDirect>,
@@ -57,9 +56,8 @@ pub struct PeerStatus {
 pub enum NotDirect {
     /// The peer has advertised no direct address.
     NoAddress,
-    /// Nothing has come back from these addresses of the peer. The usual reasons are firewalls that block
-    /// UDP, and routers that give a node another address for each peer. In the first seconds of a connection,
-    /// the node may just not have tried them yet.
+    /// The peer has not responded at these addresses, usually because of a firewall that blocks UDP
+    /// or a symmetric NAT. On a new connection, they may not have been tried yet.
     Unanswered(Vec<SocketAddr>),
 }
 
@@ -78,8 +76,8 @@ impl NetworkStatus {
             };
             let not_direct = matches!(path, PeerPath::Relay(_)).then(|| {
                 let entry = catalog.get(&id);
-                let told = entry.map(|entry| entry.address().ip_addrs().copied().collect());
-                match told {
+                let advertised = entry.map(|entry| entry.address().ip_addrs().copied().collect());
+                match advertised {
                     Some(addresses) if !Vec::is_empty(&addresses) => {
                         NotDirect::Unanswered(addresses)
                     }
@@ -111,7 +109,7 @@ impl NetworkStatus {
         }
     }
 
-    /// How this peer is reached; `None` if there is no connection with it.
+    /// Returns a peer's status, or `None` if it is not connected.
     pub fn peer(&self, id: &PeerId) -> Option<&PeerStatus> {
         self.peers.iter().find(|peer| peer.id == *id)
     }

@@ -72,12 +72,12 @@ fn open_now(
     observer: &SyncObserver,
 ) -> Result<Opened, Error> {
     let failed = |error: OpenError| Error::DataDir(io::Error::other(error));
-    let place = std::path::absolute(&directory).map_err(Error::DataDir)?;
-    let damage = match checked(&place, observer) {
+    let path = std::path::absolute(&directory).map_err(Error::DataDir)?;
+    let damage = match checked(&path, observer) {
         Ok(store) => {
             return Ok(Opened {
                 store,
-                directory: place,
+                directory: path,
                 set_aside: None,
             });
         }
@@ -94,10 +94,10 @@ fn open_now(
         kept = %set_aside.display(),
         "the store is damaged and was set aside: this node rejoins its groups as a new member"
     );
-    let store = DiskStore::open_observed(&place, observer).map_err(failed)?;
+    let store = DiskStore::open_observed(&path, observer).map_err(failed)?;
     Ok(Opened {
         store,
-        directory: place,
+        directory: path,
         set_aside: Some(set_aside),
     })
 }

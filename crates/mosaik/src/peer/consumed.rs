@@ -11,13 +11,13 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Streams that one entry lists: some 1 KiB, so that most entries still fit a gossip message.
-const LISTED: usize = 256;
+/// Maximum streams listed in an entry. They take about 1 KiB, so most entries fit a gossip message.
+const MAX_LISTED: usize = 256;
 
 /// The limit with partial views, where a node must list a stream to find its producers.
-const LISTED_IN_CROWD: usize = 16_384;
+const MAX_LISTED_PARTIAL_VIEW: usize = 16_384;
 
-/// The first bytes of a stream's id. Two streams that share them cost a producer a short wait.
+/// The first bytes of a stream id. A collision only makes a producer wait briefly.
 type Prefix = [u8; 4];
 
 /// The streams that a peer consumes, each with its number of consumers.
@@ -37,7 +37,7 @@ pub(crate) enum Consumed {
 pub(crate) struct Consumers {
     open: BTreeMap<StreamId, u32>,
     told: BTreeMap<StreamId, u32>,
-    /// Functions that are called.
+    /// The number of local callers of each function.
     sought: BTreeMap<UniqueId, u32>,
 }
 
@@ -74,9 +74,9 @@ impl Consumers {
         let open = self.open.entry(stream).or_default();
         *open = open.saturating_add(1);
         let told = self.told.entry(stream).or_default();
-        let is_news = *open > *told;
+        let has_grown = *open > *told;
         *told = (*told).max(*open);
-        is_news
+        has_grown
     }
 
     /// Removes a consumer, and returns whether the published count is now stale.
@@ -117,14 +117,14 @@ impl Consumers {
     pub(crate) fn told(&self, in_crowd: bool) -> Consumed {
         let streams = self.told.iter().map(|(id, count)| (prefix(id), *count));
         if !in_crowd {
-            return if self.told.len() > LISTED {
+            return if self.told.len() > MAX_LISTED {
                 Consumed::Many
             } else {
                 Consumed::Listed(streams.collect())
             };
         }
         let functions = self.sought.keys().map(|id| (prefix(id), 0));
-        Consumed::Listed(streams.chain(functions).take(LISTED_IN_CROWD).collect())
+        Consumed::Listed(streams.chain(functions).take(MAX_LISTED_PARTIAL_VIEW).collect())
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(consumers.told(false).consumers_of(&one), Some(2));
         assert_eq!(consumers.told(false).consumers_of(&other), Some(0));
         assert!(consumers.close(&one) && !consumers.close(&other));
-        assert!(!consumers.open(one), "it was never taken back");
+        assert!(!consumers.open(one), "the higher count is still published");
         assert!(consumers.close(&one) && consumers.close(&one));
         assert_eq!(consumers.told(false).consumers_of(&one), Some(2));
         consumers.catch_up();
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn whoever_consumes_more_than_an_entry_lists_says_that_it_may_consume_any() {
         let mut consumers = Consumers::default();
-        for n in 0..LISTED as u64 {
+        for n in 0..MAX_LISTED as u64 {
             consumers.open(StreamId::hash(&n.to_le_bytes()));
         }
         assert_eq!(

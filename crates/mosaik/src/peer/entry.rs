@@ -91,7 +91,7 @@ fn tickets_from_list<'de, D: Deserializer<'de>>(
 }
 
 impl PeerEntry {
-    /// The entry of a peer that starts now and offers nothing yet.
+    /// Creates an empty entry for a peer that starts now.
     pub(crate) fn starting_now(network_id: NetworkId, address: EndpointAddr) -> Self {
         let protocol_version = Version::parse(env!("CARGO_PKG_VERSION"))
             .expect("the package version is a semantic version");
@@ -150,8 +150,7 @@ impl PeerEntry {
         self.stream_names.of(stream)
     }
 
-    /// How many consumers of the stream the peer has; `None` where it has consumers of so many
-    /// streams that it does not list them.
+    /// Returns the stream's consumer count, or `None` if the peer has too many streams to list.
     pub(crate) fn consumers_of(&self, stream: &StreamId) -> Option<u32> {
         self.consumed.consumers_of(stream)
     }
@@ -163,7 +162,7 @@ impl PeerEntry {
         ids.map(Topic::from).chain(self.consumed.topics()).collect()
     }
 
-    /// The functions that the peer answers calls to.
+    /// The functions that the peer serves.
     pub const fn functions(&self) -> &BTreeSet<FunctionId> {
         &self.functions
     }
@@ -345,7 +344,7 @@ impl PeerEntry {
         self
     }
 
-    /// Adds functions that the peer answers calls to.
+    /// Adds functions that the peer serves.
     #[must_use]
     pub fn add_functions<V>(mut self, functions: impl IntoIterOrSingle<FunctionId, V>) -> Self {
         let changed = insert_all(&mut self.functions, functions);
@@ -415,14 +414,14 @@ impl PeerEntry {
         SignedPeerEntry::sign(self, secret)
     }
 
-    /// This entry as if it had been made at that moment.
+    /// Sets the entry's start and update time to `unix_us`.
     #[cfg(test)]
     pub(crate) fn dated(mut self, unix_us: u64) -> Self {
         self.version = PeerEntryVersion::from_parts(unix_us / 1_000, unix_us);
         self
     }
 
-    /// This entry at the version after `version`.
+    /// Gives the entry a version that supersedes `version`.
     pub(crate) fn succeeding(self, version: PeerEntryVersion) -> Self {
         let started_ms = self.started_ms();
         self.renumbered(version, started_ms)
@@ -501,7 +500,7 @@ mod tests {
         PeerEntry::starting_now(NetworkId::from("net"), EndpointAddr::new(peer))
     }
 
-    /// Accepts tickets whose first byte is not zero, for that many hours; 255 means for ever.
+    /// Reads a ticket's first byte as hours of validity: 0 is invalid, 1 expired, 255 unlimited.
     struct Hours(TicketClass);
 
     impl TicketValidator for Hours {

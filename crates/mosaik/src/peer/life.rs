@@ -11,7 +11,7 @@ use {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub(crate) struct Life {
-    /// By the node's own clock, milliseconds since the Unix epoch.
+    /// The start time in Unix milliseconds, by the node's own clock.
     began_ms: u64,
     nonce: u32,
 }

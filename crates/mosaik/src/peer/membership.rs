@@ -26,16 +26,16 @@ pub(crate) struct Membership {
     pub(crate) max_voters: u32,
 }
 
-/// How the group of a peer differs from one of this node.
+/// How a peer's group configuration differs from the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Difference {
     /// The same key, but different voter bounds. Contains the peer's minimum and maximum.
     Voters(u32, u32),
-    /// The same key, and another state machine or state synchronisation.
+    /// The same key, but a different state machine or state sync.
     Machine,
-    /// The same key, and another timing, panic policy or ticket validator.
+    /// The same key, but different timing, panic policy or ticket validators.
     Settings,
-    /// Another key.
+    /// A different group key.
     Key,
 }
 
@@ -56,7 +56,7 @@ impl Membership {
         }
     }
 
-    /// `None` where both are the same group.
+    /// Returns how the configurations differ, or `None` if the group is the same.
     pub(crate) fn difference(&self, theirs: &Self) -> Option<Difference> {
         if self.group == theirs.group {
             return None;
@@ -98,8 +98,8 @@ impl Memberships {
         groups: &BTreeSet<GroupId>,
     ) -> impl Iterator<Item = &'a Membership> + use<'a> {
         let present: BTreeSet<Part> = groups.iter().map(part).collect();
-        let told = self.0.iter().take(MAX_MEMBERSHIPS);
-        told.filter(move |membership| present.contains(&membership.group))
+        let published = self.0.iter().take(MAX_MEMBERSHIPS);
+        published.filter(move |membership| present.contains(&membership.group))
     }
 }
 
@@ -165,26 +165,26 @@ mod tests {
         assert_eq!(difference(&timing), Some(Difference::Settings));
         assert_eq!(difference(&config("other", |_| {})), Some(Difference::Key));
 
-        let told = serde_json::to_string(&mine.membership()).unwrap();
+        let published = serde_json::to_string(&mine.membership()).unwrap();
         let secret = serde_json::to_string(&mine.key().secret().as_bytes()[..4]).unwrap();
-        assert!(!told.contains(&secret[..]));
+        assert!(!published.contains(&secret[..]));
     }
 
     #[test]
     fn what_is_told_of_a_group_ends_with_it() {
         let (one, other) = (config("one", |_| {}), config("other", |_| {}));
-        let mut told = Memberships::default();
+        let mut published = Memberships::default();
         let both = BTreeSet::from([*one.group_id(), *other.group_id()]);
-        assert!(told.add(one.membership(), &both));
-        assert!(!told.add(one.membership(), &both));
-        assert_eq!(told.of(&both).count(), 1);
-        assert_eq!(told.of(&BTreeSet::from([*other.group_id()])).count(), 0);
+        assert!(published.add(one.membership(), &both));
+        assert!(!published.add(one.membership(), &both));
+        assert_eq!(published.of(&both).count(), 1);
+        assert_eq!(published.of(&BTreeSet::from([*other.group_id()])).count(), 0);
         for n in 1..MAX_MEMBERSHIPS {
             let more = config(&n.to_string(), |_| {});
-            assert!(told.add(more.membership(), &both));
+            assert!(published.add(more.membership(), &both));
         }
-        // Only leaving a group frees capacity.
-        assert!(told.add(other.membership(), &both));
-        assert_eq!(told.of(&both).count(), 2);
+        // When the set is full, descriptions of groups that the peer is not in are evicted.
+        assert!(published.add(other.membership(), &both));
+        assert_eq!(published.of(&both).count(), 2);
     }
 }

@@ -10,11 +10,11 @@ use {
 };
 
 /// Maximum number of names written to or read from an entry.
-const NAMES: usize = 16;
+const MAX_NAMES: usize = 16;
 /// Longer names are not published.
-const NAME_BYTES: usize = 64;
+const MAX_NAME_BYTES: usize = 64;
 
-/// Texts that the ids of streams were made from.
+/// The names from which stream ids were derived.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Names(BTreeSet<String>);
@@ -25,27 +25,27 @@ impl Names {
         if !is_printable(name) || self.0.contains(name) {
             return false;
         }
-        if self.0.len() >= NAMES {
+        if self.0.len() >= MAX_NAMES {
             self.0.retain(|name| is_used(&id(name)));
         }
-        self.0.len() < NAMES && self.0.insert(name.to_owned())
+        self.0.len() < MAX_NAMES && self.0.insert(name.to_owned())
     }
 
     /// Returns the stream's name, if published.
     pub(crate) fn of(&self, stream: &StreamId) -> Option<&str> {
-        let mut names = self.0.iter().take(NAMES).map(String::as_str);
+        let mut names = self.0.iter().take(MAX_NAMES).map(String::as_str);
         names.find(|name| is_printable(name) && id(name) == *stream)
     }
 }
 
-/// Hashes a name or a type path unchanged.
+/// Returns the stream id for a name or type path.
 fn id(name: &str) -> StreamId {
     StreamId::hash(name.as_bytes())
 }
 
-/// A name must not move a terminal's cursor, nor fill its screen.
+/// Returns whether a name is safe to print to a terminal.
 fn is_printable(name: &str) -> bool {
-    !name.is_empty() && name.len() <= NAME_BYTES && !name.chars().any(char::is_control)
+    !name.is_empty() && name.len() <= MAX_NAME_BYTES && !name.chars().any(char::is_control)
 }
 
 #[cfg(test)]
@@ -58,17 +58,17 @@ mod tests {
         assert!(names.add("readings", |_| true) && !names.add("readings", |_| true));
         assert_eq!(names.of(&StreamId::from("readings")), Some("readings"));
         assert_eq!(names.of(&StreamId::from("others")), None);
-        for unfit in ["", "two\nlines", "\u{1b}[2J", &"x".repeat(NAME_BYTES + 1)] {
+        for unfit in ["", "two\nlines", "\u{1b}[2J", &"x".repeat(MAX_NAME_BYTES + 1)] {
             assert!(!names.add(unfit, |_| true), "{unfit:?}");
-            let told = Names([unfit.to_owned()].into());
-            assert_eq!(told.of(&StreamId::from(unfit)), None, "{unfit:?}");
+            let published = Names([unfit.to_owned()].into());
+            assert_eq!(published.of(&StreamId::from(unfit)), None, "{unfit:?}");
         }
     }
 
     #[test]
     fn names_of_streams_that_are_not_used_make_room() {
         let mut names = Names::default();
-        for n in 0..NAMES {
+        for n in 0..MAX_NAMES {
             assert!(names.add(&n.to_string(), |_| true));
         }
         assert!(!names.add("new", |_| true));

@@ -9,17 +9,17 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// The kinds of statements.
+/// What a signature covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Statement {
-    /// "The content of this digest is my entry at this version."
+    /// The digest of the signer's entry at one version.
     Entry,
-    /// "The content of this digest is my note in the rendezvous directory."
+    /// The digest of the signer's note in the rendezvous directory.
     Note,
-    /// "The content of this digest is my record in the DHT."
+    /// The digest of the signer's DHT record.
     Record,
-    /// Proof of key possession sent to a duplicate, bound to one connection.
-    Twin,
+    /// Proof of key possession for another process with the same key, bound to one connection.
+    Duplicate,
 }
 
 impl Statement {
@@ -28,7 +28,7 @@ impl Statement {
             Self::Entry => b"mosaik/discovery/entry/2",
             Self::Note => b"mosaik/discovery/note/1\0",
             Self::Record => b"mosaik/discovery/dht/1\0\0",
-            Self::Twin => b"mosaik/discovery/twin/1\0",
+            Self::Duplicate => b"mosaik/discovery/twin/1\0",
         }
     }
 

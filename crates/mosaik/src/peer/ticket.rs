@@ -24,12 +24,12 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// A ticket of `class` that carries `data`.
+    /// Creates a ticket of `class` that carries `data`.
     pub const fn new(class: TicketClass, data: Bytes) -> Self {
         Self { class, data }
     }
 
-    /// The identity of class and data together: `class.derive(data)`.
+    /// Returns the ticket's id, which is `class.derive(data)`.
     pub fn id(&self) -> UniqueId {
         Digest::derive(&self.class, &self.data)
     }

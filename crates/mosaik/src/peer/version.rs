@@ -21,7 +21,7 @@ use {
 pub struct PeerEntryVersion(u64, u64);
 
 impl PeerEntryVersion {
-    /// For statements that have no version.
+    /// Placeholder for signing data that has no version.
     pub(crate) const NONE: Self = Self(0, 0);
 
     /// The first version of a peer that starts now.
@@ -43,8 +43,7 @@ impl PeerEntryVersion {
         self.1
     }
 
-    /// The next version, at `now_us`: that time, or just above this version if the clock has not
-    /// moved on.
+    /// Returns the next version, dated `now_us` or, if the clock has not advanced, 1 µs later.
     #[must_use]
     pub(crate) fn next(self, now_us: u64) -> Self {
         Self(self.0, now_us.max(self.1.saturating_add(1)))
@@ -100,8 +99,7 @@ pub(crate) fn unix_micros() -> u64 {
     shown
 }
 
-/// By how much this process's clock is ahead of the machine's, for tests that have a process of
-/// their own.
+/// An offset added to the wall clock. Only tests that run in their own process may set it.
 #[cfg(test)]
 pub(crate) static AHEAD_US: std::sync::atomic::AtomicI64 = std::sync::atomic::AtomicI64::new(0);
 

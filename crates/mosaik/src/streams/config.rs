@@ -1,4 +1,4 @@
-//! The streams' configuration, and how consumers wait between attempts.
+//! The streams configuration, which sets the consumers' retry backoff.
 
 use {
     crate::util::backoff,
@@ -48,7 +48,7 @@ pub enum ConfigBuilderError {
     /// A required setting is missing.
     #[error("`{0}` must be initialized")]
     UninitializedField(&'static str),
-    /// A setting has a value that cannot work.
+    /// A setting has an invalid value.
     #[error("{0}")]
     ValidationError(String),
 }
@@ -97,7 +97,6 @@ fn default_backoff() -> backoff::ExponentialBackoff {
         .build()
 }
 
-/// A factory of copies of `backoff`.
 pub(super) fn factory<B>(backoff: B) -> BackoffFactory
 where
     B: backoff::Backoff + Clone + Send + Sync + 'static,

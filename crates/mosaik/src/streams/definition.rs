@@ -115,12 +115,12 @@ impl Streams {
         }
     }
 
-    /// A builder of a producer of `D`.
+    /// Returns a builder for a producer of `D`.
     pub fn producer<D: Datum>(&self) -> producer::Builder<'_, D> {
         self.producer_of(StreamDef::new())
     }
 
-    /// A builder of a producer of the defined stream.
+    /// Returns a builder for a producer of the stream `def`.
     pub fn producer_of<D: Datum>(&self, def: StreamDef<D>) -> producer::Builder<'_, D> {
         producer::Builder::new(self, def.stream_id)
     }
@@ -131,12 +131,12 @@ impl Streams {
         self.consumer::<D>().build()
     }
 
-    /// A builder of a consumer of `D`.
+    /// Returns a builder for a consumer of `D`.
     pub fn consumer<D: Datum>(&self) -> consumer::Builder<'_, D> {
         self.consumer_of(StreamDef::new())
     }
 
-    /// A builder of a consumer of the defined stream.
+    /// Returns a builder for a consumer of the stream `def`.
     pub fn consumer_of<D: Datum>(&self, def: StreamDef<D>) -> consumer::Builder<'_, D> {
         consumer::Builder::new(self, def.stream_id)
     }

@@ -11,12 +11,12 @@ pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[
     (
         "mosaik.streams.producer.consumers.rejected",
         Unit::Count,
-        "Subscriptions refused or cut, by reason",
+        "Subscriptions refused or terminated, by reason",
     ),
     (
         "mosaik.streams.producer.items.sent",
         Unit::Count,
-        "Items handed to the transport, a consumer each",
+        "Items sent, counted once per consumer",
     ),
     (
         "mosaik.streams.producer.items.dropped",

@@ -1,10 +1,10 @@
-//! The frames of a subscription: what a producer writes after it accepted.
+//! The frames that a producer writes after accepting a subscription.
 //!
 //! ```text
 //! item      varint(length + 1) │ length bytes
 //! control   varint(0) │ kind u8 │ …
 //!             1 missed   varint(count)    items of this subscription that the consumer missed;
-//!                                     0: some, perhaps, and how many is not known
+//!                                     0 means an unknown number, possibly none
 //!             2 end      varint(code)     no more items, for this reason (`transport::close`)
 //! ```
 //!
@@ -14,7 +14,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-/// The longest prefix of an item.
+/// Maximum size of an item's length prefix.
 pub(super) const MAX_PREFIX: usize = 5;
 
 const MISSED: u8 = 1;
@@ -43,14 +43,14 @@ fn put_varint(value: u32, buffer: &mut BytesMut) {
     buffer.put_slice(&space[start..]);
 }
 
-/// Reserves room for an item's prefix; encode the item behind it, then call [`finish_item`].
+/// Reserves space for a length prefix. Append the encoded item, then call [`finish_item`].
 pub(super) fn begin_item(buffer: &mut BytesMut) {
     buffer.clear();
     buffer.put_slice(&[0; MAX_PREFIX]);
 }
 
-/// Fills the prefix of the item that follows [`begin_item`]'s reserve; the frame starts at the
-/// returned offset. The caller has bounded the item's length below `u32::MAX`.
+/// Writes the length prefix that [`begin_item`] reserved, and returns the frame's start offset. The
+/// item must be shorter than `u32::MAX` bytes.
 pub(super) fn finish_item(buffer: &mut BytesMut) -> usize {
     let len = buffer.len() - MAX_PREFIX;
     let mut space = [0; MAX_PREFIX];
@@ -59,7 +59,7 @@ pub(super) fn finish_item(buffer: &mut BytesMut) -> usize {
     start
 }
 
-/// How long the prefix of a whole item's frame is.
+/// Returns the size of an item frame's length prefix.
 pub(super) fn prefix_len(framed: &[u8]) -> usize {
     let continued = framed.iter().take_while(|byte| **byte & 0x80 != 0);
     1 + continued.count()
@@ -68,7 +68,7 @@ pub(super) fn prefix_len(framed: &[u8]) -> usize {
 /// A control frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Control {
-    /// The consumer missed this many items; 0 where it is not known how many, or whether any.
+    /// The number of items that the consumer missed, or 0 if unknown.
     Missed(u32),
     /// No item follows; the code says why.
     End(u32),
@@ -107,7 +107,7 @@ impl Reset {
         Self { code, end }
     }
 
-    /// The application's error code, of 62 bits: the reason in the lower 32.
+    /// Packs a 62-bit QUIC error code: the reason in the low 32 bits, the final count above.
     pub(super) fn to_code(self) -> u64 {
         let end = self.end.map_or(0, |end| u64::from(end) + 1);
         end << 32 | u64::from(self.code)
@@ -121,15 +121,14 @@ impl Reset {
         }
     }
 
-    /// How many items a consumer that has received `received` will never get. `None` if the producer
-    /// is still there: it counts them when the consumer comes back.
+    /// Returns how many items a consumer missed, given the number `received`. Returns `None` if the
+    /// producer is still open, since it then reports the loss on reconnect.
     pub(super) fn missed(self, received: u64) -> Option<u64> {
         let end = u64::from(self.end?);
         Some((end + Self::MODULUS - received % Self::MODULUS) % Self::MODULUS)
     }
 }
 
-/// One frame at the front of some bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Frame<'b> {
     Item(&'b [u8]),

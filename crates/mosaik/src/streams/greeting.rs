@@ -10,7 +10,7 @@ use {
 /// The consumer's subscription request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subscribe {
-    /// `Criteria::to_wire`.
+    /// The consumer's criteria, encoded by `Criteria::to_wire`.
     pub(super) criteria: Bytes,
     /// The subscription that this one continues.
     pub(super) resume: Option<Resume>,
@@ -69,7 +69,7 @@ impl Resume {
     }
 }
 
-/// A subscription.
+/// Identifies an accepted subscription and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Subscribed {
     /// Identifies this incarnation of the producer.

@@ -25,14 +25,13 @@ pub(super) struct Inner {
     pub(super) links: Links,
     pub(super) discovery: Discovery,
     pub(super) config: Config,
-    /// The producers of this node. A stream carries one type; should a program produce two
-    /// types under one id, subscribers get the first.
+    /// This node's producers. One stream id can have producers of several item types.
     pub(super) producers: Mutex<HashMap<StreamId, Vec<(TypeId, Registered)>>>,
-    /// Subscriptions that each peer has here.
+    /// The number of subscriptions that each peer has on this node.
     pub(super) subscribers: Mutex<HashMap<PeerId, usize>>,
     /// Tracks every served subscription, since writers outlive their producer's last handle.
     pub(super) served: TaskTracker,
-    /// Ends every consumer, and says that no producer can be opened any more.
+    /// Cancelled on shutdown, which stops all consumers and closes any new producer.
     pub(super) closing: CancellationToken,
 }
 
@@ -138,7 +137,7 @@ impl Streams {
         };
         for producer in &producers {
             producer.close();
-            producer.shared.hurry();
+            producer.shared.begin_shutdown();
         }
         self.0.served.close();
         self.0.served.wait().await;

@@ -6,17 +6,15 @@
 //! - **Confirmation.** A lossless producer retains unreported items, and a closing producer waits
 //!   for them to be reported.
 //! - **Heartbeat.** A consumer with a full queue repeats its report while the application reads.
-//! - **A bound on small writes.** The transport keeps what a program has not read from a sub-stream
-//!   in pieces, one a packet at least, and ends the whole connection when one sub-stream lies in more
-//!   than 1,024 of them. Its flow control counts bytes only: a consumer that stands still while its
-//!   producer sends small items one by one would cost the two nodes their link. So a producer has no
-//!   more than [`SMALL_WRITES`] writes of less than [`FULL_WRITE_BYTES`] under way that the consumer
-//!   has not reported. The window ([`Limits::substream_window_bytes`]) holds some 570 full packets of
-//!   the smallest size; with the last, partial packet of each full write and all small writes that
-//!   makes less than 910 pieces.
+//! - **A bound on small writes.** iroh buffers unread data as at least one chunk per packet, and
+//!   closes the whole connection if a sub-stream exceeds 1,024 chunks. Flow control counts only
+//!   bytes, so many small items sent to a stalled consumer would break the link. A producer
+//!   therefore allows at most [`SMALL_WRITES`] unreported writes below [`FULL_WRITE_BYTES`]. The
+//!   window ([`Limits::substream_window_bytes`]) holds about 570 packets at the minimum MTU.
+//!   Adding the small writes and each full write's last packet gives fewer than 910 chunks.
 //!
 //! A consumer reports after [`REPORT_ITEMS`] items, which unblocks a waiting producer; after
-//! [`REPORT_BYTES`], which limits retained data; and after [`CALM`] without new items.
+//! [`REPORT_BYTES`], which limits retained data; and after [`IDLE_DELAY`] without new items.
 //!
 //! [`Limits::substream_window_bytes`]: crate::primitives::Limits::substream_window_bytes
 
@@ -30,11 +28,11 @@ use {
     tokio::sync::watch,
 };
 
-/// Writes of at least this size are not counted.
+/// Writes of at least this size do not count as small.
 pub(super) const FULL_WRITE_BYTES: usize = 8 << 10;
 /// Maximum number of unreported small writes.
 const SMALL_WRITES: usize = 256;
-/// Items after which a consumer reports. Each small write has one at least.
+/// A consumer reports after this many items. Every small write contains at least one.
 const REPORT_ITEMS: u64 = 128;
 /// Bytes after which a consumer reports.
 const REPORT_BYTES: usize = 256 << 10;
@@ -42,12 +40,12 @@ const _: () = assert!(
     REPORT_ITEMS < SMALL_WRITES as u64,
     "a blocked producer would never get a report"
 );
-/// When no items have come for this long, a consumer reports those it has.
-pub(super) const CALM: Duration = Duration::from_millis(20);
+/// A consumer reports after receiving nothing for this long.
+pub(super) const IDLE_DELAY: Duration = Duration::from_millis(20);
 /// Interval at which a consumer with a full queue checks for application progress.
-pub(super) const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The producer's side: what the consumer reported last.
+/// The latest report that a producer has received from a consumer.
 #[derive(Default)]
 pub(super) struct Reported {
     items: AtomicU64,
@@ -56,26 +54,26 @@ pub(super) struct Reported {
 }
 
 impl Reported {
-    /// Takes reports until the consumer sends no more.
-    pub(super) async fn listen(&self, recv: &mut RecvStream, mut heard: impl FnMut(u64)) {
+    /// Reads reports until the stream ends, calling `on_report` for each.
+    pub(super) async fn listen(&self, recv: &mut RecvStream, mut on_report: impl FnMut(u64)) {
         let mut report = [0; 8];
         while recv.read_exact(&mut report).await.is_ok() {
             // Not validated: a false count harms only the consumer's own link.
             let items = u64::from_le_bytes(report);
             self.items.store(items, Ordering::Release);
-            heard(items);
+            on_report(items);
             self.ended.send_replace(false);
         }
         self.ended.send_replace(true);
     }
 
     /// Subscribes to reports. The value is `true` once they have ended.
-    pub(super) fn news(&self) -> watch::Receiver<bool> {
+    pub(super) fn updates(&self) -> watch::Receiver<bool> {
         self.ended.subscribe()
     }
 }
 
-/// The producer's side: the small writes that are under way.
+/// Tracks a producer's unreported small writes.
 #[derive(Default)]
 pub(super) struct SmallWrites {
     /// The cumulative item count at the end of each write.
@@ -102,7 +100,7 @@ impl SmallWrites {
     }
 }
 
-/// The consumer's side.
+/// Sends a consumer's reports.
 pub(super) struct Reporter {
     send: SendStream,
     reported: u64,
@@ -124,12 +122,12 @@ impl Reporter {
         items > self.reported
     }
 
-    /// Counts bytes that the consumer has got.
+    /// Counts received bytes.
     pub(super) const fn got(&mut self, bytes: usize) {
         self.bytes += bytes;
     }
 
-    /// Reports that the consumer has `items` in all, if that is due.
+    /// Reports the total `items` if enough has arrived since the last report.
     pub(super) async fn report(&mut self, items: u64) -> Result<(), WriteError> {
         if items - self.reported < REPORT_ITEMS && self.bytes < REPORT_BYTES {
             return Ok(());
@@ -144,7 +142,7 @@ impl Reporter {
         self.send.write_all(&items.to_le_bytes()).await
     }
 
-    /// Reports for the last time; resolves when the producer has heard it, or is gone.
+    /// Sends the final report and waits until the producer has received it or is gone.
     pub(super) async fn end(mut self, items: u64) {
         if self.report_now(items).await.is_ok() && self.send.finish().is_ok() {
             // An error only means that the producer is gone.
@@ -167,7 +165,7 @@ mod tests {
         assert!(writes.are_too_many(&reported));
         writes.wrote(1_000, FULL_WRITE_BYTES);
         reported.items.store(1, Ordering::Release);
-        assert!(writes.are_too_many(&reported), "half of a write is none");
+        assert!(writes.are_too_many(&reported), "a partly reported write still counts");
         reported.items.store(2, Ordering::Release);
         assert!(!writes.are_too_many(&reported));
     }

@@ -54,7 +54,7 @@ pub(super) fn wanted<D: Datum>(max: usize) -> Bytes {
     shape.filter(|wire| wire.len() <= max).unwrap_or_default()
 }
 
-/// How a consumer reads the items of a producer that offers `offered`.
+/// Returns how to decode items of the producer's shape `offered` as `D`.
 pub(super) fn reading<D: Datum>(offered: &[u8]) -> Result<Reading, Mismatch> {
     match (Shape::of::<D>(), Shape::from_wire(offered)) {
         (Some(reader), Ok(writer)) => reader.reads(&Arc::new(writer)),

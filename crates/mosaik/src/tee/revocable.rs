@@ -14,11 +14,11 @@ use {
 /// The attested machine of an admitted peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// The processor's own id, in hexadecimal digits.
+    /// The processor's id in hexadecimal.
     pub processor: String,
-    /// When its evidence was made.
+    /// When the evidence was generated.
     pub quoted: DateTime<Utc>,
-    /// Until when the peer is admitted.
+    /// When the peer's admission expires.
     pub until: DateTime<Utc>,
 }
 
@@ -35,7 +35,7 @@ pub trait Attests: TicketValidator {
 /// [`deny_processor`](super::snp::Snp::deny_processor), the list is not part of the policy's
 /// identity, so nodes need not update it simultaneously.
 ///
-/// A revocation of a processor, `processor ID issued before TIME`, spares evidence that was made later.
+/// The revocation `processor ID issued before TIME` does not apply to later evidence.
 #[derive(Clone, Debug)]
 pub struct Revocable<P> {
     policy: P,

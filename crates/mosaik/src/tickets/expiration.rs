@@ -1,24 +1,23 @@
-//! [`Expiration`]: how long an acceptance lasts.
+//! [`Expiration`]: when a ticket stops being valid.
 
 use {
     chrono::{DateTime, Duration, Utc},
     serde::{Deserialize, Serialize},
 };
 
-/// How long a validator's acceptance lasts, by the wall clock of the node that validates.
+/// When a ticket stops being valid, by the wall clock of the validating node.
 ///
-/// Ordered by how soon it ends, so the minimum of several is the one that takes effect:
-/// `At(earlier) < At(later) < Never`.
+/// Earlier expirations compare as smaller: `At(earlier) < At(later) < Never`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiration {
-    /// The acceptance never ends.
+    /// The ticket never expires.
     Never,
-    /// The acceptance ends at this moment.
+    /// The ticket expires at this time.
     At(DateTime<Utc>),
 }
 
 impl Expiration {
-    /// Whether the acceptance has ended.
+    /// Returns whether the expiry time has passed.
     pub fn is_expired(&self) -> bool {
         match self {
             Self::Never => false,
@@ -26,7 +25,7 @@ impl Expiration {
         }
     }
 
-    /// Time left; `None` when it never ends, zero when it has ended.
+    /// Returns the time left, which is zero once expired, or `None` for [`Expiration::Never`].
     pub fn remaining(&self) -> Option<Duration> {
         match self {
             Self::Never => None,
@@ -34,18 +33,17 @@ impl Expiration {
         }
     }
 
-    /// [`Expiration::Never`].
+    /// Returns [`Expiration::Never`].
     pub const fn never() -> Self {
         Self::Never
     }
 
-    /// An expiration in the past, which every check refuses.
+    /// Returns an expiration in the past.
     pub fn already_expired() -> Self {
         Self::At(DateTime::<Utc>::UNIX_EPOCH)
     }
 
-    /// `duration` from now. A result outside the range of the calendar becomes its first or last
-    /// moment.
+    /// Expires `duration` from now, saturating at the bounds of [`DateTime`].
     pub fn after(duration: impl Into<Duration>) -> Self {
         let duration = duration.into();
         let end = if duration < Duration::zero() {

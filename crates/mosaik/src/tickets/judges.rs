@@ -25,39 +25,39 @@ const NICE_LEVEL: i32 = 10;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-struct Bench {
+struct Pool {
     jobs: VecDeque<Job>,
-    /// Threads that wait for a job.
+    /// The number of idle threads.
     idle: usize,
     /// The id and start time of each running job.
-    begun: Vec<(u64, Instant)>,
-    number: u64,
+    running: Vec<(u64, Instant)>,
+    job_id: u64,
 }
 
-static BENCH: Mutex<Bench> = Mutex::new(Bench {
+static POOL: Mutex<Pool> = Mutex::new(Pool {
     jobs: VecDeque::new(),
     idle: 0,
-    begun: Vec::new(),
-    number: 0,
+    running: Vec::new(),
+    job_id: 0,
 });
-static NEWS: Condvar = Condvar::new();
+static JOB_QUEUED: Condvar = Condvar::new();
 
 /// Runs `job` on the pool. Each caller must have at most one job outstanding, which bounds the
 /// number of threads.
 pub(super) fn run(job: impl FnOnce() + Send + 'static) {
-    let mut bench = BENCH.lock();
-    bench.jobs.push_back(Box::new(job));
-    bench.call();
+    let mut pool = POOL.lock();
+    pool.jobs.push_back(Box::new(job));
+    pool.wake_worker();
 }
 
-impl Bench {
+impl Pool {
     /// Wakes or spawns a thread for the queued jobs.
-    fn call(&mut self) {
+    fn wake_worker(&mut self) {
         if self.jobs.is_empty() {
             return;
         }
         if self.idle > 0 {
-            NEWS.notify_one();
+            JOB_QUEUED.notify_one();
             return;
         }
         let started = thread::Builder::new()
@@ -65,7 +65,7 @@ impl Bench {
             .spawn(work);
         match started {
             Ok(_) => self.idle += 1,
-            // Waiting peers are rejected. The next job retries the spawn.
+            // The next job retries the spawn.
             Err(error) => tracing::error!(%error, "cannot spawn a ticket validation thread"),
         }
     }
@@ -73,8 +73,8 @@ impl Bench {
     /// Returns how long the next job must wait for a slot, or `None` if the queue is empty.
     fn wait(&self) -> Option<Duration> {
         self.jobs.front()?;
-        let left = self.begun.iter().filter_map(|(_, begun)| {
-            let left = SLOW_JOB_THRESHOLD.saturating_sub(begun.elapsed());
+        let left = self.running.iter().filter_map(|(_, started)| {
+            let left = SLOW_JOB_THRESHOLD.saturating_sub(started.elapsed());
             (!left.is_zero()).then_some(left)
         });
         let mut left: Vec<_> = left.collect();
@@ -94,31 +94,31 @@ fn work() {
     if let Err(why) = rustix::process::nice(NICE_LEVEL) {
         tracing::debug!(%why, "cannot lower the priority of ticket validation");
     }
-    let mut bench = BENCH.lock();
+    let mut pool = POOL.lock();
     loop {
-        match bench.wait() {
+        match pool.wait() {
             None => {
-                let idle = NEWS.wait_for(&mut bench, IDLE_TIMEOUT).timed_out();
-                if idle && bench.jobs.is_empty() {
-                    bench.idle -= 1;
+                let idle = JOB_QUEUED.wait_for(&mut pool, IDLE_TIMEOUT).timed_out();
+                if idle && pool.jobs.is_empty() {
+                    pool.idle -= 1;
                     return;
                 }
             }
             Some(Duration::ZERO) => {
-                let Some(job) = bench.jobs.pop_front() else {
+                let Some(job) = pool.jobs.pop_front() else {
                     continue;
                 };
-                bench.idle -= 1;
-                bench.number += 1;
-                let number = bench.number;
-                bench.begun.push((number, Instant::now()));
-                bench.call();
-                MutexGuard::unlocked(&mut bench, job);
-                bench.begun.retain(|(one, _)| *one != number);
-                bench.idle += 1;
+                pool.idle -= 1;
+                pool.job_id += 1;
+                let job_id = pool.job_id;
+                pool.running.push((job_id, Instant::now()));
+                pool.wake_worker();
+                MutexGuard::unlocked(&mut pool, job);
+                pool.running.retain(|(one, _)| *one != job_id);
+                pool.idle += 1;
             }
             Some(left) => {
-                NEWS.wait_for(&mut bench, left);
+                JOB_QUEUED.wait_for(&mut pool, left);
             }
         }
     }

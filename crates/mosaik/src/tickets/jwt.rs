@@ -67,13 +67,13 @@ impl TicketValidator for Jwt {
 pub struct JwtTicketBuilder {
     key: SigningKey,
     claims: Map<String, Value>,
-    expires: Option<End>,
+    expires: Option<Expiry>,
     issued: Option<DateTime<Utc>>,
     not_before: Option<DateTime<Utc>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum End {
+enum Expiry {
     At(Expiration),
     /// Relative to the time of issue.
     In(Duration),
@@ -113,14 +113,14 @@ impl JwtTicketBuilder {
     /// Sets the expiry time (`exp`), with a precision of one second.
     #[must_use]
     pub const fn expires_at(mut self, expiration: Expiration) -> Self {
-        self.expires = Some(End::At(expiration));
+        self.expires = Some(Expiry::At(expiration));
         self
     }
 
     /// Sets each ticket's lifetime, counted from when it is built.
     #[must_use]
     pub fn expires_in(mut self, duration: impl Into<Duration>) -> Self {
-        self.expires = Some(End::In(duration.into()));
+        self.expires = Some(Expiry::In(duration.into()));
         self
     }
 
@@ -162,14 +162,14 @@ impl JwtTicketBuilder {
         }
         let issued = self.issued.unwrap_or_else(Utc::now);
         let expires = match self.expires {
-            None | Some(End::At(Expiration::Never)) => None,
-            Some(End::At(Expiration::At(end))) => Some(end),
-            Some(End::In(duration)) => {
+            None | Some(Expiry::At(Expiration::Never)) => None,
+            Some(Expiry::At(Expiration::At(end))) => Some(end),
+            Some(Expiry::In(duration)) => {
                 let end = issued.checked_add_signed(duration);
                 Some(end.unwrap_or(DateTime::<Utc>::MAX_UTC))
             }
         };
-        // Claims that were set by these names are the program's own.
+        // Do not overwrite values that the application set with `claim`.
         for (name, time) in [
             ("iat", Some(issued)),
             ("nbf", self.not_before),

@@ -5,12 +5,11 @@
 //! of the peer's tickets of its class. The admission lasts until the first of these acceptances
 //! expires.
 //!
-//! Validators are your program's code. They are called in threads of their own, and a peer whose
-//! validator panics or stalls is refused. A [`Denial`] says why a peer is refused.
+//! Validators run on dedicated threads. If a validator panics or stalls, the peer is rejected. A
+//! [`Denial`] gives the reason for a rejection.
 //!
-//! A validator can be your own, or [`Jwt`], which reads JSON Web Tokens; [`JwtTicketBuilder`] makes
-//! them. This module enforces nothing by itself. The subsystems that admit peers ask their `Policy`, the
-//! one place that calls validators.
+//! Implement your own validator, or use [`Jwt`] for JSON Web Tokens, which [`JwtTicketBuilder`]
+//! issues.
 
 mod denial;
 mod expiration;
@@ -25,9 +24,9 @@ mod validator;
 #[path = "../peer/ticket.rs"]
 pub(crate) mod ticket;
 
-/// The signed duration of the `chrono` crate, under the name programs use.
+/// The signed duration type of the `chrono` crate.
 pub use chrono::Duration;
-/// The signed duration of the `chrono` crate, where `std::time::Duration` is also in scope.
+/// An alias of `chrono::Duration` that does not clash with `std::time::Duration`.
 pub use chrono::Duration as ChronoDuration;
 #[cfg(feature = "tdx")]
 pub use mosaik_attest::tdx::Tdx;

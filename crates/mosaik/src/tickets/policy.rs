@@ -33,20 +33,20 @@ use {
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Cache lifetime of verdicts that can change without notice: rejections (a ticket may become
 /// valid), and all verdicts of validators that do not report changes.
-const HOLDS: Duration = Duration::from_secs(2);
+const VERDICT_TTL: Duration = Duration::from_secs(2);
 /// Interval at which callers must recheck admitted peers even without a notification, to catch
 /// clock jumps, suspends and unreported validator changes.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// Capacity of the verdict cache, and of the validation queue.
-const PEERS: usize = 65_536;
+const MAX_PEERS: usize = 65_536;
 /// While the queue is busy, watchers are notified after this many verdicts.
-const NEWS: usize = 64;
+const NOTIFY_BATCH: usize = 64;
 
-const NOT_REQUIRED: Denial = Denial::fixed("predicate", "it is not what `require` asks for");
-const STALLED: Denial = Denial::fixed("stalled", "the ticket validator does not answer");
-const CROWDED: Denial = Denial::fixed("crowded", "too many peers wait for the ticket validator");
+const PREDICATE_FAILED: Denial = Denial::fixed("predicate", "the `require` predicate is not met");
+const STALLED: Denial = Denial::fixed("stalled", "the ticket validator timed out");
+const QUEUE_FULL: Denial = Denial::fixed("crowded", "too many peers wait for the ticket validator");
 
-/// Until when a peer is admitted, or why it is not.
+/// The expiry of a peer's admission, or the reason for its rejection.
 pub(crate) type Verdict = Result<Expiration, Denial>;
 
 type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
@@ -58,17 +58,17 @@ pub(crate) struct Policy(Arc<Inner>);
 
 struct Inner {
     /// The policy's owner, for logs.
-    whose: &'static str,
+    owner: &'static str,
     /// Whether peers without a ticket are expected, and so not reported.
     is_optional: bool,
     require: Require,
     validators: Vec<Arc<dyn TicketValidator>>,
     changes: Changes,
     /// Whether any validator can change without notification.
-    is_fickle: bool,
-    desk: Mutex<Desk>,
-    answered: Condvar,
-    news: watch::Sender<()>,
+    needs_polling: bool,
+    state: Mutex<State>,
+    verdict_ready: Condvar,
+    updates: watch::Sender<()>,
     /// Forwards validator changes to watchers.
     _listener: Arc<Listener>,
     refused: ByReason,
@@ -77,88 +77,88 @@ struct Inner {
 }
 
 #[derive(Default)]
-struct Desk {
-    answers: HashMap<PeerId, Answer>,
+struct State {
+    verdicts: HashMap<PeerId, CachedVerdict>,
     /// Pending validations and their waiters.
-    questions: HashMap<PeerId, Question>,
+    requests: HashMap<PeerId, Request>,
     order: VecDeque<PeerId>,
     /// Whether a thread is processing the queue.
-    is_served: bool,
+    has_worker: bool,
     /// When the running validation started.
-    asked: Option<Instant>,
+    busy_since: Option<Instant>,
 }
 
-struct Answer {
+struct CachedVerdict {
     verdict: Verdict,
     /// The entry version that was validated.
     entry: PeerEntryVersion,
     changes: u64,
-    given: Instant,
+    cached_at: Instant,
 }
 
-struct Question {
+struct Request {
     peer: PeerInfo,
     waiting: Vec<oneshot::Sender<Verdict>>,
 }
 
-impl Desk {
+impl State {
     fn is_stalled(&self) -> bool {
-        self.asked
+        self.busy_since
             .is_some_and(|since| since.elapsed() >= VERDICT_TIMEOUT)
     }
 }
 
 impl Policy {
-    /// `whose` names the owner in logs, such as "a producer".
+    /// `owner` names the owner in logs, such as "a producer".
     pub(crate) fn new(
         network: &NetworkId,
-        whose: &'static str,
+        owner: &'static str,
         require: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static,
         validators: &[Arc<dyn TicketValidator>],
     ) -> Self {
-        Self::build(network, (whose, false), require, validators)
+        Self::build(network, (owner, false), require, validators)
     }
 
     /// Creates the policy that decides which admitted peers may write.
     pub(crate) fn of_writers(
         network: &NetworkId,
-        whose: &'static str,
+        owner: &'static str,
         validators: &[Arc<dyn TicketValidator>],
     ) -> Self {
-        Self::build(network, (whose, true), |_| true, validators)
+        Self::build(network, (owner, true), |_| true, validators)
     }
 
     fn build(
         network: &NetworkId,
-        (whose, is_optional): (&'static str, bool),
+        (owner, is_optional): (&'static str, bool),
         require: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static,
         validators: &[Arc<dyn TicketValidator>],
     ) -> Self {
-        let (mut changes, mut is_fickle) = (Changes::never(), false);
+        let (mut changes, mut needs_polling) = (Changes::never(), false);
         for validator in validators {
             match ask("a ticket validator", || validator.changes()).flatten() {
                 Some(its) => changes = changes.and(&its),
-                None => is_fickle = true,
+                None => needs_polling = true,
             }
         }
-        let news = watch::Sender::new(());
+        let updates = watch::Sender::new(());
         let listener: Arc<Listener> = {
-            let news = news.clone();
+            let updates = updates.clone();
             Arc::new(move || {
-                news.send_replace(());
+                updates.send_replace(());
             })
         };
         changes.listen(&listener);
         Self(Arc::new(Inner {
-            whose,
+            owner,
             is_optional,
             require: Box::new(require),
             validators: validators.to_vec(),
             changes,
-            is_fickle,
-            desk: Mutex::default(),
-            answered: Condvar::new(),
-            news,
+            needs_polling,
+            state: Mutex::default(),
+            verdict_ready: Condvar::new(),
+            updates,
             _listener: listener,
             refused: ByReason::new("mosaik.tickets.refused", network.short().to_string()),
             runtime: Handle::try_current().ok(),
@@ -170,9 +170,9 @@ impl Policy {
         !self.0.validators.is_empty()
     }
 
-    /// Whether a peer meets the predicate, whatever its tickets.
+    /// Returns whether a peer meets the predicate, ignoring its tickets.
     pub(crate) fn is_met(&self, peer: &PeerInfo) -> bool {
-        is_met(self.0.whose, || (self.0.require)(peer))
+        is_met(self.0.owner, || (self.0.require)(peer))
     }
 
     /// Returns the verdict on a peer, waiting for the validators if necessary.
@@ -186,7 +186,7 @@ impl Policy {
                 Ok(Ok(verdict)) => return verdict,
                 // No validator thread is available.
                 Ok(Err(_)) => return Err(STALLED),
-                Err(_) if self.0.desk.lock().is_stalled() => return Err(STALLED),
+                Err(_) if self.0.state.lock().is_stalled() => return Err(STALLED),
                 Err(_) => {}
             }
         }
@@ -199,60 +199,60 @@ impl Policy {
             if let Some(known) = self.known(peer) {
                 return known;
             }
-            let mut desk = self.0.desk.lock();
+            let mut state = self.0.state.lock();
             // The validation may have finished in the meantime.
-            if desk.questions.contains_key(peer.id()) {
-                self.0.answered.wait_for(&mut desk, VERDICT_TIMEOUT);
+            if state.requests.contains_key(peer.id()) {
+                self.0.verdict_ready.wait_for(&mut state, VERDICT_TIMEOUT);
             }
         }
     }
 
     /// Non-blocking version of [`Policy::admit`]. On a cache miss, starts validation and returns
-    /// `None`. Retry after the next [notification](Policy::news) or [`LOOK_AGAIN`], and keep an
+    /// `None`. Retry after the next [update](Policy::updates) or [`LOOK_AGAIN`], and keep an
     /// admitted peer until then.
     pub(crate) fn known(&self, peer: &PeerInfo) -> Option<Verdict> {
         self.look_up(peer, None)
     }
 
     /// Notifies when a verdict may have changed.
-    pub(crate) fn news(&self) -> watch::Receiver<()> {
-        self.0.news.subscribe()
+    pub(crate) fn updates(&self) -> watch::Receiver<()> {
+        self.0.updates.subscribe()
     }
 
     fn look_up(&self, peer: &PeerInfo, to: Option<oneshot::Sender<Verdict>>) -> Option<Verdict> {
         if !self.is_met(peer) {
-            return Some(Err(NOT_REQUIRED));
+            return Some(Err(PREDICATE_FAILED));
         }
         if !self.needs_tickets() {
             return Some(Ok(Expiration::Never));
         }
-        let mut desk = self.0.desk.lock();
-        let known = desk.answers.get(peer.id());
-        if let Some(answer) = known.filter(|answer| self.0.holds(answer, peer)) {
+        let mut state = self.0.state.lock();
+        let known = state.verdicts.get(peer.id());
+        if let Some(answer) = known.filter(|answer| self.0.is_fresh(answer, peer)) {
             return Some(answer.verdict.clone());
         }
-        if desk.is_stalled() {
-            // Honour unexpired admissions, or one peer could get all others evicted.
-            let promised = known.filter(|answer| self.0.is_promised(answer, peer));
-            return Some(promised.map_or(Err(STALLED), |answer| answer.verdict.clone()));
+        if state.is_stalled() {
+            // Honour unexpired admissions, or a peer that stalls the validator could evict others.
+            let admitted = known.filter(|answer| self.0.still_admits(answer, peer));
+            return Some(admitted.map_or(Err(STALLED), |answer| answer.verdict.clone()));
         }
-        if let Some(question) = desk.questions.get_mut(peer.id()) {
-            if question.peer.update_version() < peer.update_version() {
-                question.peer = peer.clone();
+        if let Some(request) = state.requests.get_mut(peer.id()) {
+            if request.peer.update_version() < peer.update_version() {
+                request.peer = peer.clone();
             }
-            question.waiting.extend(to);
+            request.waiting.extend(to);
             return None;
         }
-        if desk.questions.len() >= PEERS {
-            return Some(Err(CROWDED));
+        if state.requests.len() >= MAX_PEERS {
+            return Some(Err(QUEUE_FULL));
         }
-        let question = Question {
+        let request = Request {
             peer: peer.clone(),
             waiting: to.into_iter().collect(),
         };
-        desk.questions.insert(*peer.id(), question);
-        desk.order.push_back(*peer.id());
-        if !std::mem::replace(&mut desk.is_served, true) {
+        state.requests.insert(*peer.id(), request);
+        state.order.push_back(*peer.id());
+        if !std::mem::replace(&mut state.has_worker, true) {
             let inner = Arc::clone(&self.0);
             judges::run(move || inner.serve());
         }
@@ -262,50 +262,49 @@ impl Policy {
 
 impl Inner {
     /// Returns whether a cached verdict can be used without revalidating.
-    fn holds(&self, answer: &Answer, peer: &PeerInfo) -> bool {
-        let may_last = !self.is_fickle && self.is_promised(answer, peer);
-        may_last || self.is_about(answer, peer) && answer.given.elapsed() < HOLDS
+    fn is_fresh(&self, answer: &CachedVerdict, peer: &PeerInfo) -> bool {
+        let may_last = !self.needs_polling && self.still_admits(answer, peer);
+        may_last || self.is_current(answer, peer) && answer.cached_at.elapsed() < VERDICT_TTL
     }
 
     /// Returns whether a cached verdict admits the peer and has not expired.
-    fn is_promised(&self, answer: &Answer, peer: &PeerInfo) -> bool {
-        answer.verdict.is_ok() && self.is_about(answer, peer)
+    fn still_admits(&self, answer: &CachedVerdict, peer: &PeerInfo) -> bool {
+        answer.verdict.is_ok() && self.is_current(answer, peer)
     }
 
     /// Returns whether a verdict is unexpired and matches the current entry and validator state.
-    fn is_about(&self, answer: &Answer, peer: &PeerInfo) -> bool {
-        let is_over = answer.verdict.as_ref().is_ok_and(Expiration::is_expired);
-        !is_over && answer.entry == peer.update_version() && answer.changes == self.changes.count()
+    fn is_current(&self, answer: &CachedVerdict, peer: &PeerInfo) -> bool {
+        let has_expired = answer.verdict.as_ref().is_ok_and(Expiration::is_expired);
+        !has_expired && answer.entry == peer.update_version() && answer.changes == self.changes.count()
     }
 
     /// Validates all queued peers.
     fn serve(&self) {
         let _runtime = self.runtime.as_ref().map(Handle::enter);
-        let mut untold = 0;
+        let mut unreported = 0;
         while let Some(peer) = self.next() {
             // Read first: the verdict may not reflect a change made during validation.
             let changes = self.changes.count();
             let verdict = self.judge(&peer);
             self.answer(&peer, &verdict, changes);
-            untold += 1;
-            if untold == NEWS {
-                untold = 0;
-                self.news.send_replace(());
+            unreported += 1;
+            if unreported == NOTIFY_BATCH {
+                unreported = 0;
+                self.updates.send_replace(());
             }
         }
-        self.news.send_replace(());
+        self.updates.send_replace(());
     }
 
     fn next(&self) -> Option<PeerInfo> {
-        let mut desk = self.desk.lock();
-        let next = desk.order.pop_front();
-        let peer = next.and_then(|next| Some(desk.questions.get(&next)?.peer.clone()));
-        desk.is_served = peer.is_some();
-        desk.asked = peer.is_some().then(Instant::now);
+        let mut state = self.state.lock();
+        let next = state.order.pop_front();
+        let peer = next.and_then(|next| Some(state.requests.get(&next)?.peer.clone()));
+        state.has_worker = peer.is_some();
+        state.busy_since = peer.is_some().then(Instant::now);
         peer
     }
 
-    /// Runs the validators on a peer.
     fn judge(&self, peer: &PeerInfo) -> Verdict {
         let mut until = Expiration::Never;
         for validator in &self.validators {
@@ -316,35 +315,35 @@ impl Inner {
 
     fn answer(&self, peer: &PeerInfo, verdict: &Verdict, changes: u64) {
         let (id, entry) = (*peer.id(), peer.update_version());
-        let answer = Answer {
+        let answer = CachedVerdict {
             verdict: verdict.clone(),
             entry,
             changes,
-            given: Instant::now(),
+            cached_at: Instant::now(),
         };
-        let mut desk = self.desk.lock();
-        if desk.answers.len() >= PEERS && !desk.answers.contains_key(&id) {
-            desk.answers.retain(|_, answer| {
-                answer.verdict.is_ok() && (!self.is_fickle || answer.given.elapsed() < HOLDS)
+        let mut state = self.state.lock();
+        if state.verdicts.len() >= MAX_PEERS && !state.verdicts.contains_key(&id) {
+            state.verdicts.retain(|_, answer| {
+                answer.verdict.is_ok() && (!self.needs_polling || answer.cached_at.elapsed() < VERDICT_TTL)
             });
-            if desk.answers.len() >= PEERS {
-                desk.answers.clear();
+            if state.verdicts.len() >= MAX_PEERS {
+                state.verdicts.clear();
             }
         }
-        let before = desk.answers.insert(id, answer);
-        let is_newer = |question: &Question| question.peer.update_version() > entry;
-        let waiting = if desk.questions.get(&id).is_some_and(is_newer) {
+        let before = state.verdicts.insert(id, answer);
+        let is_newer = |request: &Request| request.peer.update_version() > entry;
+        let waiting = if state.requests.get(&id).is_some_and(is_newer) {
             // The peer's entry changed during validation, so validate it again.
-            desk.order.push_back(id);
+            state.order.push_back(id);
             Vec::new()
         } else {
-            let question = desk.questions.remove(&id);
-            question
-                .map(|question| question.waiting)
+            let request = state.requests.remove(&id);
+            request
+                .map(|request| request.waiting)
                 .unwrap_or_default()
         };
-        drop(desk);
-        self.answered.notify_all();
+        drop(state);
+        self.verdict_ready.notify_all();
         let was_known = |why: &Denial| {
             let before = before.filter(|before| before.entry == entry);
             before
@@ -356,8 +355,8 @@ impl Inner {
             && !(self.is_optional && *why == Denial::MISSING)
         {
             self.refused.count(why.label());
-            let (peer, whose) = (id.fmt_short(), self.whose);
-            tracing::info!(%peer, %why, "not admitted by {whose}");
+            let (peer, owner) = (id.fmt_short(), self.owner);
+            tracing::info!(%peer, %why, "not admitted by {owner}");
         }
         for one in waiting {
             // The caller may have stopped waiting.
@@ -369,7 +368,7 @@ impl Inner {
 pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[(
     "mosaik.tickets.refused",
     Unit::Count,
-    "Peers whose tickets were checked and do not admit them, by reason",
+    "Peers rejected by ticket validation, by reason",
 )];
 
 #[cfg(test)]

@@ -7,8 +7,7 @@ use {
     std::sync::Arc,
 };
 
-/// The ticket does not admit the peer. A validator that can say why does so in
-/// [`TicketValidator::judge`].
+/// The ticket does not admit the peer. Implement [`TicketValidator::judge`] to give a reason.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("Invalid ticket")]
 pub struct InvalidTicket;
@@ -32,8 +31,8 @@ pub trait TicketValidator: Send + Sync + 'static {
     /// this class from the peer's discovery entry.
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket>;
 
-    /// The same as [`validate`](TicketValidator::validate), with the reason for a refusal. Mosaik calls
-    /// this one.
+    /// Like [`validate`](TicketValidator::validate), but returns the reason for a rejection. Mosaik
+    /// calls this method, which calls `validate` by default.
     fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, Denial> {
         self.validate(ticket, peer).map_err(Denial::from)
     }
@@ -92,8 +91,8 @@ impl<T: TicketValidator + ?Sized> TicketValidator for Box<T> {
     }
 }
 
-/// Tickets of one class that a peer may have. More would let it keep a validator busy.
-pub(super) const TICKETS: usize = 256;
+/// Maximum tickets of one class per peer, which bounds the cost of validation.
+pub(super) const MAX_TICKETS: usize = 256;
 
 const PANICKED: Denial = Denial::fixed("panicked", "the ticket validator panicked");
 
@@ -103,16 +102,16 @@ pub(crate) fn judge(
     peer: &PeerEntry,
 ) -> Result<Expiration, Denial> {
     let class = ask("a ticket validator", || validator.class()).ok_or(PANICKED)?;
-    if peer.tickets_of(class).nth(TICKETS).is_some() {
-        let why = format!("it has more than {TICKETS} tickets of one class");
+    if peer.tickets_of(class).nth(MAX_TICKETS).is_some() {
+        let why = format!("the peer has more than {MAX_TICKETS} tickets of one class");
         return Err(Denial::new("too_many", why));
     }
     let (mut best, mut denial) = (None, None);
     for ticket in peer.tickets_of(class) {
-        let judged = ask("a ticket validator", || {
+        let verdict = ask("a ticket validator", || {
             validator.judge(ticket.data(), peer)
         });
-        match judged.unwrap_or(Err(PANICKED)) {
+        match verdict.unwrap_or(Err(PANICKED)) {
             Ok(until) if until.is_expired() => denial = denial.or(Some(Denial::EXPIRED)),
             Ok(until) => best = best.max(Some(until)),
             Err(why) => denial = denial.or(Some(why)),
@@ -132,8 +131,8 @@ impl PeerEntry {
         judge(validator, self).map_err(|_| InvalidTicket)
     }
 
-    /// How long all `validators` together admit the peer, which is until the first of them no
-    /// longer does. `None` if `validators` is empty.
+    /// Checks the peer against all `validators` and returns the earliest expiry, or `None` if
+    /// `validators` is empty.
     pub fn validate_tickets(
         &self,
         validators: &[impl AsRef<dyn TicketValidator>],

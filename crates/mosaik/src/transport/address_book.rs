@@ -33,7 +33,7 @@ struct Book {
 #[derive(Debug)]
 pub(crate) struct AddressBook;
 
-/// An address stays in the book as long as its listing; of several, the latest is used.
+/// Keeps an address registered until dropped. Lookups return an id's latest listing.
 #[derive(Debug)]
 pub(crate) struct Listing {
     id: PeerId,

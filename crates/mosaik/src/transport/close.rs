@@ -1,5 +1,4 @@
-//! Close reasons: the numbers and names with which one side tells the other why it ends a
-//! connection or a sub-stream.
+//! The reason codes sent when closing a connection or a sub-stream.
 
 use {
     bytes::Bytes,
@@ -13,7 +12,7 @@ pub trait CloseReason:
 {
 }
 
-/// A close reason as a value, for places that handle any of them.
+/// A type-erased close reason.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Reason {
     pub(crate) code: u32,
@@ -75,7 +74,7 @@ macro_rules! close_reasons {
             impl CloseReason for $name {}
         )*
 
-        /// Every reason of this list.
+        /// All reasons declared by this macro invocation.
         pub(crate) const $known: &[Reason] = &[$($name::REASON),*];
     };
 }
@@ -94,7 +93,7 @@ close_reasons! {
     Success = 200;
     /// The other side is shutting down.
     GracefulShutdown = 204;
-    /// Bytes that the protocol does not allow.
+    /// The other side sent invalid data.
     ProtocolViolation = 400;
     /// The other side is not in the local catalog.
     UnknownPeer = 401;
@@ -108,9 +107,9 @@ close_reasons! {
     StreamNotFound = 10404;
     /// The consumer's type cannot read the producer's items.
     DifferentType = 10406;
-    /// The consumer fell further behind than the producer's buffer reaches.
+    /// The consumer did not keep up with the producer.
     TooSlow = 10413;
-    /// The producer serves as many consumers as it accepts.
+    /// The producer has reached its consumer limit.
     NoCapacity = 10509;
 }
 
@@ -135,7 +134,7 @@ pub(crate) mod groups {
     }
 }
 
-/// Why a call of a function was not answered.
+/// Reasons for refusing or failing a function call.
 pub(crate) mod functions {
     use super::{ApplicationClose, CloseReason, Error, Reason, VarInt, fmt};
 
@@ -145,29 +144,29 @@ pub(crate) mod functions {
         NotAllowed = 11403;
         /// The function has no handler here.
         FunctionNotFound = 11404;
-        /// The handler's types are not the caller's.
+        /// The handler's and the caller's types are incompatible.
         DifferentType = 11406;
         /// The handler needs the shapes of the caller's types.
         UnknownType = 11407;
         /// The idempotency key was used for another request.
         KeyReused = 11409;
-        /// The request is larger than the handler's node takes.
+        /// The request exceeds the handler's frame size limit.
         RequestTooLarge = 11413;
         /// The handler panicked, or its answer cannot be encoded.
         HandlerFailure = 11500;
-        /// The handler works on as many calls as it accepts.
+        /// The handler has reached its concurrency limit, or the caller its quota.
         NoCapacity = 11509;
-        /// The answer is larger than the handler's node sends.
+        /// The response exceeds the handler's frame size limit.
         AnswerTooLarge = 11513;
     }
 }
 
-/// The reason behind a number from the wire; unknown numbers are [`UnexpectedClose`].
+/// Decodes a close code. Unknown codes become [`UnexpectedClose`].
 pub(crate) fn known(code: u64) -> Reason {
     find(code).unwrap_or(UnexpectedClose::REASON)
 }
 
-/// The reason behind a number, if it is one of mosaik's own.
+/// Decodes a close code, or returns `None` if it is unknown.
 pub(crate) fn find(code: u64) -> Option<Reason> {
     KNOWN
         .iter()

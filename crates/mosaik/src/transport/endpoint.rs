@@ -32,11 +32,10 @@ const SEND_WINDOW_BYTES: u64 = 16 << 20;
 /// Base receive window of a connection, which bounds what an unadmitted peer can make us buffer.
 /// Sub-streams that this side opens or accepts extend it.
 pub(super) const UNREAD_BYTES: u64 = 4 << 20;
-/// Datagrams received on a connection that nobody has read; the oldest go first. Probes have nine
-/// bytes and are read at once, but gossip connections read none.
+/// Size of a connection's datagram receive buffer. It can be small: probes are nine bytes and are
+/// read immediately, and gossip connections never read datagrams.
 const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
-/// Sub-streams of protocols that keep a connection of their own (gossip); a link on which one is
-/// opened is closed.
+/// Limit on unidirectional streams, which only gossip uses. Opening one on a link closes the link.
 const UNI_STREAMS: u32 = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -146,11 +145,10 @@ fn mtu_discovery() -> MtuDiscoveryConfig {
     config
 }
 
-/// Every bound that QUIC itself enforces on what a peer can make us hold.
+/// Builds the QUIC configuration, which bounds the resources that a peer can use.
 ///
-/// How often peers acknowledge is not set, though fewer acknowledgements make every answer faster:
-/// noq 1.6.0 writes the frame that asks for it without checking that its packet has room, and
-/// panics where it has none.
+/// A lower ACK frequency would reduce latency, but is not requested: noq 1.6.0 panics if the frame
+/// that requests it does not fit its packet.
 fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
     let window = VarInt::from_u32(limits.substream_window_bytes);
     // Allow more than the peer's quota, so that an excess sub-stream is refused instead of hanging.

@@ -21,5 +21,5 @@ pub use {
     preset::{Preset, UnknownPreset},
 };
 
-/// The one application protocol of the shared connection of two nodes.
+/// The ALPN protocol identifier of links.
 pub(crate) const ALPN: &[u8] = b"/mosaik/1";

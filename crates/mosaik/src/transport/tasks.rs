@@ -1,4 +1,4 @@
-//! The tasks of one network: all are counted, all end when it closes.
+//! Tracks a network's tasks and cancels them when it closes.
 
 use {
     std::future::Future,

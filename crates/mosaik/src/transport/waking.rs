@@ -20,11 +20,11 @@ use {
 /// How often the clocks are compared.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After a pause this long, peers may have timed out our connections.
-const SLEPT: Duration = Duration::from_secs(2);
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// After a pause this long, even slow peers have, so unresponsive connections are closed.
-const GIVEN_UP: Duration = Duration::from_secs(5);
-const ANSWER: Duration = Duration::from_millis(700);
+/// After a pause this long, connections that miss [`PING_TIMEOUT`] are closed.
+const LONG_PAUSE_THRESHOLD: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// A reading of the monotonic and wall clocks.
 struct Clocks {
@@ -42,7 +42,7 @@ impl Clocks {
 
     /// Returns how long the process was paused beyond the intended sleep, `wanted`. Setting the
     /// wall clock forward also counts, which only costs a few packets.
-    fn stood_still(&self, now: &Self, wanted: Duration) -> Duration {
+    fn paused_for(&self, now: &Self, wanted: Duration) -> Duration {
         let monotonic = now.monotonic.saturating_duration_since(self.monotonic);
         // Ignore a wall clock that was set back.
         let wall = now.wall.duration_since(self.wall).unwrap_or_default();
@@ -50,7 +50,7 @@ impl Clocks {
     }
 }
 
-/// Watches until the network closes.
+/// Watches for system sleep and new local addresses until the network closes.
 pub(crate) async fn watch(links: Links) {
     let Some(endpoint) = links.endpoint() else {
         return;
@@ -63,9 +63,9 @@ pub(crate) async fn watch(links: Links) {
         tokio::select! {
             () = tokio::time::sleep(CHECK_INTERVAL) => {
                 let now = Clocks::now();
-                let slept = clocks.stood_still(&now, CHECK_INTERVAL);
+                let slept = clocks.paused_for(&now, CHECK_INTERVAL);
                 clocks = now;
-                if slept >= SLEPT {
+                if slept >= PAUSE_THRESHOLD {
                     tracing::info!(?slept, "woke up, connecting again");
                     wake(&links, slept).await;
                 }
@@ -90,8 +90,8 @@ fn sockets(address: &EndpointAddr) -> BTreeSet<SocketAddr> {
 }
 
 async fn wake(links: &Links, slept: Duration) {
-    if slept >= GIVEN_UP {
-        links.end_dead(ANSWER).await;
+    if slept >= LONG_PAUSE_THRESHOLD {
+        links.end_dead(PING_TIMEOUT).await;
     }
     links.try_again();
     let Some(endpoint) = links.endpoint() else {
@@ -118,7 +118,7 @@ mod tests {
                     before.wall + seconds
                 },
             };
-            before.stood_still(&now, CHECK_INTERVAL).as_secs()
+            before.paused_for(&now, CHECK_INTERVAL).as_secs()
         };
         assert_eq!(after(1, 1), 0);
         assert_eq!(after(1, 3_600), 3_599, "the machine slept");

@@ -17,7 +17,7 @@ use {
 };
 
 /// Number of most recently tried peers to keep.
-const PEERS: usize = 256;
+const MAX_PEERS: usize = 256;
 
 /// How a peer was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,11 +25,11 @@ const PEERS: usize = 256;
 pub enum FoundBy {
     /// The application supplied the peer's address.
     Address,
-    /// It runs on the same machine, for the same user.
+    /// The peer runs on the same machine, as the same user.
     Machine,
-    /// It answered by multicast DNS in the local network.
+    /// The peer responded to multicast DNS on the local network.
     Multicast,
-    /// It published itself in the DHT.
+    /// The peer published a record in the DHT.
     Dht,
 }
 
@@ -56,7 +56,7 @@ pub enum Obstacle {
     },
 }
 
-/// An attempt to meet a peer.
+/// An attempt to connect to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Attempt {
@@ -88,7 +88,7 @@ impl Attempts {
         let mut attempts = self.0.lock();
         let before = attempts.iter().position(|at| at.address.id == address.id);
         let before = before.and_then(|at| attempts.remove(at));
-        if attempts.len() == PEERS {
+        if attempts.len() == MAX_PEERS {
             attempts.pop_front();
         }
         let mut attempt = Attempt::new(address.clone(), found_by);
@@ -177,13 +177,13 @@ mod tests {
             seed[..8].copy_from_slice(&n.to_le_bytes());
             SecretKey::from_bytes(&seed).public()
         };
-        for n in 0..=PEERS {
+        for n in 0..=MAX_PEERS {
             attempts.begin(&peer(n).into(), FoundBy::Dht);
         }
         attempts.ended(&peer(5), Some(Obstacle::OtherNetwork));
         attempts.begin(&peer(5).into(), FoundBy::Machine);
         let all = attempts.all();
-        assert_eq!(all.len(), PEERS);
+        assert_eq!(all.len(), MAX_PEERS);
         let last = all.last().unwrap();
         assert_eq!(
             (last.address.id, last.found_by),

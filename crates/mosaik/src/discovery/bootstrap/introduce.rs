@@ -21,13 +21,12 @@ use {
 /// Backoff bounds for reaching a peer.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Attempts to reach a peer that the program named once.
-const ATTEMPTS: usize = 8;
-/// Attempts for an automatically found peer. Its source reports it again, so an unresponsive peer
-/// need not hold a slot.
-const ATTEMPTS_AT_A_TIME: usize = 1;
+/// Retries for a peer passed to `Discovery::dial`.
+const DIAL_RETRIES: usize = 8;
+/// Retries for an automatically found peer. One is enough, since its source reports it again.
+const FOUND_RETRIES: usize = 1;
 /// Maximum number of automatically found peers being contacted at once.
-const PENDING: usize = 64;
+const MAX_PENDING: usize = 64;
 
 /// Introduces this node to peers. Cheap to clone.
 #[derive(Clone)]
@@ -50,15 +49,15 @@ impl Introducer {
         self.state.attempts.begin(&address, FoundBy::Address);
         let mut first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            let patience = patience().without_max_times();
+            let backoff = backoff().without_max_times();
             let mut catalog = introducer.state.watch();
             loop {
-                introducer.reach(&address, patience, first.take()).await;
+                introducer.reach(&address, backoff, first.take()).await;
                 if !introducer.state.knows(&address.id) {
-                    // It was met, but its entry was refused, because the clocks differ for example.
+                    // The peer responded, but its entry was rejected, as with clock skew.
                     tokio::time::sleep(RETRY_MAX).await;
                 }
-                // Ends with the network; this node itself never leaves its catalog.
+                // If the address is this node's own, this waits until shutdown.
                 let gone = catalog.wait_for(|catalog| catalog.get_signed(&address.id).is_none());
                 if gone.await.is_err() {
                     return;
@@ -74,8 +73,8 @@ impl Introducer {
         self.state.attempts.begin(&address, FoundBy::Address);
         let first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            let patience = patience().with_max_times(ATTEMPTS);
-            introducer.reach(&address, patience, first).await;
+            let backoff = backoff().with_max_times(DIAL_RETRIES);
+            introducer.reach(&address, backoff, first).await;
         });
     }
 
@@ -84,13 +83,13 @@ impl Introducer {
     pub(in crate::discovery) fn found(&self, address: EndpointAddr, by: FoundBy) -> bool {
         let peer = address.id;
         let mut pending = self.pending.lock();
-        // A stranger can fill the DHT with peers that do not answer.
-        let most = if by == FoundBy::Dht {
-            PENDING / 2
+        // An attacker can fill the DHT with fake peers, so reserve half for other sources.
+        let limit = if by == FoundBy::Dht {
+            MAX_PENDING / 2
         } else {
-            PENDING
+            MAX_PENDING
         };
-        if self.state.knows(&peer) || pending.len() >= most || !pending.insert(peer) {
+        if self.state.knows(&peer) || pending.len() >= limit || !pending.insert(peer) {
             return false;
         }
         drop(pending);
@@ -99,8 +98,8 @@ impl Introducer {
         self.state.attempts.begin(&address, by);
         let first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            let patience = patience().with_max_times(ATTEMPTS_AT_A_TIME);
-            introducer.reach(&address, patience, first).await;
+            let backoff = backoff().with_max_times(FOUND_RETRIES);
+            introducer.reach(&address, backoff, first).await;
             introducer.pending.lock().remove(&peer);
         });
         true
@@ -110,13 +109,13 @@ impl Introducer {
     async fn reach(
         &self,
         address: &EndpointAddr,
-        patience: ExponentialBuilder,
+        backoff: ExponentialBuilder,
         mut first: Option<Step>,
     ) {
         if address.id == self.transport.links().local_id() {
-            return self.look_at_own(address);
+            return self.check_own_id(address);
         }
-        let mut delays = patience.build();
+        let mut delays = backoff.build();
         let mut chances = self.transport.links().chances();
         while !self.state.knows(&address.id) {
             let met = self.meet(address.clone()).await;
@@ -130,7 +129,7 @@ impl Introducer {
             match delays.next() {
                 Some(delay) => tokio::select! {
                     () = tokio::time::sleep(delay) => {}
-                    Ok(()) = chances.changed() => delays = patience.build(),
+                    Ok(()) = chances.changed() => delays = backoff.build(),
                 },
                 None => return,
             }
@@ -139,7 +138,7 @@ impl Introducer {
 
     /// Handles a peer address with this node's own id. That is normal in a shared bootstrap list,
     /// but indicates a duplicate identity if the address is not local.
-    fn look_at_own(&self, address: &EndpointAddr) {
+    fn check_own_id(&self, address: &EndpointAddr) {
         let Some(endpoint) = self.transport.links().endpoint() else {
             return;
         };
@@ -167,12 +166,12 @@ impl Introducer {
         })?;
         self.state.attempts.ended(&peer, None);
         self.state.feed(entry);
-        let compared = self.state.sync_with(&peer).await;
+        let synced = self.state.sync_with(&peer).await;
         // Join after the sync, because the join delay depends on the network's size.
         self.state.want_neighbor(peer);
-        match compared {
+        match synced {
             Ok(true) => {
-                self.settling.compared();
+                self.settling.synced();
                 Ok(())
             }
             Ok(false) => Err(Error::Link(LinkError::Timeout)),
@@ -187,14 +186,14 @@ impl Introducer {
         Ok(())
     }
 
-    /// Asks a peer for its entry, on behalf of a node that takes part in the network.
+    /// Fetches and validates a peer's entry. Fails if an earlier process uses this node's key.
     async fn who_are_you(&self, address: EndpointAddr) -> Result<SignedPeerEntry, Error> {
-        let stays_out = |first: SharedKey| Error::Other(first.to_string().into());
+        let suspended = |first: SharedKey| Error::Other(first.to_string().into());
         if let Place::After(first) = &*self.state.place().borrow() {
-            return Err(stays_out(first.clone()));
+            return Err(suspended(first.clone()));
         }
         let entry = self.transport.who_are_you(address).await?;
-        self.state.takes_part().await.map_err(stays_out)?;
+        self.state.takes_part().await.map_err(suspended)?;
         let peer = PeerInfo::signed(Arc::new(entry.clone()), None);
         let admitted = self.state.gate.admit(&peer).await;
         admitted.map_err(|why| Error::Other(Box::new(why)))?;
@@ -202,7 +201,7 @@ impl Introducer {
     }
 }
 
-fn patience() -> ExponentialBuilder {
+fn backoff() -> ExponentialBuilder {
     ExponentialBuilder::new()
         .with_min_delay(RETRY_MIN)
         .with_max_delay(RETRY_MAX)

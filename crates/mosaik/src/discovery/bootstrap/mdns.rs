@@ -42,11 +42,11 @@ const GROUP_V6: SocketAddr = SocketAddr::new(
 /// How long to wait for responses after startup. The first query is sent after 0.7 to 1.4 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_800);
 /// Retry interval for peers that mDNS reported but that are not in the catalog.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of mDNS peers tracked. The rest are found by catalog sync.
-const NEIGHBORS: usize = 1_024;
+const MAX_PEERS: usize = 1_024;
 
-/// Announces this node on the local network and meets those who do the same.
+/// Announces this node on the local network and contacts the peers found there.
 pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
     let Some(endpoint) = links.endpoint() else {
         return;
@@ -65,12 +65,12 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
             let mut addresses = address.ip_addrs();
             addresses.any(|address| !address.ip().is_loopback()) && has_route()
         });
-    links.tasks().spawn(answers(introducer));
+    links.tasks().spawn(await_responses(introducer));
     let introducer = introducer.clone();
     let (local_id, name) = (links.local_id(), service_name(links.network_id()));
     links.tasks().spawn(async move {
         let mut warned = false;
-        // Ends with the endpoint.
+        // The stream ends when the endpoint closes.
         while let Some(is_reachable) = reachable.next().await {
             if !is_reachable {
                 continue;
@@ -98,7 +98,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
 
 /// Checks for a multicast route without sending anything. Having an address does not imply one.
 fn has_route() -> bool {
-    let leads = |from: SocketAddr, to: SocketAddr| {
+    let is_routable = |from: SocketAddr, to: SocketAddr| {
         let socket = UdpSocket::bind(from);
         socket.and_then(|socket| socket.connect(to)).is_ok()
     };
@@ -108,36 +108,36 @@ fn has_route() -> bool {
     ];
     // Queries use IPv4 if it is available.
     match UdpSocket::bind(v4.0) {
-        Ok(_) => leads(v4.0, v4.1),
-        Err(_) => leads(v6.0, v6.1),
+        Ok(_) => is_routable(v4.0, v4.1),
+        Err(_) => is_routable(v6.0, v6.1),
     }
 }
 
 /// Contacts each reported peer until it is in the catalog or disappears.
 async fn meet(mut events: impl Stream<Item = DiscoveryEvent> + Unpin, introducer: &Introducer) {
-    let mut there: BTreeMap<PeerId, EndpointAddr> = BTreeMap::new();
-    let mut retry = tokio::time::interval(RETRY);
+    let mut reported: BTreeMap<PeerId, EndpointAddr> = BTreeMap::new();
+    let mut retry = tokio::time::interval(RETRY_INTERVAL);
     loop {
         tokio::select! {
             event = events.next() => match event {
                 Some(DiscoveryEvent::Discovered { endpoint_info, .. }) => {
                     let address = endpoint_info.into_endpoint_addr();
                     introducer.found(address.clone(), FoundBy::Multicast);
-                    if there.len() < NEIGHBORS || there.contains_key(&address.id) {
-                        there.insert(address.id, address);
+                    if reported.len() < MAX_PEERS || reported.contains_key(&address.id) {
+                        reported.insert(address.id, address);
                     }
                 }
                 Some(DiscoveryEvent::Expired { endpoint_id }) => {
-                    there.remove(&endpoint_id);
+                    reported.remove(&endpoint_id);
                 }
                 Some(_) => {}
                 None => return,
             },
             _ = retry.tick() => {
                 // Start at a random peer, so that unresponsive ones cannot starve the rest.
-                if let Some(first) = there.keys().nth(random_below(there.len().max(1))).copied() {
-                    let rest = there.range((Bound::Included(first), Bound::Unbounded));
-                    for (_, address) in rest.chain(there.range(..first)) {
+                if let Some(first) = reported.keys().nth(random_below(reported.len().max(1))).copied() {
+                    let rest = reported.range((Bound::Included(first), Bound::Unbounded));
+                    for (_, address) in rest.chain(reported.range(..first)) {
                         introducer.found(address.clone(), FoundBy::Multicast);
                     }
                 }
@@ -182,13 +182,13 @@ impl AddressLookup for Service {
 
 /// Delays settling until mDNS peers have had time to respond, or the catalog contains a peer that
 /// has run long enough to know them.
-fn answers(introducer: &Introducer) -> impl Future<Output = ()> + Send + 'static {
+fn await_responses(introducer: &Introducer) -> impl Future<Output = ()> + Send + 'static {
     let step = introducer.settling.begin();
     let mut catalog = introducer.state.watch();
     async move {
         let knows_others = |catalog: &Catalog| {
             let mut peers = catalog.signed_peers();
-            peers.any(|peer| peer.uptime() >= settling::WITHIN)
+            peers.any(|peer| peer.uptime() >= settling::TIMEOUT)
         };
         // A timeout or a shutdown also ends the wait.
         let _ = tokio::time::timeout(RESPONSE_TIMEOUT, catalog.wait_for(knows_others)).await;

@@ -14,15 +14,15 @@ use {
     tokio::{sync::watch, time::Instant},
 };
 
-/// After this a node counts as settled, whatever is still under way.
-pub(super) const WITHIN: Duration = Duration::from_secs(3);
+/// Time after which a node counts as settled, even if bootstrap steps are still running.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Counts the bootstrap steps in progress. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(in crate::discovery) struct Settling {
     steps: Arc<watch::Sender<usize>>,
     /// Whether any catalog sync has succeeded.
-    compared: Arc<AtomicBool>,
+    synced: Arc<AtomicBool>,
     until: Instant,
 }
 
@@ -34,8 +34,8 @@ impl Settling {
     pub(in crate::discovery) fn start() -> Self {
         Self {
             steps: Arc::default(),
-            compared: Arc::default(),
-            until: Instant::now() + WITHIN,
+            synced: Arc::default(),
+            until: Instant::now() + TIMEOUT,
         }
     }
 
@@ -45,13 +45,13 @@ impl Settling {
     }
 
     /// Records a successful catalog sync.
-    pub(in crate::discovery) fn compared(&self) {
-        self.compared.store(true, Ordering::Relaxed);
+    pub(in crate::discovery) fn synced(&self) {
+        self.synced.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether this node is still settling and has not synced with any peer.
-    pub(in crate::discovery) fn has_asked_nobody(&self) -> bool {
-        !self.compared.load(Ordering::Relaxed) && Instant::now() < self.until
+    pub(in crate::discovery) fn needs_first_sync(&self) -> bool {
+        !self.synced.load(Ordering::Relaxed) && Instant::now() < self.until
     }
 
     /// Waits until all steps finish or the settling deadline passes.
@@ -94,7 +94,7 @@ mod tests {
         let _never_ends = settling.begin();
         let started = Instant::now();
         settling.settled().await;
-        assert!(started.elapsed() <= WITHIN);
+        assert!(started.elapsed() <= TIMEOUT);
         assert!(settling.settled().now_or_never().is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! [`Lives`]: whether another process uses this node's key at the same time.
+//! [`Incarnations`]: whether another process uses this node's key at the same time.
 //!
 //! Each restart with the same key is a new incarnation (`Life`), whose entries replace those of the
 //! previous one. Two concurrent incarnations would overwrite each other forever and receive each
@@ -18,7 +18,7 @@ use {
 };
 
 /// How long the later incarnation pauses publishing. It then retries, in case the other crashed.
-pub(in crate::discovery) const YIELD: Duration = Duration::from_mins(1);
+pub(in crate::discovery) const YIELD_PERIOD: Duration = Duration::from_mins(1);
 
 /// Another process that uses this node's key: an identity was copied, or a secret used twice.
 ///
@@ -28,7 +28,7 @@ pub(in crate::discovery) const YIELD: Duration = Duration::from_mins(1);
 pub struct SharedKey {
     /// Where the other process listens.
     pub address: EndpointAddr,
-    /// Whether it was started before this node, according to the clocks of both.
+    /// Whether the other process started before this node.
     pub was_first: bool,
 }
 
@@ -45,7 +45,7 @@ pub(crate) enum Place {
 
 /// Tracks this incarnation and others with the same key.
 #[derive(Debug)]
-pub(in crate::discovery) struct Lives {
+pub(in crate::discovery) struct Incarnations {
     mine: Life,
     /// The other incarnation seen last, which may have exited.
     other: Option<Life>,
@@ -60,7 +60,7 @@ pub(in crate::discovery) struct Lives {
 
 /// The actions to take after seeing an entry signed by another incarnation.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::discovery) struct Reading {
+pub(in crate::discovery) struct Reaction {
     /// The incarnation that the local entry must name.
     pub(in crate::discovery) name: Option<Life>,
     /// Whether to pause publishing the local entry.
@@ -110,7 +110,7 @@ impl fmt::Display for SharedKey {
     }
 }
 
-impl Lives {
+impl Incarnations {
     pub(in crate::discovery) fn new(mine: Life) -> Self {
         Self {
             mine,
@@ -140,29 +140,29 @@ impl Lives {
     }
 
     /// Processes an entry signed by another incarnation.
-    pub(in crate::discovery) fn read(&mut self, entry: &PeerEntry, now: Instant) -> Reading {
+    pub(in crate::discovery) fn read(&mut self, entry: &PeerEntry, now: Instant) -> Reaction {
         let life = entry.life();
-        let mut reading = Reading::default();
+        let mut reaction = Reaction::default();
         if self.other != Some(life) {
             self.other = Some(life);
             self.named = false;
             self.yields_until = None;
             self.latest = PeerEntryVersion::default();
-            reading.name = Some(life);
+            reaction.name = Some(life);
         }
-        let is_news = entry.update_version() > self.latest;
-        if is_news && entry.other_life() == Some(self.mine) {
+        let is_newer = entry.update_version() > self.latest;
+        if is_newer && entry.other_life() == Some(self.mine) {
             self.latest = entry.update_version();
             let is_known = self.yields_until.is_some();
-            reading.yields = self.is_after(life);
+            reaction.yields = self.is_after(life);
             // Set even if this node does not yield: it also marks the duplicate as detected.
-            self.yields_until = Some(now + YIELD);
-            reading.shared = (!is_known).then(|| SharedKey {
+            self.yields_until = Some(now + YIELD_PERIOD);
+            reaction.shared = (!is_known).then(|| SharedKey {
                 address: entry.address().clone(),
                 was_first: self.is_after(life),
             });
         }
-        reading
+        reaction
     }
 
     /// Records that the local entry naming the other incarnation was published.
@@ -196,38 +196,38 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_earlier_life_that_is_over_is_named_and_nothing_more() {
-        let mut lives = Lives::new(life(2));
+        let mut incarnations = Incarnations::new(life(2));
         let last = entry(life(1), None);
-        assert_eq!(lives.read(&last, Instant::now()).name, Some(life(1)));
-        lives.published();
+        assert_eq!(incarnations.read(&last, Instant::now()).name, Some(life(1)));
+        incarnations.published();
         // A stale entry changes nothing, even if repeated or seen by a third incarnation.
-        assert_eq!(lives.read(&last, Instant::now()), Reading::default());
+        assert_eq!(incarnations.read(&last, Instant::now()), Reaction::default());
         let third = entry(life(1), Some(life(9)));
-        assert_eq!(lives.read(&third, Instant::now()), Reading::default());
-        assert!(!lives.yields(Instant::now()));
+        assert_eq!(incarnations.read(&third, Instant::now()), Reaction::default());
+        assert!(!incarnations.yields(Instant::now()));
     }
 
     #[tokio::test(start_paused = true)]
     async fn of_two_lives_at_once_both_learn_it_and_the_later_yields_for_a_while() {
-        let (mut first, mut second) = (Lives::new(life(1)), Lives::new(life(2)));
+        let (mut first, mut second) = (Incarnations::new(life(1)), Incarnations::new(life(2)));
         let now = Instant::now();
         assert_eq!(first.read(&entry(life(2), None), now).name, Some(life(2)));
         first.published();
-        let told = second.read(&entry(life(1), Some(life(2))), now);
-        assert_eq!(told.name, Some(life(1)));
-        assert!(told.shared.is_some_and(|shared| shared.was_first));
+        let result = second.read(&entry(life(1), Some(life(2))), now);
+        assert_eq!(result.name, Some(life(1)));
+        assert!(result.shared.is_some_and(|shared| shared.was_first));
         assert!(!second.yields(now), "the other does not know yet");
         second.published();
         assert!(second.yields(now));
 
-        let told = first.read(&entry(life(2), Some(life(1))), now);
-        assert!(told.shared.is_some_and(|shared| !shared.was_first));
+        let result = first.read(&entry(life(2), Some(life(1))), now);
+        assert!(result.shared.is_some_and(|shared| !shared.was_first));
         assert!(!first.yields(now), "it was there first");
 
-        let later = now + YIELD;
+        let later = now + YIELD_PERIOD;
         assert!(!second.yields(later), "the other may be gone");
         let again = second.read(&entry(life(1), Some(life(2))), later);
-        assert!(again.yields && again.shared.is_none(), "it is told once");
+        assert!(again.yields && again.shared.is_none(), "reported once");
         assert!(second.yields(later));
     }
 }

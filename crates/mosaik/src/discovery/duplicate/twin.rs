@@ -39,31 +39,31 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Unanswered calls after which a process that never answered is considered gone.
 const ATTEMPTS: u32 = 2;
 /// Unanswered calls after which a process that answered before is considered gone.
-const ATTEMPTS_AGAIN: u32 = 3;
-/// How often the first process is asked whether it is still there.
+const ATTEMPTS_AFTER_REPLY: u32 = 3;
+/// Interval for checking that the earlier process is still running.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long closing the endpoint of a call may take.
+/// Time limit for closing the temporary endpoint.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Label of the keying material that a claim is signed with (RFC 5705, §4).
+/// TLS exporter label for the secret that binds a proof to its connection (RFC 5705, §4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik discovery";
 
 /// The description that a process sends to its duplicate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::discovery) struct Twin {
+pub(in crate::discovery) struct ProcessInfo {
     pub(in crate::discovery) life: Life,
     pub(in crate::discovery) address: EndpointAddr,
     /// Measured with a monotonic clock.
     uptime_ms: u64,
 }
 
-/// A [`Twin`] with the caller's proof of key possession, valid for one connection only.
+/// A [`ProcessInfo`] with the caller's proof of key possession, valid for one connection only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::discovery) struct Call {
-    twin: Twin,
+    twin: ProcessInfo,
     proof: Signature,
 }
 
-impl Twin {
+impl ProcessInfo {
     pub(in crate::discovery) fn new(life: Life, address: EndpointAddr, uptime: Duration) -> Self {
         Self {
             life,
@@ -92,9 +92,9 @@ impl Twin {
 }
 
 impl Call {
-    fn new(twin: Twin, link: &LinkUse, secret: &SecretKey, network: &NetworkId) -> Self {
+    fn new(twin: ProcessInfo, link: &LinkUse, secret: &SecretKey, network: &NetworkId) -> Self {
         let digest = twin.digest(link);
-        let proof = Statement::Twin.sign(secret, network, PeerEntryVersion::NONE, &digest);
+        let proof = Statement::Duplicate.sign(secret, network, PeerEntryVersion::NONE, &digest);
         Self { twin, proof }
     }
 
@@ -104,11 +104,11 @@ impl Call {
         link: &LinkUse,
         network: &NetworkId,
         me: &PeerId,
-    ) -> Option<Twin> {
+    ) -> Option<ProcessInfo> {
         let Self { twin, proof } = codec::decode_bounded(bytes, MAX_BYTES).ok()?;
         let digest = twin.digest(link);
         let version = PeerEntryVersion::NONE;
-        let proven = Statement::Twin.verify(&proof, network, me, version, &digest);
+        let proven = Statement::Duplicate.verify(&proof, network, me, version, &digest);
         (proven && twin.address.id == *me).then_some(twin)
     }
 }
@@ -131,10 +131,10 @@ impl Caller {
             drop(main);
             match bound {
                 Ok(endpoint) => {
-                    let line = Line::open(&self.links, endpoint);
-                    self.stay_out(&line, &address, &secret).await;
+                    let temp = TempEndpoint::open(&self.links, endpoint);
+                    self.wait_for_exit(&temp, &address, &secret).await;
                 }
-                Err(error) => tracing::debug!(%error, "cannot call"),
+                Err(error) => tracing::debug!(%error, "cannot bind an endpoint to contact a duplicate"),
             }
             // A queued suspect may still turn out to have started first.
             if self.wanted.is_empty() {
@@ -144,18 +144,18 @@ impl Caller {
     }
 
     /// Waits until no earlier process is running at `address`.
-    async fn stay_out(&self, line: &Line, address: &EndpointAddr, secret: &SecretKey) {
+    async fn wait_for_exit(&self, temp: &TempEndpoint, address: &EndpointAddr, secret: &SecretKey) {
         let (mut silent, mut attempts) = (0, ATTEMPTS);
         while silent < attempts {
-            let Some(mine) = self.state.as_twin() else {
+            let Some(mine) = self.state.process_info() else {
                 return;
             };
-            let asked = line.ask(address, mine.clone(), secret);
+            let asked = temp.ask(address, mine.clone(), secret);
             let answer = tokio::time::timeout(CALL_TIMEOUT, asked).await;
             match answer.ok().flatten() {
                 Some(theirs) if theirs.life == mine.life => return,
-                Some(theirs) if self.state.met_twin(&mine, &theirs) => {
-                    (silent, attempts) = (0, ATTEMPTS_AGAIN);
+                Some(theirs) if self.state.met_duplicate(&mine, &theirs) => {
+                    (silent, attempts) = (0, ATTEMPTS_AFTER_REPLY);
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 Some(_) => return,
@@ -166,14 +166,14 @@ impl Caller {
 }
 
 /// A temporary endpoint with its own key, used to contact a duplicate.
-struct Line {
+struct TempEndpoint {
     links: Links,
     tasks: Tasks,
     /// The network's tasks.
     main: Tasks,
 }
 
-impl Line {
+impl TempEndpoint {
     fn open(main: &Links, endpoint: Endpoint) -> Self {
         let tasks = Tasks::default();
         let (limits, relays) = (main.limits().clone(), main.relays().clone());
@@ -191,22 +191,22 @@ impl Line {
         }
     }
 
-    async fn ask(&self, address: &EndpointAddr, mine: Twin, secret: &SecretKey) -> Option<Twin> {
+    async fn ask(&self, address: &EndpointAddr, mine: ProcessInfo, secret: &SecretKey) -> Option<ProcessInfo> {
         let open = |greeting: Greeting| {
             let (address, greeting) = (address.clone(), greeting.encode());
             self.links
                 .open(address, Protocol::Discovery, Digest::zero(), greeting)
         };
         // Connect first, because the proof is bound to the connection.
-        let there = open(Greeting::Probe).await.ok()?;
-        let call = Call::new(mine, &there.link, secret, self.links.network_id());
+        let probe = open(Greeting::Probe).await.ok()?;
+        let call = Call::new(mine, &probe.link, secret, self.links.network_id());
         let call = codec::try_serialize(&call).expect("it always encodes");
-        let answer = open(Greeting::Twin(call)).await.ok()?;
+        let answer = open(Greeting::Duplicate(call)).await.ok()?;
         codec::decode_bounded(&answer.reply, MAX_BYTES).ok()
     }
 }
 
-impl Drop for Line {
+impl Drop for TempEndpoint {
     fn drop(&mut self) {
         let endpoint = self.links.close();
         self.tasks.cancel();
@@ -251,7 +251,7 @@ async fn bind(main: &Endpoint, to: &EndpointAddr, known: &RelayMap) -> Result<En
 ///
 /// On Linux, the store prevents two copies from running on one machine. A local address with
 /// another port is then only left over from before a restart.
-pub(in crate::discovery) fn leads_elsewhere(address: &EndpointAddr, own: &EndpointAddr) -> bool {
+pub(in crate::discovery) fn may_be_duplicate(address: &EndpointAddr, own: &EndpointAddr) -> bool {
     let is_here = |socket: &SocketAddr| {
         own.ip_addrs().any(|here| {
             here.ip() == socket.ip() && (cfg!(target_os = "linux") || here.port() == socket.port())
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn of_two_processes_the_one_that_has_run_longer_is_first_on_both_sides() {
         let address = || EndpointAddr::new(SecretKey::from_bytes(&[1; 32]).public());
-        let twin = |life, ms| Twin::new(life, address(), Duration::from_millis(ms));
+        let twin = |life, ms| ProcessInfo::new(life, address(), Duration::from_millis(ms));
         let (one, other) = (Life::begin(), Life::begin());
         for (a, b) in [(5_000, 4_000), (5_000, 5_000), (0, u64::MAX)] {
             let (a, b) = (twin(one, a), twin(other, b));
@@ -284,13 +284,13 @@ mod tests {
             .with_ip_addr(([127, 0, 0, 1], 7).into())
             .with_ip_addr(([10, 0, 0, 1], 7).into());
         let before = EndpointAddr::new(own.id).with_ip_addr(([10, 0, 0, 1], 7).into());
-        assert!(!leads_elsewhere(&before, &own));
+        assert!(!may_be_duplicate(&before, &own));
         let relay = "https://relay.example".parse().unwrap();
-        assert!(leads_elsewhere(
+        assert!(may_be_duplicate(
             &EndpointAddr::new(own.id).with_relay_url(relay),
             &own
         ));
-        assert!(leads_elsewhere(
+        assert!(may_be_duplicate(
             &before.with_ip_addr(([10, 0, 0, 2], 7).into()),
             &own
         ));

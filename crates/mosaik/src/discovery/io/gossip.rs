@@ -30,8 +30,8 @@ use {
 
 /// Upper bound on iroh-gossip's framing overhead per message.
 const FRAMING_BYTES: usize = 1_024;
-/// Commands that wait for the gossip layer.
-const COMMANDS: usize = 256;
+/// Capacity of the command and neighbour event queues.
+const QUEUE_CAPACITY: usize = 256;
 
 /// A change in this node's gossip neighbours.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ enum Command {
     Join(Vec<PeerId>),
     Acknowledge(oneshot::Sender<()>),
     /// A peer lost its admission.
-    Part,
+    Evict,
     /// Simulates a lagged subscription.
     #[cfg(test)]
     Lag,
@@ -56,11 +56,11 @@ enum Command {
 enum End {
     /// The subscription missed messages, possibly including neighbour changes.
     Lagged,
-    /// The layer ended it.
+    /// iroh-gossip closed the subscription.
     Subscription,
     /// A peer must be evicted, which requires closing all gossip connections.
-    Parting,
-    /// The network closes.
+    Eviction,
+    /// The network is shutting down.
     Discovery,
 }
 
@@ -72,7 +72,7 @@ pub(in crate::discovery) struct Gossip {
     commands: mpsc::Sender<Command>,
     state: Arc<State>,
     #[cfg(test)]
-    talking: Talking,
+    active_view: ActiveView,
 }
 
 /// The background task behind [`Gossip`].
@@ -83,23 +83,23 @@ pub(in crate::discovery) struct Task {
     bootstrap: Vec<PeerId>,
     commands: mpsc::Receiver<Command>,
     neighbors: mpsc::Sender<Neighbor>,
-    talking: Talking,
+    active_view: ActiveView,
     transport: Transport,
 }
 
 /// The current neighbours, bounded by the size of the overlay's active view.
-type Talking = Arc<Mutex<HashSet<PeerId>>>;
+type ActiveView = Arc<Mutex<HashSet<PeerId>>>;
 
 /// Passes incoming connections to the gossip layer.
-fn server(layer: &Layer, talking: &Talking, transport: &Transport) -> AlpnServer {
-    let (layer, talking) = (layer.clone(), Arc::clone(talking));
+fn server(layer: &Layer, active_view: &ActiveView, transport: &Transport) -> AlpnServer {
+    let (layer, active_view) = (layer.clone(), Arc::clone(active_view));
     let transport = transport.downgrade();
     AlpnServer {
         take: Box::new(move |connection| {
             let (layer, transport) = (layer.clone(), transport.upgrade());
             Box::pin(async move {
                 let Some(transport) = transport else { return };
-                if !transport.lets_in(connection.remote_id()).await {
+                if !transport.admits(connection.remote_id()).await {
                     let reason = ApplicationClose::from(NotAllowed);
                     return connection.close(reason.error_code, &reason.reason);
                 }
@@ -108,16 +108,16 @@ fn server(layer: &Layer, talking: &Talking, transport: &Transport) -> AlpnServer
                 let _ = layer.handle_connection(connection).await;
             })
         }),
-        knows: Box::new(move |peer| talking.lock().contains(peer)),
+        knows: Box::new(move |peer| active_view.lock().contains(peer)),
     }
 }
 
 /// Starts a gossip layer and routes new connections to it.
-fn serve(links: &Links, endpoint: &Endpoint, talking: &Talking, transport: &Transport) -> Layer {
+fn serve(links: &Links, endpoint: &Endpoint, active_view: &ActiveView, transport: &Transport) -> Layer {
     let layer = Layer::builder()
         .max_message_size(links.limits().gossip_bytes + FRAMING_BYTES)
         .spawn(endpoint.clone());
-    links.serve_alpn(iroh_gossip::ALPN, server(&layer, talking, transport));
+    links.serve_alpn(iroh_gossip::ALPN, server(&layer, active_view, transport));
     layer
 }
 
@@ -130,11 +130,11 @@ impl Gossip {
         state: Arc<State>,
         bootstrap: Vec<PeerId>,
     ) -> (Self, mpsc::Receiver<Neighbor>) {
-        let talking = Talking::default();
-        let layer = serve(links, endpoint, &talking, transport);
+        let active_view = ActiveView::default();
+        let layer = serve(links, endpoint, &active_view, transport);
         let shared_layer = Arc::new(Mutex::new(layer.clone()));
-        let (commands, receiver) = mpsc::channel(COMMANDS);
-        let (neighbors, news) = mpsc::channel(COMMANDS);
+        let (commands, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let (neighbors, changes) = mpsc::channel(QUEUE_CAPACITY);
         let task = Task {
             layer,
             shared_layer: Arc::clone(&shared_layer),
@@ -142,7 +142,7 @@ impl Gossip {
             bootstrap,
             commands: receiver,
             neighbors,
-            talking: Arc::clone(&talking),
+            active_view: Arc::clone(&active_view),
             transport: transport.clone(),
         };
         links.tasks().spawn(task.run());
@@ -152,9 +152,9 @@ impl Gossip {
                 commands,
                 state,
                 #[cfg(test)]
-                talking,
+                active_view,
             },
-            news,
+            changes,
         )
     }
 
@@ -174,19 +174,19 @@ impl Gossip {
     /// Makes the overlay forget a peer that has lost its admission. This is needed even if the peer
     /// is no neighbour: the overlay also keeps spare peers, and dials them without asking the gate.
     pub(in crate::discovery) fn part(&self) {
-        self.command(Command::Part);
+        self.command(Command::Evict);
     }
 
     /// Simulates a lag during which the neighbour `unnoticed` left.
     #[cfg(test)]
     pub(in crate::discovery) fn lag(&self, unnoticed: PeerId) {
-        self.talking.lock().insert(unnoticed);
+        self.active_view.lock().insert(unnoticed);
         self.command(Command::Lag);
     }
 
     #[cfg(test)]
     pub(in crate::discovery) fn neighbors(&self) -> HashSet<PeerId> {
-        self.talking.lock().clone()
+        self.active_view.lock().clone()
     }
 
     /// Signals `done` once all earlier broadcasts have reached the gossip layer.
@@ -210,21 +210,21 @@ impl Gossip {
 
 impl Task {
     async fn run(mut self) {
-        let patient = ExponentialBuilder::new()
+        let backoff = ExponentialBuilder::new()
             .with_min_delay(Duration::from_millis(100))
             .with_max_delay(Duration::from_secs(10))
             .without_max_times()
             .with_jitter();
-        let mut delays = patient.build();
-        // The layer leaves the topic when nobody holds a subscription: one that lagged is kept
-        // until the next has taken its place.
+        let mut delays = backoff.build();
+        // iroh-gossip leaves a topic that has no subscription, so keep a lagged subscription until
+        // it is replaced.
         let mut lagged: Option<GossipSender> = None;
         loop {
             let subscribed = self.layer.subscribe(self.topic, self.bootstrap.clone());
             match subscribed.await {
                 Ok(topic) => {
                     drop(lagged.take());
-                    delays = patient.build();
+                    delays = backoff.build();
                     self.forget_neighbors().await;
                     let (sender, receiver) = topic.split();
                     match self.run_topic(&sender, receiver).await {
@@ -234,9 +234,9 @@ impl Task {
                             continue;
                         }
                         End::Subscription => {}
-                        End::Parting => {
+                        End::Eviction => {
                             drop(sender);
-                            if !self.start_over().await {
+                            if !self.restart().await {
                                 return;
                             }
                             continue;
@@ -253,23 +253,23 @@ impl Task {
     }
 
     /// Restarts the layer, closing its connections. Returns `false` if the network has closed.
-    async fn start_over(&mut self) -> bool {
+    async fn restart(&mut self) -> bool {
         // Fails only if the layer has already stopped.
         let _ = self.layer.shutdown().await;
         let links = self.transport.links();
         let Some(endpoint) = links.endpoint() else {
             return false;
         };
-        self.layer = serve(links, &endpoint, &self.talking, &self.transport);
+        self.layer = serve(links, &endpoint, &self.active_view, &self.transport);
         *self.shared_layer.lock() = self.layer.clone();
         true
     }
 
     /// Clears the neighbours. A new subscription reports current ones, but not missed departures.
     async fn forget_neighbors(&self) {
-        let before = std::mem::take(&mut *self.talking.lock());
+        let before = std::mem::take(&mut *self.active_view.lock());
         for peer in before {
-            self.tell(Neighbor::Down(peer)).await;
+            self.notify(Neighbor::Down(peer)).await;
         }
     }
 
@@ -285,7 +285,7 @@ impl Task {
                             let _ = done.send(());
                             continue;
                         }
-                        Some(Command::Part) => return End::Parting,
+                        Some(Command::Evict) => return End::Eviction,
                         #[cfg(test)]
                         Some(Command::Lag) => return End::Lagged,
                         None => return End::Discovery,
@@ -318,21 +318,21 @@ impl Task {
                 return self.transport.received(from, len, input);
             }
             Event::NeighborUp(peer) => {
-                self.talking.lock().insert(peer);
+                self.active_view.lock().insert(peer);
                 Neighbor::Up(peer)
             }
             Event::NeighborDown(peer) => {
-                self.talking.lock().remove(&peer);
+                self.active_view.lock().remove(&peer);
                 Neighbor::Down(peer)
             }
-            // Ends the subscription.
+            // Handled in `run_topic`.
             Event::Lagged => return,
         };
-        self.tell(neighbor).await;
+        self.notify(neighbor).await;
     }
 
-    async fn tell(&self, news: Neighbor) {
-        // Fails only when the driver has ended, with the network.
-        let _ = self.neighbors.send(news).await;
+    async fn notify(&self, change: Neighbor) {
+        // Fails only if the driver has stopped during shutdown.
+        let _ = self.neighbors.send(change).await;
     }
 }

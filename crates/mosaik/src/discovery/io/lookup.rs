@@ -1,4 +1,4 @@
-//! [`CatalogLookup`]: lets the transport dial peers by id, with the addresses discovery knows.
+//! [`CatalogLookup`]: lets iroh dial peers by id, with the addresses that discovery knows.
 
 use {
     crate::{discovery::Catalog, util::PeerId},
@@ -19,7 +19,7 @@ use {
 };
 
 /// Maximum number of address hints. The oldest is evicted first.
-const HINTS: usize = 4_096;
+const MAX_HINTS: usize = 4_096;
 
 /// Resolves peer ids from the catalog and from address hints.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl CatalogLookup {
             .map(|entry| entry.address().clone());
         let hinted = self.hints.get(peer);
         let address = match (known, hinted) {
-            // A peer may have moved without having told us yet: try both.
+            // The peer's entry may be outdated, so try both sets of addresses.
             (Some(known), Some(hinted)) => known.with_addrs(hinted.addrs),
             (known, hinted) => known.or(hinted)?,
         };
@@ -82,7 +82,7 @@ impl Hints {
             return;
         }
         hinted.oldest.push_back(peer);
-        if hinted.oldest.len() > HINTS
+        if hinted.oldest.len() > MAX_HINTS
             && let Some(oldest) = hinted.oldest.pop_front()
         {
             hinted.addresses.remove(&oldest);
@@ -143,11 +143,11 @@ mod tests {
     #[test]
     fn the_oldest_hint_is_forgotten() {
         let hints = Hints::default();
-        for n in 0..=HINTS as u32 {
+        for n in 0..=MAX_HINTS as u32 {
             hints.put(address(n, 1));
         }
         assert!(hints.get(&secret(0).public()).is_none());
         assert!(hints.get(&secret(1).public()).is_some());
-        assert!(hints.get(&secret(HINTS as u32).public()).is_some());
+        assert!(hints.get(&secret(MAX_HINTS as u32).public()).is_some());
     }
 }

@@ -10,9 +10,9 @@ use {
 };
 
 /// Quota per peer, raised if needed to fit the largest message.
-const SHARE_KIB: u32 = 8 << 10;
+const QUOTA_KIB: u32 = 8 << 10;
 /// Total capacity, as a multiple of the per-peer quota.
-const SHARES: u32 = 4;
+const TOTAL_QUOTAS: u32 = 4;
 /// Fixed cost per item, chosen so that one peer can fill only half of the inbox.
 const ITEM_KIB: u32 = 16;
 
@@ -22,7 +22,7 @@ pub(in crate::discovery) struct Buffer(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    share_kib: u32,
+    quota_kib: u32,
     /// Enforces the total, so that [`Buffer::emptied`] can wait for it.
     total: Arc<Semaphore>,
     /// Enforces each peer's share, in KiB.
@@ -31,39 +31,39 @@ struct Inner {
 
 /// A permit for one item's memory, released on drop.
 #[derive(Debug)]
-pub(in crate::discovery) struct Room {
+pub(in crate::discovery) struct Reservation {
     share: Permit<1>,
     permit: OwnedSemaphorePermit,
 }
 
 impl Buffer {
     pub(in crate::discovery) fn new(max_message_bytes: usize) -> Self {
-        let share_kib = SHARE_KIB.max(kib(max_message_bytes));
-        let total = share_kib.saturating_mul(SHARES) as usize;
+        let quota_kib = QUOTA_KIB.max(kib(max_message_bytes));
+        let total = quota_kib.saturating_mul(TOTAL_QUOTAS) as usize;
         Self(Arc::new(Inner {
-            share_kib,
+            quota_kib,
             total: Arc::new(Semaphore::new(total.min(Semaphore::MAX_PERMITS))),
-            shares: Quota::new([share_kib as usize], [usize::MAX]),
+            shares: Quota::new([quota_kib as usize], [usize::MAX]),
         }))
     }
 
     /// Charges `bytes` to `peer`. Returns `None` if that would exceed a limit.
-    pub(in crate::discovery) fn take(&self, peer: PeerId, bytes: usize) -> Option<Room> {
+    pub(in crate::discovery) fn take(&self, peer: PeerId, bytes: usize) -> Option<Reservation> {
         let kib = kib(bytes);
         let share = self.0.shares.try_acquire(peer, [kib as usize])?;
         let permit = Arc::clone(&self.0.total).try_acquire_many_owned(kib).ok()?;
-        Some(Room { share, permit })
+        Some(Reservation { share, permit })
     }
 
     /// Waits until all permits are released. No new permits are granted meanwhile.
     pub(super) async fn emptied(&self) {
-        let all = self.0.share_kib.saturating_mul(SHARES);
+        let all = self.0.quota_kib.saturating_mul(TOTAL_QUOTAS);
         // The semaphore is never closed.
         let _ = self.0.total.acquire_many(all).await;
     }
 }
 
-impl Room {
+impl Reservation {
     /// Grows the permit to the given total size, if the limits allow it.
     #[must_use]
     pub(super) fn grow_to(&mut self, bytes: usize) -> bool {
@@ -103,29 +103,29 @@ mod tests {
         let buffer = Buffer::new(MIB);
         let held: Vec<_> = core::iter::from_fn(|| buffer.take(peer(1), MIB)).collect();
         assert_eq!(held.len(), 7);
-        let room = buffer.take(peer(2), MIB);
-        assert!(room.is_some());
+        let reservation = buffer.take(peer(2), MIB);
+        assert!(reservation.is_some());
         drop(held);
         assert!(buffer.take(peer(1), MIB).is_some());
-        drop(room);
+        drop(reservation);
         assert!(buffer.0.shares.is_unused());
     }
 
     #[test]
     fn room_grows_with_what_has_come_and_within_the_share() {
         let buffer = Buffer::new(MIB);
-        let mut rooms: Vec<_> = (0..64).filter_map(|_| buffer.take(peer(1), 0)).collect();
-        assert_eq!(rooms.len(), 64);
-        let grown = rooms
+        let mut reservations: Vec<_> = (0..64).filter_map(|_| buffer.take(peer(1), 0)).collect();
+        assert_eq!(reservations.len(), 64);
+        let grown = reservations
             .iter_mut()
-            .filter_map(|room| room.grow_to(MIB).then_some(()));
+            .filter_map(|reservation| reservation.grow_to(MIB).then_some(()));
         assert_eq!(grown.count(), 7);
         assert!(
             buffer
                 .take(peer(2), MIB)
-                .is_some_and(|mut room| room.grow_to(7 * MIB))
+                .is_some_and(|mut reservation| reservation.grow_to(7 * MIB))
         );
-        drop(rooms);
+        drop(reservations);
         assert!(buffer.0.shares.is_unused());
     }
 
@@ -138,10 +138,10 @@ mod tests {
     #[test]
     fn it_is_emptied_when_the_last_room_is_given_back() {
         let buffer = Buffer::new(MIB);
-        let mut room = buffer.take(peer(1), 10).unwrap();
-        assert!(room.grow_to(MIB));
+        let mut reservation = buffer.take(peer(1), 10).unwrap();
+        assert!(reservation.grow_to(MIB));
         assert!(buffer.emptied().now_or_never().is_none());
-        drop(room);
+        drop(reservation);
         assert!(buffer.emptied().now_or_never().is_some());
     }
 }

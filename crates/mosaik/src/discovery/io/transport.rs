@@ -5,14 +5,14 @@
 
 use {
     super::{
-        room::{Buffer, Room},
+        room::{Buffer, Reservation},
         wire::{Datagram, Greeting},
     },
     crate::{
         discovery::{
             Error, Obstacle,
             authority::node_key,
-            duplicate::twin::{Call, Twin},
+            duplicate::twin::{Call, ProcessInfo},
             gate,
             state::State,
         },
@@ -40,32 +40,32 @@ use {
 };
 
 /// Capacity of the driver's input queue. Excess messages are dropped, and their senders retry.
-const INBOX: usize = 1_024;
+const INBOX_CAPACITY: usize = 1_024;
 /// A link to a probed peer is kept this long after the last probe.
-const HOLD: Duration = Duration::from_secs(10);
+const LINK_LINGER: Duration = Duration::from_secs(10);
 /// Time limit for a whole sub-stream exchange, including a long message's body.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attempts to identify a message's unknown sender.
-const QUESTIONS: usize = 4;
+const IDENTIFY_ATTEMPTS: usize = 4;
 /// Maximum size of one stream read.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Stream reset code for a long message that was not accepted.
-const NOT_TAKEN: VarInt = VarInt::from_u32(1);
+const REJECTED: VarInt = VarInt::from_u32(1);
 
 /// An input for the driver, with its memory permit.
 #[derive(Debug)]
 pub(in crate::discovery) struct Arrived {
     input: Input,
-    room: Option<Room>,
+    reservation: Option<Reservation>,
 }
 
 impl Arrived {
-    pub(in crate::discovery) fn into_parts(self) -> (Input, Option<Room>) {
-        (self.input, self.room)
+    pub(in crate::discovery) fn into_parts(self) -> (Input, Option<Reservation>) {
+        (self.input, self.reservation)
     }
 }
 
-/// Discovery's side of the links. Cheap to clone.
+/// Sends and receives discovery messages over links. Cheap to clone.
 #[derive(Clone)]
 pub(in crate::discovery) struct Transport(Arc<Inner>);
 
@@ -95,7 +95,7 @@ impl Transport {
         links: &Links,
         state: Arc<State>,
     ) -> (Self, mpsc::Receiver<Arrived>) {
-        let (inbox, arrivals) = mpsc::channel(INBOX);
+        let (inbox, arrivals) = mpsc::channel(INBOX_CAPACITY);
         let max = state.max_message_bytes;
         let transport = Self(Arc::new(Inner {
             links: links.clone(),
@@ -141,13 +141,13 @@ impl Transport {
     /// Queues an input from `peer`, charging `bytes` to its quota.
     pub(super) fn received(&self, peer: PeerId, bytes: usize, input: Input) {
         match self.0.incoming.take(peer, bytes) {
-            Some(room) => self.queue(input, Some(room)),
+            Some(reservation) => self.queue(input, Some(reservation)),
             None => self.0.state.metrics.overloaded(),
         }
     }
 
-    fn queue(&self, input: Input, room: Option<Room>) {
-        if self.0.inbox.try_send(Arrived { input, room }).is_err() {
+    fn queue(&self, input: Input, reservation: Option<Reservation>) {
+        if self.0.inbox.try_send(Arrived { input, reservation }).is_err() {
             self.0.state.metrics.overloaded();
         }
     }
@@ -159,12 +159,12 @@ impl Transport {
             greeting,
             Some(Greeting::Message(_) | Greeting::LongMessage { .. })
         );
-        if is_message && !self.lets_in(peer).await {
+        if is_message && !self.admits(peer).await {
             return incoming.refuse(NotAllowed).await;
         }
         match greeting {
             Some(Greeting::Message(bytes)) => {
-                let Some(room) = self.0.incoming.take(peer, bytes.len()) else {
+                let Some(reservation) = self.0.incoming.take(peer, bytes.len()) else {
                     self.0.state.metrics.overloaded();
                     return incoming.refuse(TooManyConnections).await;
                 };
@@ -172,7 +172,7 @@ impl Transport {
                     from: node_key(&peer),
                     bytes,
                 };
-                self.queue(input, Some(room));
+                self.queue(input, Some(reservation));
                 // The acknowledgement is best effort.
                 let _ = incoming.accept(Bytes::new()).await;
             }
@@ -191,7 +191,7 @@ impl Transport {
                     let _ = incoming.accept(self.0.state.me().encode()).await;
                 }
             }
-            Some(Greeting::Twin(call)) => self.serve_twin(incoming, &call).await,
+            Some(Greeting::Duplicate(call)) => self.serve_duplicate(incoming, &call).await,
             Some(Greeting::WhoAmI { digest }) => {
                 let catalog = self.0.state.snapshot();
                 let known = catalog.get_signed(&peer).map(SignedPeerEntry::encode);
@@ -206,9 +206,9 @@ impl Transport {
     }
 
     /// Handles a call from a duplicate of this node, which connects with a temporary key.
-    async fn serve_twin(&self, incoming: Incoming, call: &[u8]) {
-        let mine = self.0.state.as_twin();
-        let reply = mine.as_ref().map(Twin::encode).unwrap_or_default();
+    async fn serve_duplicate(&self, incoming: Incoming, call: &[u8]) {
+        let mine = self.0.state.process_info();
+        let reply = mine.as_ref().map(ProcessInfo::encode).unwrap_or_default();
         let Some((_, _, link)) = incoming.accept(reply).await else {
             return;
         };
@@ -220,7 +220,7 @@ impl Transport {
         let Some(mine) = mine.filter(|mine| mine.life != theirs.life) else {
             return;
         };
-        if self.0.state.met_twin(&mine, &theirs) {
+        if self.0.state.met_duplicate(&mine, &theirs) {
             // Poll the duplicate to notice when it exits.
             self.0.state.call(theirs.address);
         }
@@ -232,20 +232,20 @@ impl Transport {
             return incoming.refuse(ProtocolViolation).await;
         }
         let peer = incoming.peer;
-        let Some(mut room) = self.0.incoming.take(peer, 0) else {
+        let Some(mut reservation) = self.0.incoming.take(peer, 0) else {
             self.0.state.metrics.overloaded();
             return incoming.refuse(TooManyConnections).await;
         };
         let Some((mut send, mut recv, _link)) = incoming.accept(Bytes::new()).await else {
             return;
         };
-        let Some(bytes) = self.read_exactly(&mut recv, len, &mut room).await else {
+        let Some(bytes) = self.read_exactly(&mut recv, len, &mut reservation).await else {
             // Reset, or the sender would assume delivery. Fails if the sender is gone.
-            let _ = send.reset(NOT_TAKEN);
+            let _ = send.reset(REJECTED);
             return;
         };
         let from = node_key(&peer);
-        self.queue(Input::Message { from, bytes }, Some(room));
+        self.queue(Input::Message { from, bytes }, Some(reservation));
         // Acknowledge the message. Fails if the sender is gone.
         let _ = send.finish();
     }
@@ -256,7 +256,7 @@ impl Transport {
         &self,
         recv: &mut RecvStream,
         len: usize,
-        room: &mut Room,
+        reservation: &mut Reservation,
     ) -> Option<Bytes> {
         let mut bytes = BytesMut::new();
         while let Some(chunk) = recv.read_chunk(CHUNK_BYTES).await.ok()? {
@@ -264,7 +264,7 @@ impl Transport {
             if read > len {
                 return None;
             }
-            if !room.grow_to(read) {
+            if !reservation.grow_to(read) {
                 self.0.state.metrics.overloaded();
                 return None;
             }
@@ -295,7 +295,7 @@ impl Transport {
 
     /// Sends a message in the background.
     pub(in crate::discovery) fn send(&self, peer: PeerId, bytes: Bytes) {
-        let Some(room) = self.0.outgoing.take(peer, bytes.len()) else {
+        let Some(reservation) = self.0.outgoing.take(peer, bytes.len()) else {
             self.0.state.metrics.overloaded();
             return;
         };
@@ -305,7 +305,7 @@ impl Transport {
                 tracing::debug!(peer = %peer.fmt_short(), %error, "message not delivered");
                 transport.arrived(Input::Unreachable(node_key(&peer)));
             }
-            drop(room);
+            drop(reservation);
         });
     }
 
@@ -316,35 +316,35 @@ impl Transport {
 
     /// Returns whether a peer is admitted to discovery. An unknown peer is first asked for its
     /// entry, which is added to the catalog if valid.
-    pub(in crate::discovery) async fn lets_in(&self, peer: PeerId) -> bool {
+    pub(in crate::discovery) async fn admits(&self, peer: PeerId) -> bool {
         let state = &self.0.state;
         if state.gate.is_open() {
             return true;
         }
-        for _ in 0..QUESTIONS {
+        for _ in 0..IDENTIFY_ATTEMPTS {
             let known = state.info(&peer);
             if let Some(known) = known.filter(|known| known.as_signed().is_some()) {
                 return state.gate.admit(&known).await.is_ok();
             }
             if !state.gate.may_ask(peer) {
-                tokio::time::sleep(gate::PAUSE).await;
+                tokio::time::sleep(gate::REQUEST_INTERVAL).await;
                 continue;
             }
             let Ok(entry) = self.who_are_you(peer).await else {
                 return false;
             };
             let info = PeerInfo::signed(Arc::new(entry.clone()), None);
-            let is_in = state.gate.admit(&info).await.is_ok();
-            if is_in {
+            let is_admitted = state.gate.admit(&info).await.is_ok();
+            if is_admitted {
                 state.feed(entry);
             }
-            return is_in;
+            return is_admitted;
         }
         false
     }
 
     async fn deliver(&self, peer: PeerId, message: Bytes) -> Result<(), LinkError> {
-        if !self.lets_in(peer).await {
+        if !self.admits(peer).await {
             return Err(LinkError::refused(NotAllowed::REASON));
         }
         let links = &self.0.links;
@@ -361,12 +361,12 @@ impl Transport {
         };
         match tokio::time::timeout(EXCHANGE_TIMEOUT, body).await {
             Ok(Some(_)) => Ok(()),
-            Ok(None) => Err(LinkError::Lost("the message was not taken".into())),
+            Ok(None) => Err(LinkError::Lost("the peer did not accept the message".into())),
             Err(_) => Err(LinkError::Timeout),
         }
     }
 
-    /// Probes a peer: over its link if there is one, else by making one.
+    /// Probes a peer, connecting first if there is no link.
     pub(in crate::discovery) fn probe(&self, peer: PeerId, nonce: u64) {
         let datagram = Datagram::Probe(nonce).encode();
         if self
@@ -376,7 +376,7 @@ impl Transport {
         {
             return self.hold(peer);
         }
-        let Some(room) = self.0.outgoing.take(peer, 0) else {
+        let Some(reservation) = self.0.outgoing.take(peer, 0) else {
             return;
         };
         let transport = self.clone();
@@ -390,14 +390,14 @@ impl Transport {
                 Err(_) => Input::Unreachable(node_key(&peer)),
             };
             transport.arrived(input);
-            drop(room);
+            drop(reservation);
         });
     }
 
     fn hold(&self, peer: PeerId) {
         let now = Instant::now();
         let mut held = self.0.held.lock();
-        held.retain(|_, (_, last)| now.duration_since(*last) < HOLD);
+        held.retain(|_, (_, last)| now.duration_since(*last) < LINK_LINGER);
         match held.get_mut(&peer) {
             Some((link, last)) if link.connection().close_reason().is_none() => *last = now,
             _ => {
@@ -408,13 +408,13 @@ impl Transport {
         }
     }
 
-    /// Lets go of links to peers that are no longer probed.
+    /// Releases the links to peers that are no longer probed.
     pub(in crate::discovery) fn release_links(&self) {
         let now = Instant::now();
         self.0
             .held
             .lock()
-            .retain(|_, (_, last)| now.duration_since(*last) < HOLD);
+            .retain(|_, (_, last)| now.duration_since(*last) < LINK_LINGER);
     }
 
     /// Asks a peer for its own entry.
@@ -452,7 +452,7 @@ impl Transport {
         self.0.links.tasks().spawn(async move {
             let digest = Digest::hash(&transport.0.state.snapshot().local().encode());
             match transport.open(address, Greeting::WhoAmI { digest }).await {
-                Ok((_, opened)) if transport.0.state.is_quiet() => {
+                Ok((_, opened)) if transport.0.state.is_suspended() => {
                     let max = transport.0.links.limits().entry_bytes;
                     let entry = codec::decode_bounded::<SignedPeerEntry>(&opened.reply, max);
                     let local = transport.0.links.local_id();
@@ -463,7 +463,7 @@ impl Transport {
                     transport.received(peer, opened.reply.len(), Input::Feed(opened.reply));
                 }
                 Ok(_) => {}
-                Err(error) => tracing::debug!(peer = %peer.fmt_short(), %error, "not answered"),
+                Err(error) => tracing::debug!(peer = %peer.fmt_short(), %error, "duplicate identity check failed"),
             }
         });
     }
@@ -489,7 +489,7 @@ impl Transport {
         Ok((peer, opened))
     }
 
-    /// Resolves when nothing waits to be sent.
+    /// Resolves when no outgoing messages are pending.
     pub(in crate::discovery) async fn flushed(&self) {
         self.0.outgoing.emptied().await;
     }

@@ -1,16 +1,15 @@
 //! The wire format of catalog messages, probes and identity requests.
 //!
 //! ```text
-//! sub-stream greeting   0 │ message                       a catalog message that fits
-//!                       1 │ length u32 BE                 one that does not: it follows as the body
-//!                       2                                 probe, where there is no link yet
-//!                       3                                 who are you? → reply: the signed entry
-//!                       4 │ digest 32 B                   who am I? → reply: the asker's entry as it is
-//!                                                         known, if its digest is another
-//!                       5 │ call                          from another process with this node's key →
-//!                                                         reply: what this one says of itself
-//! datagram              0 │ nonce u64 BE                  probe
-//!                       1 │ nonce u64 BE                  its answer
+//! sub-stream greeting   0 │ message        a short catalog message
+//!                       1 │ length u32 BE  a long catalog message, which follows as the body
+//!                       2                  a probe, used if there is no link yet
+//!                       3                  requests the receiver's signed entry
+//!                       4 │ digest 32 B    requests the receiver's copy of the sender's entry,
+//!                                          if the copy has a different digest
+//!                       5 │ call           exchanges uptimes with a process that has the same key
+//! datagram              0 │ nonce u64 BE   a probe
+//!                       1 │ nonce u64 BE   the reply to a probe
 //! ```
 //!
 //! Each sub-stream carries one request. Probes are answered without involving the catalog.
@@ -28,18 +27,18 @@ pub(in crate::discovery) enum Greeting {
     Probe,
     WhoAreYou,
     WhoAmI { digest: Digest },
-    Twin(Bytes),
+    Duplicate(Bytes),
 }
 
 impl Greeting {
-    /// The bytes before a message in its greeting.
+    /// The size of the tag that precedes a message.
     pub(super) const OVERHEAD: usize = 1;
 
     pub(in crate::discovery) fn encode(&self) -> Bytes {
         match self {
-            Self::Message(body) | Self::Twin(body) => {
+            Self::Message(body) | Self::Duplicate(body) => {
                 let mut bytes = BytesMut::with_capacity(Self::OVERHEAD + body.len());
-                bytes.put_u8(if matches!(self, Self::Twin(_)) { 5 } else { 0 });
+                bytes.put_u8(if matches!(self, Self::Duplicate(_)) { 5 } else { 0 });
                 bytes.put_slice(body);
                 bytes.freeze()
             }
@@ -73,7 +72,7 @@ impl Greeting {
             (4, digest) => Some(Self::WhoAmI {
                 digest: Digest::from_bytes(digest.try_into().ok()?),
             }),
-            (5, _) => Some(Self::Twin(bytes.slice(1..))),
+            (5, _) => Some(Self::Duplicate(bytes.slice(1..))),
             _ => None,
         }
     }
@@ -124,7 +123,7 @@ mod tests {
             Greeting::WhoAmI {
                 digest: Digest::hash(b"entry"),
             },
-            Greeting::Twin(Bytes::from_static(b"call")),
+            Greeting::Duplicate(Bytes::from_static(b"call")),
         ] {
             assert_eq!(Greeting::decode(&greeting.encode()), Some(greeting));
         }

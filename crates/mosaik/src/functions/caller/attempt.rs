@@ -2,7 +2,7 @@
 
 use {
     super::{
-        engine::{Answered, Failure, Wanted},
+        engine::{Answered, Failure, EncodedCall},
         pool::Pool,
         record::Slot,
     },
@@ -17,7 +17,7 @@ use {
                 self, Reason,
                 functions::{AnswerTooLarge, HandlerFailure, NoCapacity, UnknownType},
             },
-            links::{Answering, Line, LinkError, Protocol, Request, Unanswered},
+            links::{Answering, RequestStream, LinkError, Protocol, Request, Unanswered},
         },
     },
     core::{sync::atomic::AtomicBool, time::Duration},
@@ -26,21 +26,21 @@ use {
 };
 
 /// Connection timeout while other handlers may be available.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The outcome of an attempt.
 pub(super) enum Ended {
     /// A response or a final failure.
     Settled(Result<Answered, Failure>),
-    /// The handler has not begun.
+    /// The request was certainly not executed.
     NotRun(Refusal),
-    /// The handler may have begun.
+    /// The request may have been executed.
     Unknown(LinkError),
 }
 
-/// Why a handler has not begun.
+/// Why a request was not executed.
 pub(super) enum Refusal {
-    Said(Reason),
+    Rejected(Reason),
     Unreachable(LinkError),
 }
 
@@ -50,17 +50,17 @@ impl Pool {
         &self,
         to: &CandidateInfo,
         slot: &Slot,
-        wanted: &Wanted,
+        encoded_call: &EncodedCall,
         is_sent: &AtomicBool,
     ) -> Ended {
         let begun = Instant::now();
         let ended = loop {
-            match self.ask(to, slot, wanted, is_sent).await {
+            match self.ask(to, slot, encoded_call, is_sent).await {
                 // Retry with the type descriptions, and include them in later calls.
-                Ended::NotRun(Refusal::Said(reason))
-                    if reason == UnknownType::REASON && !slot.record.is_told_types() =>
+                Ended::NotRun(Refusal::Rejected(reason))
+                    if reason == UnknownType::REASON && !slot.record.needs_types() =>
                 {
-                    slot.record.tell_types();
+                    slot.record.set_needs_types();
                 }
                 ended => break ended,
             }
@@ -71,10 +71,10 @@ impl Pool {
                     self.latencies.add(begun.elapsed());
                 }
             }
-            Ended::NotRun(Refusal::Said(reason)) if *reason == NoCapacity::REASON => {
+            Ended::NotRun(Refusal::Rejected(reason)) if *reason == NoCapacity::REASON => {
                 slot.record.full();
             }
-            Ended::NotRun(Refusal::Said(_)) => {}
+            Ended::NotRun(Refusal::Rejected(_)) => {}
             Ended::Settled(Err(_)) | Ended::NotRun(Refusal::Unreachable(_)) | Ended::Unknown(_) => {
                 slot.record.failed(begun);
             }
@@ -86,26 +86,26 @@ impl Pool {
         &self,
         to: &CandidateInfo,
         slot: &Slot,
-        wanted: &Wanted,
+        encoded_call: &EncodedCall,
         is_sent: &AtomicBool,
     ) -> Ended {
         let settings = &self.settings;
         let links = &settings.functions.0.links;
-        let is_told = slot.record.is_told_types();
-        let Ok(request_bytes) = u32::try_from(wanted.request.len()) else {
+        let describes_types = slot.record.needs_types();
+        let Ok(request_bytes) = u32::try_from(encoded_call.request.len()) else {
             return Ended::Settled(Err(Failure::Encode(EncodeError::SerializeBufferFull)));
         };
-        let left = wanted.deadline.saturating_duration_since(Instant::now());
+        let left = encoded_call.deadline.saturating_duration_since(Instant::now());
         let ask = Ask {
-            remaining_us: (!wanted.many).then_some(left.as_micros() as u64),
+            remaining_us: (!encoded_call.many).then_some(left.as_micros() as u64),
             request_bytes,
             types: settings.types.fingerprint(),
-            described: is_told.then(|| settings.types.to_wire()),
-            key: wanted.key,
-            trace: wanted.trace,
-            many: wanted.many,
+            described: describes_types.then(|| settings.types.to_wire()),
+            key: encoded_call.key,
+            trace: encoded_call.trace,
+            many: encoded_call.many,
         };
-        let (greeting, body) = match ask.encode(&wanted.request) {
+        let (greeting, body) = match ask.encode(&encoded_call.request) {
             Ok(encoded) => encoded,
             Err(error) => return Ended::Settled(Err(Failure::Encode(error))),
         };
@@ -127,17 +127,17 @@ impl Pool {
         };
         let answering = match answering {
             Some(answering) => answering,
-            None => links.ask(to.peer.address(), CONNECT, &request).await,
+            None => links.ask(to.peer.address(), CONNECT_TIMEOUT, &request).await,
         };
         match answering {
-            Ok(answering) => self.answered(slot, wanted, answering).await,
+            Ok(answering) => self.answered(slot, encoded_call, answering).await,
             Err(Unanswered::NotSent(error)) => Ended::NotRun(Refusal::Unreachable(error)),
-            Err(Unanswered::Refused(reason)) => Ended::NotRun(Refusal::Said(reason)),
+            Err(Unanswered::Refused(reason)) => Ended::NotRun(Refusal::Rejected(reason)),
             Err(Unanswered::Unknown(error)) => Ended::Unknown(error),
         }
     }
 
-    async fn answered(&self, slot: &Slot, wanted: &Wanted, mut answering: Answering) -> Ended {
+    async fn answered(&self, slot: &Slot, encoded_call: &EncodedCall, mut answering: Answering) -> Ended {
         let Some(reply) = Reply::decode(answering.reply.clone()) else {
             return Ended::Unknown(LinkError::Malformed);
         };
@@ -151,7 +151,7 @@ impl Pool {
             }
         };
         let max = self.settings.functions.0.links.limits().frame_bytes;
-        if wanted.many {
+        if encoded_call.many {
             let (rest, link) = answering.into_rest();
             let frames = Frames::new(rest, max);
             return Ended::Settled(Ok(Answered::Many {
@@ -174,7 +174,7 @@ impl Pool {
 
 impl Pool {
     /// Keeps a sub-stream for the next call.
-    fn keep(&self, slot: &Slot, line: Line) {
+    fn keep(&self, slot: &Slot, line: RequestStream) {
         let is_current = self.settings.functions.0.links.is_current(&line);
         if is_current && slot.record.keep(line) {
             self.kept.notify_one();

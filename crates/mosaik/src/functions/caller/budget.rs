@@ -3,22 +3,22 @@
 use parking_lot::Mutex;
 
 /// Tokens earned per call.
-const SHARE: f64 = 0.2;
+const TOKENS_PER_CALL: f64 = 0.2;
 /// Initial and maximum number of tokens.
-const MAX: f64 = 100.0;
+const MAX_TOKENS: f64 = 100.0;
 
 /// A token bucket for retries beyond a call's first failover.
 pub(super) struct Budget(Mutex<f64>);
 
 impl Budget {
     pub(super) const fn new() -> Self {
-        Self(Mutex::new(MAX))
+        Self(Mutex::new(MAX_TOKENS))
     }
 
     /// Credits one call.
     pub(super) fn deposit(&self) {
         let mut left = self.0.lock();
-        *left = (*left + SHARE).min(MAX);
+        *left = (*left + TOKENS_PER_CALL).min(MAX_TOKENS);
     }
 
     /// Takes a token for a retry, if one is available.

@@ -119,8 +119,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Requires of callers and of handlers a ticket that this validator accepts. If you add several
-    /// validators, all of them must be satisfied.
+    /// Requires both callers and handlers to have a ticket that this validator accepts. If you add
+    /// several validators, all of them must be satisfied.
     ///
     /// Callers and handlers find each other only if they ask for the same tickets: the function's id
     /// depends on them.
@@ -166,11 +166,10 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Says whether a request may be executed more than once. Default: `false`, or what the
-    /// [`Function`](crate::functions::Function::IDEMPOTENT) says.
+    /// Sets whether a request may be executed more than once. Default: `false`, or
+    /// [`Function::IDEMPOTENT`](crate::functions::Function::IDEMPOTENT).
     ///
-    /// If it may, a call goes on to the next handler when the one that has the request is lost, or is
-    /// silent for half a second.
+    /// An idempotent call fails over if its handler is lost or is silent for half a second.
     pub const fn idempotent(mut self, value: bool) -> Self {
         self.config.idempotent = value;
         self
@@ -179,7 +178,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
     /// Also sends a request to a second handler if the first exceeds this quantile of recent
     /// latencies, such as 0.95. The first response wins. Default: never.
     ///
-    /// Only idempotent functions are called twice, and at most every fifth call.
+    /// Only idempotent calls are hedged. Attempts after the second are limited to about one per
+    /// five calls.
     pub const fn hedge_at(mut self, share: f64) -> Self {
         self.config.hedge_at = Some(share);
         self

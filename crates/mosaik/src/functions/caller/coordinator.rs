@@ -3,7 +3,7 @@
 use {
     super::{
         pool::Pool,
-        record::{LINES_LAST, Record},
+        record::{IDLE_TIMEOUT, Record},
     },
     crate::{
         discovery::nearness::{self, Measuring},
@@ -22,19 +22,19 @@ const RTT_DEBOUNCE: Duration = Duration::from_millis(250);
 pub(super) async fn run(pool: Arc<Pool>) {
     tokio::select! {
         () = watch(&pool) => {}
-        never = let_go(&pool) => match never {},
+        never = release_idle(&pool) => match never {},
     }
 }
 
 /// Drops idle sub-streams so that links can close.
-async fn let_go(pool: &Pool) -> Infallible {
+async fn release_idle(pool: &Pool) -> Infallible {
     loop {
         pool.kept.notified().await;
         let mut has_more = true;
         while has_more {
-            tokio::time::sleep(LINES_LAST).await;
+            tokio::time::sleep(IDLE_TIMEOUT).await;
             let candidates = Arc::clone(&pool.candidates.borrow());
-            let busy = candidates.values().filter(|one| one.record.let_go());
+            let busy = candidates.values().filter(|one| one.record.release_idle());
             has_more = busy.count() > 0;
         }
     }
@@ -47,27 +47,27 @@ async fn watch(pool: &Pool) {
     let mut rtts = discovery.rtts_watch();
     let mut measuring = Measuring::new(discovery);
     let policy = &pool.settings.policy;
-    let mut news = policy.news();
+    let mut updates = policy.updates();
     loop {
         catalog.mark_unchanged();
         rtts.mark_unchanged();
-        news.mark_unchanged();
-        look(pool, &mut measuring);
+        updates.mark_unchanged();
+        refresh(pool, &mut measuring);
         tokio::select! {
             changed = catalog.changed() => {
                 if changed.is_err() {
                     return;
                 }
             }
-            () = calm_change(&mut rtts) => {}
-            Ok(()) = news.changed() => {}
+            () = throttled_change(&mut rtts) => {}
+            Ok(()) = updates.changed() => {}
             () = tokio::time::sleep(LOOK_AGAIN), if policy.needs_tickets() => {}
             never = measuring.run() => match never {},
         }
     }
 }
 
-async fn calm_change(rtts: &mut watch::Receiver<()>) {
+async fn throttled_change(rtts: &mut watch::Receiver<()>) {
     tokio::time::sleep_until(Instant::now() + RTT_DEBOUNCE).await;
     if rtts.changed().await.is_err() {
         // The catalog has closed too, and its watcher handles shutdown.
@@ -76,7 +76,7 @@ async fn calm_change(rtts: &mut watch::Receiver<()>) {
 }
 
 /// Refreshes the candidates from the catalog.
-fn look(pool: &Pool, measuring: &mut Measuring) {
+fn refresh(pool: &Pool, measuring: &mut Measuring) {
     let settings = &pool.settings;
     let discovery = &settings.functions.0.discovery;
     let before = Arc::clone(&pool.candidates.borrow());
@@ -86,7 +86,7 @@ fn look(pool: &Pool, measuring: &mut Measuring) {
         if !peer.functions().contains(&settings.id) {
             continue;
         }
-        // The nearest is not known before all are measured.
+        // Measure every handler, or the nearest one could not be chosen.
         if peer.rtt().is_none() || nearness::decides(&peer, |peer| discovery.is_eligible(peer)) {
             unmeasured.push(peer.clone());
         }

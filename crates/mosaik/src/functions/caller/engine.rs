@@ -37,7 +37,7 @@ use {
 };
 
 /// Retry delay for a handler that was unreachable or did not know the function.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Time allowed for this node's new ticket to reach a handler.
 const TICKET_PROPAGATION: Duration = Duration::from_secs(2);
 /// Maximum concurrent attempts per call.
@@ -50,7 +50,7 @@ const LAST_PART_MIN: u32 = 16;
 const LAST_PART_MAX: u32 = 4;
 
 /// An encoded request and its call options.
-pub(super) struct Wanted {
+pub(super) struct EncodedCall {
     pub(super) request: Bytes,
     pub(super) deadline: Instant,
     pub(super) key: Option<Digest>,
@@ -60,9 +60,9 @@ pub(super) struct Wanted {
     pub(super) many: bool,
 }
 
-/// What a handler answered.
+/// A handler's response.
 pub(super) enum Answered {
-    /// The answer, or the function's own error.
+    /// A unary result: the encoded value or application error.
     One(Result<Bytes, Bytes>, Readings),
     Many {
         readings: Readings,
@@ -72,7 +72,7 @@ pub(super) enum Answered {
     },
 }
 
-/// Why there is no answer.
+/// Why a call failed.
 #[derive(Debug)]
 pub(super) enum Failure {
     Timeout,
@@ -85,17 +85,17 @@ pub(super) enum Failure {
     Unknown(LinkError),
 }
 
-/// How far a call has come.
+/// The state of a call across its attempts.
 struct Progress {
     begun: Instant,
     tried: Tried,
-    /// Attempts under way.
+    /// The number of attempts in flight.
     running: usize,
     /// The most recent refusal.
     refusal: Option<Refusal>,
     /// The latency of that refusal.
     refused_in: Duration,
-    /// Why it is not known whether the request was executed.
+    /// The error of an attempt whose outcome is unknown.
     unknown: Option<LinkError>,
 }
 
@@ -117,27 +117,27 @@ impl Progress {
             return Failure::Unknown(error);
         }
         match self.refusal.take() {
-            Some(Refusal::Said(reason)) if reason != FunctionNotFound::REASON => {
+            Some(Refusal::Rejected(reason)) if reason != FunctionNotFound::REASON => {
                 Failure::Rejected(reason)
             }
             Some(Refusal::Unreachable(error)) => Failure::Transport(error),
-            // Nobody was reached in time.
+            // The deadline passed before the request was sent.
             None if self.running > 0 => Failure::Transport(LinkError::Timeout),
             _ => Failure::Unavailable,
         }
     }
 
-    /// Records the refusal of an attempt started at `asked`.
-    fn refused(&mut self, peer: PeerId, again: Option<Instant>, refusal: Refusal, asked: Instant) {
-        self.tried.insert(peer, again);
+    /// Records the refusal of an attempt started at `started`.
+    fn refused(&mut self, peer: PeerId, retry_at: Option<Instant>, refusal: Refusal, started: Instant) {
+        self.tried.insert(peer, retry_at);
         self.refusal = Some(refusal);
-        self.refused_in = asked.elapsed();
+        self.refused_in = started.elapsed();
     }
 
     /// Returns `true` if `peer` refused and too little time remains to retry it.
     fn is_late(&self, peer: &PeerId, deadline: Instant) -> bool {
         // An unreachable handler never received the request, so retry until the deadline.
-        if !matches!(self.refusal, Some(Refusal::Said(_))) || !self.tried.has(peer) {
+        if !matches!(self.refusal, Some(Refusal::Rejected(_))) || !self.tried.has(peer) {
             return false;
         }
         let all = deadline.saturating_duration_since(self.begun);
@@ -148,12 +148,12 @@ impl Progress {
 
 impl Pool {
     /// Executes a request on a handler that accepts it.
-    pub(super) async fn call(&self, wanted: &Wanted) -> Result<Answered, Failure> {
+    pub(super) async fn call(&self, encoded_call: &EncodedCall) -> Result<Answered, Failure> {
         let mut progress = Progress::new();
         // Whether a handler may have a request that it has not answered yet.
         let is_sent = AtomicBool::new(false);
-        let settled = self.settle(wanted, &mut progress, &is_sent);
-        match tokio::time::timeout_at(wanted.deadline, settled).await {
+        let settled = self.settle(encoded_call, &mut progress, &is_sent);
+        match tokio::time::timeout_at(encoded_call.deadline, settled).await {
             Ok(settled) => settled,
             Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
             Err(_) => Err(progress.failure()),
@@ -162,35 +162,35 @@ impl Pool {
 
     async fn settle(
         &self,
-        wanted: &Wanted,
+        encoded_call: &EncodedCall,
         progress: &mut Progress,
         is_sent: &AtomicBool,
     ) -> Result<Answered, Failure> {
-        if self.is_idempotent() && !wanted.many {
-            return self.settle_soon(wanted, progress, is_sent).await;
+        if self.is_idempotent() && !encoded_call.many {
+            return self.settle_idempotent(encoded_call, progress, is_sent).await;
         }
         loop {
-            let (candidate, slot) = self.next(wanted, progress).await?;
-            let asked = Instant::now();
+            let (candidate, slot) = self.next(encoded_call, progress).await?;
+            let started = Instant::now();
             progress.running = 1;
-            let ended = self.attempt(&candidate, &slot, wanted, is_sent).await;
+            let ended = self.attempt(&candidate, &slot, encoded_call, is_sent).await;
             progress.running = 0;
             is_sent.store(false, Ordering::Relaxed);
             match ended {
                 Ended::Settled(settled) => return settled,
                 Ended::Unknown(error) => return Err(Failure::Unknown(error)),
                 Ended::NotRun(refusal) => {
-                    let again = self.again(&refusal);
-                    progress.refused(*candidate.entry().id(), again, refusal, asked);
+                    let retry_at = self.retry_at(&refusal);
+                    progress.refused(*candidate.entry().id(), retry_at, refusal, started);
                 }
             }
         }
     }
 
     /// Like [`Pool::settle`], for a request that may be executed twice.
-    async fn settle_soon(
+    async fn settle_idempotent(
         &self,
-        wanted: &Wanted,
+        encoded_call: &EncodedCall,
         progress: &mut Progress,
         is_sent: &AtomicBool,
     ) -> Result<Answered, Failure> {
@@ -198,35 +198,35 @@ impl Pool {
         let mut attempts = FuturesUnordered::new();
         // The first failover is not charged to the retry budget.
         let mut is_free = true;
-        let mut may_go_on = || std::mem::take(&mut is_free) || self.budget.withdraw();
-        let mut begins = true;
+        let mut may_retry = || std::mem::take(&mut is_free) || self.budget.withdraw();
+        let mut should_start = true;
         let mut latest = None;
         loop {
             let next = if attempts.is_empty() {
-                Some(self.next(wanted, progress).await?)
-            } else if begins {
-                match self.choose(&wanted.preference, &progress.tried) {
-                    Choice::This(candidate, slot) => Some((candidate, slot)),
+                Some(self.next(encoded_call, progress).await?)
+            } else if should_start {
+                match self.choose(&encoded_call.preference, &progress.tried) {
+                    Choice::Handler(candidate, slot) => Some((candidate, slot)),
                     _ => None,
                 }
             } else {
                 None
             };
-            begins = false;
+            should_start = false;
             if let Some((candidate, slot)) = next {
                 let peer = *candidate.entry().id();
                 latest = Some(peer);
                 progress.tried.insert(peer, None);
                 progress.running += 1;
-                let asked = Instant::now();
+                let started = Instant::now();
                 attempts.push(async move {
-                    let ended = self.attempt(&candidate, &slot, wanted, is_sent).await;
-                    (peer, asked, ended)
+                    let ended = self.attempt(&candidate, &slot, encoded_call, is_sent).await;
+                    (peer, started, ended)
                 });
             }
             tokio::select! {
                 biased;
-                Some((peer, asked, ended)) = attempts.next() => {
+                Some((peer, started, ended)) = attempts.next() => {
                     progress.running -= 1;
                     if attempts.is_empty() {
                         is_sent.store(false, Ordering::Relaxed);
@@ -234,18 +234,18 @@ impl Pool {
                     match ended {
                         Ended::Settled(settled) => return settled,
                         Ended::NotRun(refusal) => {
-                            progress.refused(peer, self.again(&refusal), refusal, asked);
+                            progress.refused(peer, self.retry_at(&refusal), refusal, started);
                         }
                         Ended::Unknown(error) => {
-                            progress.tried.insert(peer, Some(Instant::now() + PAUSE));
-                            if attempts.is_empty() && !may_go_on() {
+                            progress.tried.insert(peer, Some(Instant::now() + RETRY_DELAY));
+                            if attempts.is_empty() && !may_retry() {
                                 return Err(Failure::Unknown(error));
                             }
                             progress.unknown = Some(error);
                         }
                     }
                 }
-                () = self.stalls(wanted, progress, latest) => begins = may_go_on(),
+                () = self.stalls(encoded_call, progress, latest) => should_start = may_retry(),
             }
         }
     }
@@ -253,16 +253,16 @@ impl Pool {
     /// Sends a request once to every handler.
     pub(super) async fn call_all(
         &self,
-        wanted: &Wanted,
+        encoded_call: &EncodedCall,
     ) -> Vec<(PeerId, Result<Answered, Failure>)> {
         let candidates = Arc::clone(&self.candidates.borrow());
         let attempts = candidates.iter().map(|(peer, candidate)| async move {
-            let slot = candidate.record.take(Instant::now(), 0, &self.room);
+            let slot = candidate.record.take(Instant::now(), 0, &self.slot_freed);
             let is_sent = AtomicBool::new(false);
-            let attempt = self.attempt(candidate, &slot, wanted, &is_sent);
-            let settled = match tokio::time::timeout_at(wanted.deadline, attempt).await {
+            let attempt = self.attempt(candidate, &slot, encoded_call, &is_sent);
+            let settled = match tokio::time::timeout_at(encoded_call.deadline, attempt).await {
                 Ok(Ended::Settled(settled)) => settled,
-                Ok(Ended::NotRun(Refusal::Said(reason))) => Err(Failure::Rejected(reason)),
+                Ok(Ended::NotRun(Refusal::Rejected(reason))) => Err(Failure::Rejected(reason)),
                 Ok(Ended::NotRun(Refusal::Unreachable(error))) => Err(Failure::Transport(error)),
                 Ok(Ended::Unknown(error)) => Err(Failure::Unknown(error)),
                 Err(_) if is_sent.into_inner() => Err(Failure::Timeout),
@@ -277,16 +277,16 @@ impl Pool {
         self.settings.config.idempotent
     }
 
-    /// Waits until a handler can be asked. Fails if none will ever take the request.
+    /// Waits for an available handler. Fails if no handler is worth retrying.
     async fn next(
         &self,
-        wanted: &Wanted,
+        encoded_call: &EncodedCall,
         progress: &mut Progress,
     ) -> Result<(CandidateInfo, Slot), Failure> {
         let is_late = |candidate: &CandidateInfo, progress: &Progress| {
-            progress.is_late(candidate.entry().id(), wanted.deadline)
+            progress.is_late(candidate.entry().id(), encoded_call.deadline)
         };
-        if let Choice::This(candidate, slot) = self.choose(&wanted.preference, &progress.tried) {
+        if let Choice::Handler(candidate, slot) = self.choose(&encoded_call.preference, &progress.tried) {
             if is_late(&candidate, progress) {
                 return Err(progress.failure());
             }
@@ -299,18 +299,18 @@ impl Pool {
                 return Err(Failure::Transport(LinkError::Shutdown));
             }
             // Register before checking, to avoid a missed wakeup.
-            let room = self.room.notified();
-            tokio::pin!(room);
-            room.as_mut().enable();
+            let slot_freed = self.slot_freed.notified();
+            tokio::pin!(slot_freed);
+            slot_freed.as_mut().enable();
             candidates.mark_unchanged();
-            let later = match self.choose(&wanted.preference, &progress.tried) {
-                Choice::This(candidate, _) if is_late(&candidate, progress) => {
+            let later = match self.choose(&encoded_call.preference, &progress.tried) {
+                Choice::Handler(candidate, _) if is_late(&candidate, progress) => {
                     return Err(progress.failure());
                 }
-                Choice::This(candidate, slot) => return Ok((candidate, slot)),
+                Choice::Handler(candidate, slot) => return Ok((candidate, slot)),
                 Choice::Exhausted => return Err(progress.failure()),
                 Choice::Later(until) => Some(until),
-                Choice::Nobody => None,
+                Choice::NoHandlers => None,
             };
             let later = async {
                 match later {
@@ -319,24 +319,24 @@ impl Pool {
                 }
             };
             tokio::select! {
-                () = room => {}
+                () = slot_freed => {}
                 () = later => {}
                 () = tasks.cancelled() => {}
                 Ok(()) = candidates.changed() => {
                     // A changed discovery entry may reverse an earlier refusal.
-                    progress.tried.forgive();
+                    progress.tried.allow_retries();
                 }
             }
         }
     }
 
     /// Returns when to retry after `refusal`, or `None` if retrying is pointless.
-    fn again(&self, refusal: &Refusal) -> Option<Instant> {
+    fn retry_at(&self, refusal: &Refusal) -> Option<Instant> {
         let now = Instant::now();
-        let Refusal::Said(reason) = refusal else {
-            return Some(now + PAUSE);
+        let Refusal::Rejected(reason) = refusal else {
+            return Some(now + RETRY_DELAY);
         };
-        let lasting = [
+        let permanent = [
             DifferentType::REASON,
             KeyReused::REASON,
             ProtocolViolation::REASON,
@@ -349,14 +349,14 @@ impl Pool {
         if *reason == NotAllowed::REASON {
             let me = self.settings.functions.0.discovery.me();
             let age = (chrono::Utc::now() - me.updated_at()).to_std();
-            let is_news = age.is_ok_and(|age| age < TICKET_PROPAGATION);
-            return is_news.then_some(now + PAUSE);
+            let is_recent = age.is_ok_and(|age| age < TICKET_PROPAGATION);
+            return is_recent.then_some(now + RETRY_DELAY);
         }
-        (!lasting.contains(reason)).then_some(now + PAUSE)
+        (!permanent.contains(reason)).then_some(now + RETRY_DELAY)
     }
 
     /// Resolves when an idempotent request should be hedged because its handler is silent or slow.
-    async fn stalls(&self, wanted: &Wanted, progress: &Progress, latest: Option<PeerId>) {
+    async fn stalls(&self, encoded_call: &EncodedCall, progress: &Progress, latest: Option<PeerId>) {
         let Some(latest) = latest.filter(|_| progress.running < MAX_ATTEMPTS) else {
             return pending().await;
         };
@@ -368,7 +368,7 @@ impl Pool {
         }
         let usual = self.settings.config.hedge_at;
         let usual = usual.and_then(|share| self.latencies.percentile(share));
-        let left = wanted.deadline.saturating_duration_since(Instant::now());
+        let left = encoded_call.deadline.saturating_duration_since(Instant::now());
         let hedge_delay = usual.unwrap_or(left / 3).max(Duration::from_millis(1));
         tokio::select! {
             () = self.settings.functions.0.links.silence(&latest) => {}

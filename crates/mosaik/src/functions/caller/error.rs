@@ -1,4 +1,4 @@
-//! [`CallError`]: why a call has no answer.
+//! [`CallError`]: why a call failed.
 
 use {
     super::engine::Failure,
@@ -7,10 +7,10 @@ use {
     iroh::endpoint::ApplicationClose,
 };
 
-/// Why a call has no answer. [`CallError::has_run`] tells whether the request was executed.
+/// Why a call failed. [`CallError::has_run`] tells whether the request was executed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError<E> {
-    /// The function returned this error. It is never sent to another handler.
+    /// The function returned this error. The call is not retried.
     #[error("function returned an application error")]
     Application(E),
     /// The call timed out while a handler had the request, which may have been executed.
@@ -35,8 +35,8 @@ pub enum CallError<E> {
     Decode(#[source] Box<dyn Error + Send + Sync + 'static>),
     /// The handler was lost after it had the request. Whether it was executed is not known.
     ///
-    /// Calls of functions that are declared [idempotent](crate::functions::Function::IDEMPOTENT) are
-    /// brought to another handler instead.
+    /// [Idempotent](crate::functions::Function::IDEMPOTENT) calls fail over to another handler
+    /// first.
     #[error("handler was lost, and may have executed the call: {0}")]
     Unknown(#[source] Box<dyn Error + Send + Sync + 'static>),
 }

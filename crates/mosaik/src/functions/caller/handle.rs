@@ -2,7 +2,7 @@
 
 use {
     super::{
-        engine::{Answered, Wanted},
+        engine::{Answered, EncodedCall},
         error::CallError,
         pool::Pool,
         prefer::Preference,
@@ -21,7 +21,7 @@ use {
 };
 
 /// Caps timeouts so that deadlines cannot overflow.
-const NEVER: Duration = Duration::from_hours(24 * 365);
+const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 
 /// Calls one function. Cheap to clone.
 pub struct Caller<Req: Datum, Res: Datum, E: Datum = ()> {
@@ -74,11 +74,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self.request(req).timeout(timeout).send().await
     }
 
-    /// Like [`Caller::call`], for functions that answer with a
-    /// [stream](crate::functions::handler::Builder::serve_stream). One that answers once gives a
-    /// stream of one value.
+    /// Like [`Caller::call`], for functions that return a
+    /// [stream](crate::functions::handler::Builder::serve_stream). A unary function yields one
+    /// value.
     ///
-    /// Resolves when a handler has begun. From then on, no other handler is asked.
+    /// Resolves when a handler accepts the call. There is no failover after that.
     pub async fn call_stream(&self, req: Req) -> Result<Answers<Res, E>, CallError<E>> {
         self.request(req).stream().await
     }
@@ -88,14 +88,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         req: Req,
     ) -> Result<HashMap<PeerId, Result<Res, CallError<E>>>, CallError<E>> {
-        let wanted = self.request(req).wanted(false)?;
-        let answers = self.pool.call_all(&wanted).await.into_iter();
+        let encoded_call = self.request(req).encode(false)?;
+        let answers = self.pool.call_all(&encoded_call).await.into_iter();
         Ok(answers
-            .map(|(peer, answered)| (peer, answered.map_err(Into::into).and_then(one)))
+            .map(|(peer, answered)| (peer, answered.map_err(Into::into).and_then(decode_unary)))
             .collect())
     }
 
-    /// A call with settings of its own. Await it, or [`Call::stream`].
+    /// Prepares a call with custom options. Await it, or use [`Call::stream`].
     pub fn request(&self, req: Req) -> Call<'_, Req, Res, E> {
         Call {
             caller: self,
@@ -178,8 +178,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     /// Makes the call, and returns the answer.
     pub async fn send(self) -> Result<Res, CallError<E>> {
         let caller = self.caller;
-        let wanted = self.wanted(false)?;
-        one(caller.pool.call(&wanted).await?)
+        let encoded_call = self.encode(false)?;
+        decode_unary(caller.pool.call(&encoded_call).await?)
     }
 
     /// Makes the call, and returns the answers as they come. See [`Caller::call_stream`].
@@ -187,8 +187,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     /// The timeout applies separately to starting the call and to each item.
     pub async fn stream(self) -> Result<Answers<Res, E>, CallError<E>> {
         let (caller, timeout) = (self.caller, self.timeout);
-        let wanted = self.wanted(true)?;
-        match caller.pool.call(&wanted).await? {
+        let encoded_call = self.encode(true)?;
+        match caller.pool.call(&encoded_call).await? {
             Answered::Many {
                 readings,
                 frames,
@@ -199,14 +199,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         }
     }
 
-    /// Encodes the request, of which nothing else is kept.
-    fn wanted(self, many: bool) -> Result<Wanted, CallError<E>> {
+    /// Encodes the request and resolves the call's options.
+    fn encode(self, many: bool) -> Result<EncodedCall, CallError<E>> {
         let request = self.request.encode();
         let request = request.map_err(|error| CallError::Encode(error.into()))?;
         let config = &self.caller.pool.settings.config;
-        let latest = Instant::now() + self.timeout.min(NEVER);
+        let latest = Instant::now() + self.timeout.min(MAX_TIMEOUT);
         let inherited = self.inherited;
-        Ok(Wanted {
+        Ok(EncodedCall {
             request,
             deadline: inherited.deadline.map_or(latest, |end| end.min(latest)),
             key: self.key,
@@ -218,7 +218,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
 }
 
 /// Decodes a unary response.
-fn one<Res: Datum, E: Datum>(answered: Answered) -> Result<Res, CallError<E>> {
+fn decode_unary<Res: Datum, E: Datum>(answered: Answered) -> Result<Res, CallError<E>> {
     match answered {
         Answered::One(Ok(answer), readings) => {
             let answer = readings.answer.decode(&answer);

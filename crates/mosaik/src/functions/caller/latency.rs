@@ -1,13 +1,13 @@
-//! [`Latencies`]: how long calls took lately.
+//! [`Latencies`]: recent call latencies, used for hedging.
 
 use {core::time::Duration, parking_lot::Mutex};
 
 /// Number of samples kept.
-const CALLS: usize = 256;
+const MAX_SAMPLES: usize = 256;
 /// Samples between recomputations of the percentile, and before the first.
-const EVERY: usize = 32;
+const SORT_INTERVAL: usize = 32;
 
-/// The latest calls of one caller.
+/// A ring buffer of one caller's latency samples.
 pub(super) struct Latencies(Mutex<Latest>);
 
 struct Latest {
@@ -31,14 +31,14 @@ impl Latencies {
         let took_us = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
         let mut latest = self.0.lock();
         let next = latest.next;
-        if latest.took_us.len() < CALLS {
+        if latest.took_us.len() < MAX_SAMPLES {
             latest.took_us.push(took_us);
         } else {
             latest.took_us[next] = took_us;
         }
-        latest.next = (next + 1) % CALLS;
+        latest.next = (next + 1) % MAX_SAMPLES;
         latest.since += 1;
-        if latest.since >= EVERY {
+        if latest.since >= SORT_INTERVAL {
             latest.since = 0;
             let mut sorted = latest.took_us.clone();
             sorted.sort_unstable();
@@ -46,11 +46,11 @@ impl Latencies {
         }
     }
 
-    /// Returns the latency at quantile `share`, once there are enough samples.
-    pub(super) fn percentile(&self, share: f64) -> Option<Duration> {
+    /// Returns the latency at quantile `quantile`, once there are enough samples.
+    pub(super) fn percentile(&self, quantile: f64) -> Option<Duration> {
         let latest = self.0.lock();
         let last = latest.sorted.len().checked_sub(1)?;
-        let at = (last as f64 * share.clamp(0.0, 1.0)).round() as usize;
+        let at = (last as f64 * quantile.clamp(0.0, 1.0)).round() as usize;
         Some(Duration::from_micros(latest.sorted[at].into()))
     }
 }
@@ -63,10 +63,10 @@ mod tests {
     fn a_percentile_is_known_after_some_calls_and_follows_the_latest() {
         let latencies = Latencies::new();
         let ms = Duration::from_millis;
-        (0..EVERY - 1).for_each(|_| latencies.add(ms(1)));
+        (0..SORT_INTERVAL - 1).for_each(|_| latencies.add(ms(1)));
         assert_eq!(latencies.percentile(0.5), None);
-        (0..CALLS as u64).for_each(|n| latencies.add(ms(n)));
-        (0..EVERY).for_each(|_| latencies.add(ms(1_000)));
+        (0..MAX_SAMPLES as u64).for_each(|n| latencies.add(ms(n)));
+        (0..SORT_INTERVAL).for_each(|_| latencies.add(ms(1_000)));
         assert_eq!(latencies.percentile(1.0), Some(ms(1_000)));
         let half = latencies.percentile(0.5).unwrap();
         assert!((ms(120)..ms(170)).contains(&half), "{half:?}");

@@ -29,7 +29,7 @@ pub(super) struct Settings {
     /// The id used to discover handlers.
     pub(super) id: FunctionId,
     pub(super) functions: Functions,
-    /// Who may be called.
+    /// The admission policy for handlers.
     pub(super) policy: Policy,
     pub(super) types: Types,
     pub(super) config: Config,
@@ -44,7 +44,7 @@ pub(super) struct Pool {
     pub(super) budget: Budget,
     pub(super) latencies: Latencies,
     /// Notified when a call ends and frees capacity.
-    pub(super) room: Arc<Notify>,
+    pub(super) slot_freed: Arc<Notify>,
     /// Notified when a handler's first idle sub-stream is pooled.
     pub(super) kept: Notify,
     turns: AtomicU64,
@@ -63,27 +63,27 @@ impl Tried {
         self.find(peer).is_some()
     }
 
-    pub(super) fn insert(&mut self, peer: PeerId, again: Option<Instant>) {
+    pub(super) fn insert(&mut self, peer: PeerId, retry_at: Option<Instant>) {
         self.0.retain(|(tried, _)| *tried != peer);
-        self.0.push((peer, again));
+        self.0.push((peer, retry_at));
     }
 
     /// Allows all handlers to be retried immediately.
-    pub(super) fn forgive(&mut self) {
+    pub(super) fn allow_retries(&mut self) {
         let now = Instant::now();
-        self.0.iter_mut().for_each(|(_, again)| *again = Some(now));
+        self.0.iter_mut().for_each(|(_, retry_at)| *retry_at = Some(now));
     }
 }
 
 /// The result of handler selection.
 pub(super) enum Choice {
-    This(CandidateInfo, Slot),
+    Handler(CandidateInfo, Slot),
     /// No handler is expected to be available before this time.
     Later(Instant),
     /// All handlers were tried.
     Exhausted,
     /// There are no handlers.
-    Nobody,
+    NoHandlers,
 }
 
 impl Pool {
@@ -98,7 +98,7 @@ impl Pool {
             conditions,
             budget: Budget::new(),
             latencies: Latencies::new(),
-            room: Arc::new(Notify::new()),
+            slot_freed: Arc::new(Notify::new()),
             kept: Notify::new(),
             turns: AtomicU64::new(0),
         }
@@ -148,11 +148,11 @@ impl Pool {
         match (best, later) {
             (Some((_, best)), _) => {
                 let turn = self.turns.fetch_add(1, Ordering::Relaxed) + 1;
-                let slot = best.record.take(now, turn, &self.room);
-                Choice::This(best.clone(), slot)
+                let slot = best.record.take(now, turn, &self.slot_freed);
+                Choice::Handler(best.clone(), slot)
             }
             (None, Some(until)) => Choice::Later(until),
-            (None, None) if candidates.is_empty() => Choice::Nobody,
+            (None, None) if candidates.is_empty() => Choice::NoHandlers,
             (None, None) => Choice::Exhausted,
         }
     }
@@ -161,7 +161,7 @@ impl Pool {
     pub(super) fn has_others(&self, tried: &Tried) -> bool {
         let now = Instant::now();
         let may_be_asked = |peer| match tried.find(peer) {
-            Some((_, again)) => again.is_some_and(|again| again <= now),
+            Some((_, retry_at)) => retry_at.is_some_and(|retry_at| retry_at <= now),
             None => true,
         };
         self.candidates.borrow().keys().any(may_be_asked)

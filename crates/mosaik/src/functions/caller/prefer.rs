@@ -8,7 +8,7 @@ use {
 };
 
 /// Open calls at which load spills over to the next nearest handler.
-const SPILL: usize = 64;
+const SPILL_THRESHOLD: usize = 64;
 
 type Ranking = Arc<dyn Fn(&CandidateInfo) -> u64 + Send + Sync>;
 
@@ -21,14 +21,13 @@ pub enum Preference {
     /// The nearest handler, spilling over to the next nearest in steps of 64 open calls.
     #[default]
     LowestRtt,
-    /// The one that works on the fewest calls, as far as the caller knows. See
-    /// [`CandidateInfo::load`].
+    /// The handler with the fewest running calls. See [`CandidateInfo::load`].
     LeastLoaded,
-    /// All of them in turn.
+    /// Each handler in turn.
     RoundRobin,
     /// The same handler for the same key. When a handler joins or leaves, only its keys move.
     Sticky(UniqueId),
-    /// The one with the lowest rank. See [`Preference::ranked_by`].
+    /// The handler with the lowest rank. See [`Preference::ranked_by`].
     #[doc(hidden)]
     Ranked(Ranked),
 }
@@ -38,11 +37,11 @@ pub enum Preference {
 pub struct Ranked(Ranking);
 
 impl Preference {
-    /// The handler for which `rank` returns the lowest number. Those with the same take turns.
+    /// Prefers the handler for which `rank` returns the lowest number. Ties take turns.
     ///
     /// ```no_run
     /// # use mosaik::{Tag, functions::Preference};
-    /// // Those in the same zone first.
+    /// // Prefer handlers in the same zone.
     /// let zone = Tag::from("zone a");
     /// Preference::ranked_by(move |handler| u64::from(!handler.entry().tags().contains(&zone)));
     /// ```
@@ -53,11 +52,11 @@ impl Preference {
         Self::Ranked(Ranked(Arc::new(rank)))
     }
 
-    /// The lower, the better.
+    /// Returns a candidate's rank. Lower is better.
     pub(super) fn rank(&self, candidate: &CandidateInfo) -> (u64, Duration) {
         let far = candidate.rtt().unwrap_or(Duration::MAX);
         match self {
-            Self::LowestRtt => ((candidate.open_calls() / SPILL) as u64, far),
+            Self::LowestRtt => ((candidate.open_calls() / SPILL_THRESHOLD) as u64, far),
             Self::LeastLoaded => (candidate.load() as u64, Duration::ZERO),
             Self::RoundRobin => (0, Duration::ZERO),
             Self::Sticky(key) => (weight(key, candidate), Duration::ZERO),

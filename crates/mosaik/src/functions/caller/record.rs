@@ -1,7 +1,7 @@
-//! [`Record`]: what a caller knows of a handler from its own calls.
+//! [`Record`]: a caller's load and failure tracking for one handler.
 
 use {
-    crate::{transport::links::Line, util::Backoff},
+    crate::{transport::links::RequestStream, util::Backoff},
     core::time::Duration,
     mosaik_primitives::Digest,
     parking_lot::Mutex,
@@ -10,9 +10,9 @@ use {
 };
 
 /// How long a load report stays valid.
-const LOAD_LASTS: Duration = Duration::from_secs(2);
+const LOAD_TTL: Duration = Duration::from_secs(2);
 /// Consecutive failures after which a handler ranks last.
-const FAILURES: u32 = 5;
+const FAILURE_THRESHOLD: u32 = 5;
 /// Initial and maximum time that a failing handler ranks last.
 const BROKEN_MIN: Duration = Duration::from_secs(1);
 const BROKEN_MAX: Duration = Duration::from_secs(30);
@@ -20,10 +20,10 @@ const BROKEN_MAX: Duration = Duration::from_secs(30);
 const FULL_MIN: Duration = Duration::from_millis(10);
 const FULL_MAX: Duration = Duration::from_millis(500);
 
-/// Sub-streams to a handler that are kept for further calls.
-const LINES: usize = 128;
+/// Maximum number of idle sub-streams pooled per handler.
+const MAX_IDLE_STREAMS: usize = 128;
 /// How long idle sub-streams are kept.
-pub(super) const LINES_LAST: Duration = Duration::from_secs(1);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(in crate::functions) struct Record(Mutex<State>);
 
@@ -32,10 +32,10 @@ struct State {
     open: usize,
     /// The estimated concurrency limit, set after a refusal.
     window: Option<usize>,
-    /// Answers with a full window since it grew.
+    /// Responses received with a full window since the window last grew.
     answered: usize,
     /// When to next probe a handler whose window is full.
-    ask_again: Instant,
+    next_probe: Instant,
     pause: Backoff,
     /// The last reported load from other callers, with its timestamp.
     others: Option<(Instant, usize)>,
@@ -43,15 +43,15 @@ struct State {
     /// Time of the last failure. Calls open at that time count as the same failure.
     failed_at: Instant,
     broken_until: Instant,
-    /// The turn at which it was chosen last.
+    /// The turn number at which this handler was last chosen, for breaking ties.
     turn: u64,
     /// Whether requests must include the caller's type descriptions.
-    is_told_types: bool,
+    needs_types: bool,
     /// Idle sub-streams and when they became idle, oldest first.
-    lines: Vec<(Instant, Line)>,
+    idle_streams: Vec<(Instant, RequestStream)>,
 }
 
-/// Why a handler does not get a call now.
+/// The handler is at capacity and should not be tried before this time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FullUntil(pub(super) Instant);
 
@@ -59,7 +59,7 @@ pub(super) struct FullUntil(pub(super) Instant);
 pub(super) struct Slot {
     pub(super) record: Arc<Record>,
     /// Notified when a slot is freed.
-    room: Arc<Notify>,
+    slot_freed: Arc<Notify>,
 }
 
 impl Record {
@@ -69,15 +69,15 @@ impl Record {
             open: 0,
             window: None,
             answered: 0,
-            ask_again: now,
+            next_probe: now,
             pause: Backoff::new(FULL_MIN, FULL_MAX),
             others: None,
             failures: 0,
             failed_at: now,
             broken_until: now,
             turn: 0,
-            is_told_types: false,
-            lines: Vec::new(),
+            needs_types: false,
+            idle_streams: Vec::new(),
         })))
     }
 
@@ -87,7 +87,7 @@ impl Record {
 
     pub(in crate::functions) fn load(&self) -> usize {
         let state = self.0.lock();
-        let others = state.others.filter(|(said, _)| said.elapsed() < LOAD_LASTS);
+        let others = state.others.filter(|(reported_at, _)| reported_at.elapsed() < LOAD_TTL);
         state.open + others.map_or(0, |(_, others)| others)
     }
 
@@ -95,24 +95,24 @@ impl Record {
     pub(super) fn standing(&self, now: Instant) -> Result<(bool, u64), FullUntil> {
         let state = self.0.lock();
         let is_full = state.window.is_some_and(|window| state.open >= window);
-        if is_full && now < state.ask_again {
-            return Err(FullUntil(state.ask_again));
+        if is_full && now < state.next_probe {
+            return Err(FullUntil(state.next_probe));
         }
         Ok((now < state.broken_until, state.turn))
     }
 
-    pub(super) fn take(self: &Arc<Self>, now: Instant, turn: u64, room: &Arc<Notify>) -> Slot {
+    pub(super) fn take(self: &Arc<Self>, now: Instant, turn: u64, slot_freed: &Arc<Notify>) -> Slot {
         let mut state = self.0.lock();
         if state.window.is_some_and(|window| state.open >= window) {
             // Let one call probe for more capacity.
-            state.ask_again = now + state.pause.delay();
+            state.next_probe = now + state.pause.delay();
         }
         state.open += 1;
         state.turn = turn;
         drop(state);
         Slot {
             record: Arc::clone(self),
-            room: Arc::clone(room),
+            slot_freed: Arc::clone(slot_freed),
         }
     }
 
@@ -123,7 +123,7 @@ impl Record {
         state.answered = 0;
         // Jitter keeps refused callers from retrying together.
         let random = f64::from(Digest::random().as_bytes()[0]) / 255.0;
-        state.ask_again = Instant::now() + state.pause.delay().mul_f64(0.5 + random);
+        state.next_probe = Instant::now() + state.pause.delay().mul_f64(0.5 + random);
         state.pause.double();
     }
 
@@ -156,47 +156,47 @@ impl Record {
         }
         state.failed_at = Instant::now();
         state.failures = state.failures.saturating_add(1);
-        if let Some(more) = state.failures.checked_sub(FAILURES) {
+        if let Some(more) = state.failures.checked_sub(FAILURE_THRESHOLD) {
             let pause = Backoff::new(BROKEN_MIN, BROKEN_MAX).after(more);
             state.broken_until = Instant::now() + pause;
         }
     }
 
-    /// A sub-stream that can take another request.
-    pub(super) fn line(&self) -> Option<Line> {
+    /// Takes an idle sub-stream from the pool.
+    pub(super) fn line(&self) -> Option<RequestStream> {
         let mut state = self.0.lock();
-        state.lines.pop().map(|(_, line)| line)
+        state.idle_streams.pop().map(|(_, line)| line)
     }
 
     /// Pools a sub-stream. Returns `true` if the pool was empty.
-    pub(super) fn keep(&self, line: Line) -> bool {
+    pub(super) fn keep(&self, line: RequestStream) -> bool {
         let mut state = self.0.lock();
-        let count = state.lines.len();
-        if count < LINES {
-            state.lines.push((Instant::now(), line));
+        let count = state.idle_streams.len();
+        if count < MAX_IDLE_STREAMS {
+            state.idle_streams.push((Instant::now(), line));
         }
         count == 0
     }
 
     /// Drops expired idle sub-streams. Returns `true` if any remain.
-    pub(super) fn let_go(&self) -> bool {
+    pub(super) fn release_idle(&self) -> bool {
         let mut state = self.0.lock();
-        let old = |(since, _): &(Instant, Line)| since.elapsed() >= LINES_LAST;
-        let count = state.lines.iter().take_while(|line| old(line)).count();
-        let gone: Vec<_> = state.lines.drain(..count).collect();
-        let has_more = !state.lines.is_empty();
-        // Closing them takes the transport's locks.
+        let old = |(since, _): &(Instant, RequestStream)| since.elapsed() >= IDLE_TIMEOUT;
+        let count = state.idle_streams.iter().take_while(|line| old(line)).count();
+        let gone: Vec<_> = state.idle_streams.drain(..count).collect();
+        let has_more = !state.idle_streams.is_empty();
+        // Unlock first, because closing a sub-stream takes iroh's locks.
         drop(state);
         drop(gone);
         has_more
     }
 
-    pub(super) fn tell_types(&self) {
-        self.0.lock().is_told_types = true;
+    pub(super) fn set_needs_types(&self) {
+        self.0.lock().needs_types = true;
     }
 
-    pub(super) fn is_told_types(&self) -> bool {
-        self.0.lock().is_told_types
+    pub(super) fn needs_types(&self) -> bool {
+        self.0.lock().needs_types
     }
 }
 
@@ -206,7 +206,7 @@ impl Clone for Slot {
         self.record.0.lock().open += 1;
         Self {
             record: Arc::clone(&self.record),
-            room: Arc::clone(&self.room),
+            slot_freed: Arc::clone(&self.slot_freed),
         }
     }
 }
@@ -214,7 +214,7 @@ impl Clone for Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.record.0.lock().open -= 1;
-        self.room.notify_one();
+        self.slot_freed.notify_one();
     }
 }
 
@@ -225,11 +225,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_handler_without_room_gets_no_more_calls_than_it_takes_and_is_asked_again() {
         let record = Record::new();
-        let room = Arc::new(Notify::new());
-        let take = || record.take(Instant::now(), 0, &room);
+        let slot_freed = Arc::new(Notify::new());
+        let take = || record.take(Instant::now(), 0, &slot_freed);
         let is_full = || record.standing(Instant::now()).err();
         let mut open: Vec<Slot> = (0..5).map(|_| take()).collect();
-        // It takes three.
+        // The handler accepts three calls and refuses two.
         for _ in 0..2 {
             record.full();
             open.pop();
@@ -241,10 +241,10 @@ mod tests {
         tokio::time::sleep_until(until.0).await;
         assert_eq!(is_full(), None, "it is asked again");
         open.push(take());
-        assert!(is_full().is_some(), "by one only");
+        assert!(is_full().is_some(), "only one call probes");
         open.clear();
         record.full();
-        assert_eq!(record.0.lock().window, Some(0), "others have it all");
+        assert_eq!(record.0.lock().window, Some(0), "other callers fill the handler");
         tokio::time::sleep(FULL_MAX * 2).await;
         let slot = take();
         record.answered(1);
@@ -260,8 +260,8 @@ mod tests {
         tokio::time::sleep(BROKEN_MIN).await;
         let fail = || record.failed(Instant::now());
         let is_broken = || record.standing(Instant::now()).unwrap().0;
-        (1..FAILURES).for_each(|_| fail());
-        // They were open when it failed, and have failed with it.
+        (1..FAILURE_THRESHOLD).for_each(|_| fail());
+        // Calls that started before the last failure do not count again.
         (0..50).for_each(|_| record.failed(before));
         assert!(!is_broken());
         fail();
@@ -276,13 +276,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_load_is_that_of_all_callers_as_long_as_it_is_news() {
         let record = Record::new();
-        let room = Arc::new(Notify::new());
-        let slots = [0, 1].map(|turn| record.take(Instant::now(), turn, &room));
+        let slot_freed = Arc::new(Notify::new());
+        let slots = [0, 1].map(|turn| record.take(Instant::now(), turn, &slot_freed));
         record.answered(7);
         assert_eq!((record.open(), record.load()), (2, 8));
         drop(slots);
         assert_eq!(record.load(), 6);
-        tokio::time::sleep(LOAD_LASTS).await;
+        tokio::time::sleep(LOAD_TTL).await;
         assert_eq!(record.load(), 0);
     }
 }

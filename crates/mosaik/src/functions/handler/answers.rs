@@ -1,4 +1,4 @@
-//! [`Answers`]: caches outcomes by idempotency key.
+//! [`OutcomeCache`]: caches outcomes by idempotency key.
 
 use {
     super::run::Outcome,
@@ -12,20 +12,20 @@ use {
     tokio::sync::watch,
 };
 
-/// Requests that a handler remembers.
-const REQUESTS: usize = 4_096;
-/// Bytes of the answers that a handler remembers, unless one alone is longer.
-const BYTES: usize = 8 << 20;
+/// Maximum number of cached requests per handler.
+const MAX_REQUESTS: usize = 4_096;
+/// Maximum total size of cached responses. The newest is kept even if it is larger.
+const MAX_BYTES: usize = 8 << 20;
 
 /// Keys are scoped to their caller.
 type Key = (PeerId, Digest);
 
-/// The answers that one handler remembers. The oldest are forgotten first.
+/// One handler's cached outcomes. The oldest is evicted first.
 #[derive(Default)]
-pub(super) struct Answers(Mutex<Kept>);
+pub(super) struct OutcomeCache(Mutex<Entries>);
 
 #[derive(Default)]
-struct Kept {
+struct Entries {
     requests: HashMap<Key, Request>,
     /// Completed requests, oldest first.
     answered: VecDeque<Key>,
@@ -38,7 +38,7 @@ struct Request {
     outcome: watch::Receiver<Option<Outcome>>,
 }
 
-/// What to do with a request that has a key.
+/// The result of looking up an idempotency key.
 pub(super) enum Known {
     /// The request is new and should be executed.
     New(Claim),
@@ -50,33 +50,33 @@ pub(super) enum Known {
     Full,
 }
 
-/// The right to execute a request. Dropped without an outcome, it forgets the request.
+/// The right to execute a request. Dropping it without an outcome frees the key.
 pub(super) struct Claim {
-    answers: Arc<Answers>,
+    answers: Arc<OutcomeCache>,
     key: Key,
     outcome: watch::Sender<Option<Outcome>>,
 }
 
-impl Answers {
-    /// Looks a request up, and remembers it from now on.
+impl OutcomeCache {
+    /// Looks up a request by its key, and claims the key if it is new.
     pub(super) fn claim(self: &Arc<Self>, peer: PeerId, key: Digest, request: &[u8]) -> Known {
         let digest = Digest::hash(request);
-        let mut kept = self.0.lock();
-        if let Some(known) = kept.requests.get(&(peer, key)) {
+        let mut entries = self.0.lock();
+        if let Some(known) = entries.requests.get(&(peer, key)) {
             if known.digest != digest {
                 return Known::Reused;
             }
             return Known::Repeated(known.outcome.clone());
         }
-        while kept.requests.len() >= REQUESTS {
-            if !kept.forget_oldest() {
+        while entries.requests.len() >= MAX_REQUESTS {
+            if !entries.evict_oldest() {
                 return Known::Full;
             }
         }
         let (sender, outcome) = watch::channel(None);
         let request = Request { digest, outcome };
-        kept.requests.insert((peer, key), request);
-        drop(kept);
+        entries.requests.insert((peer, key), request);
+        drop(entries);
         Known::New(Claim {
             answers: Arc::clone(self),
             key: (peer, key),
@@ -85,8 +85,8 @@ impl Answers {
     }
 }
 
-impl Kept {
-    fn forget_oldest(&mut self) -> bool {
+impl Entries {
+    fn evict_oldest(&mut self) -> bool {
         let Some(key) = self.answered.pop_front() else {
             return false;
         };
@@ -101,12 +101,12 @@ impl Kept {
 impl Claim {
     /// Records the outcome.
     pub(super) fn settle(self, outcome: Outcome) {
-        let mut kept = self.answers.0.lock();
-        kept.answered.push_back(self.key);
-        kept.bytes += outcome.len();
+        let mut entries = self.answers.0.lock();
+        entries.answered.push_back(self.key);
+        entries.bytes += outcome.len();
         self.outcome.send_replace(Some(outcome));
-        while kept.bytes > BYTES && kept.answered.len() > 1 {
-            kept.forget_oldest();
+        while entries.bytes > MAX_BYTES && entries.answered.len() > 1 {
+            entries.evict_oldest();
         }
     }
 }
@@ -127,7 +127,7 @@ mod tests {
         SecretKey::from_bytes(&[n; 32]).public()
     }
 
-    fn claim(answers: &Arc<Answers>, key: u64) -> Claim {
+    fn claim(answers: &Arc<OutcomeCache>, key: u64) -> Claim {
         match answers.claim(peer(1), Digest::from_u64(key), b"request") {
             Known::New(claim) => claim,
             _ => panic!("{key} is new"),
@@ -140,7 +140,7 @@ mod tests {
         let key = Digest::from_u64(1);
         let first = claim(&answers, 1);
         let Known::Repeated(outcome) = answers.claim(peer(1), key, b"request") else {
-            panic!("it is being carried out");
+            panic!("the request is in flight");
         };
         assert!(outcome.borrow().is_none());
         first.settle(Outcome::Answer(Bytes::from_static(b"done")));
@@ -159,16 +159,16 @@ mod tests {
         let answers = Arc::default();
         let running = claim(&answers, 0);
         for key in 1..10 {
-            claim(&answers, key).settle(Outcome::Answer(Bytes::from(vec![0; BYTES / 4])));
+            claim(&answers, key).settle(Outcome::Answer(Bytes::from(vec![0; MAX_BYTES / 4])));
         }
-        let kept = answers.0.lock();
-        assert_eq!((kept.answered.len(), kept.bytes), (4, BYTES));
-        assert_eq!(kept.requests.len(), 5);
-        drop(kept);
+        let entries = answers.0.lock();
+        assert_eq!((entries.answered.len(), entries.bytes), (4, MAX_BYTES));
+        assert_eq!(entries.requests.len(), 5);
+        drop(entries);
         drop(running);
         let all: Vec<_> = (100..)
             .map(|key| claim(&answers, key))
-            .take(REQUESTS)
+            .take(MAX_REQUESTS)
             .collect();
         let more = answers.claim(peer(1), Digest::from_u64(7), b"");
         assert!(matches!(more, Known::Full));

@@ -30,13 +30,13 @@ use {
 pub struct HandlerConfig {
     /// The function. With `None`, the id is derived from the types.
     pub function_id: Option<FunctionId>,
-    /// Who may call.
+    /// The predicate that callers must meet.
     pub require: Require,
     /// Validators of the callers' tickets. Each must accept at least one ticket of a caller.
     pub caller_auth: Validators,
     /// Validators with which callers check the handler's tickets.
     pub handler_auth: Validators,
-    /// How many calls are answered at the same time.
+    /// The maximum number of concurrent calls.
     pub max_concurrent: usize,
     /// Whether cancelled calls keep running.
     pub run_to_completion: bool,
@@ -115,8 +115,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Requires of callers and of handlers a ticket that this validator accepts. If you add several
-    /// validators, all of them must be satisfied.
+    /// Requires both callers and handlers to have a ticket that this validator accepts. If you add
+    /// several validators, all of them must be satisfied.
     ///
     /// Callers and handlers find each other only if they ask for the same tickets: the function's id
     /// depends on them.

@@ -46,8 +46,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
         &self.serving.stats
     }
 
-    /// Takes no more calls, which callers then bring to other handlers, and waits until those under way
-    /// have ended. Returns how many had not ended after `timeout`, and were cancelled.
+    /// Stops accepting calls and waits for the running ones. Callers fail over to other handlers.
+    /// Returns the number of calls that were cancelled because they outlasted `timeout`.
     pub async fn drain(self, timeout: Duration) -> usize {
         self.functions.withdraw(&self.serving);
         let stats = &self.serving.stats;

@@ -12,7 +12,7 @@ use {
 /// A claimed request and its outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClaimedCall {
-    /// Names the claim.
+    /// A random id by which a handler recognizes its own claim.
     pub(crate) id: Digest,
     pub(crate) handler: PeerId,
     /// Hash of the request.
@@ -20,7 +20,7 @@ pub struct ClaimedCall {
     pub(crate) outcome: Option<Kept>,
 }
 
-/// An [`Outcome`], as it is kept.
+/// The serializable form of an [`Outcome`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Kept {
     Answer(Bytes),
@@ -49,7 +49,7 @@ impl From<Kept> for Outcome {
     }
 }
 
-/// What to do with a request.
+/// The result of trying to claim a request.
 pub(crate) enum Claiming<'k> {
     /// This handler claimed the request.
     Mine(Box<dyn SharedClaim + 'k>),
@@ -57,13 +57,13 @@ pub(crate) enum Claiming<'k> {
     Known(Outcome),
     /// The key was used for another request.
     Reused,
-    /// The map takes no claims now.
+    /// The shared store cannot be written to.
     Unavailable,
 }
 
 /// The store in which the handlers of a function claim requests.
 pub(crate) trait SharedKeys: Send + Sync {
-    /// Claims a request, or waits until whoever has claimed it is done or gone.
+    /// Claims a request, or waits until the handler that holds the claim finishes or disappears.
     fn claim<'k: 'a, 'a>(
         &'k self,
         discovery: &'a Discovery,

@@ -17,4 +17,4 @@ pub use {
     keys::ClaimedCall,
     serving::Stats,
 };
-pub(super) use {builder::by_types, room::Room, serving::Serving};
+pub(super) use {builder::by_types, room::CallQuota, serving::Serving};

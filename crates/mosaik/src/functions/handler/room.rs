@@ -1,4 +1,4 @@
-//! [`Room`]: quotas for incoming calls.
+//! [`CallQuota`]: quotas for incoming calls.
 
 use {
     crate::util::{PeerId, Permit, Quota},
@@ -7,38 +7,38 @@ use {
 };
 
 /// The total call limit, as a multiple of the per-peer limit.
-const PEERS: usize = 16;
+const TOTAL_CALLS_FACTOR: usize = 16;
 /// The total byte limit, as a multiple of the per-peer limit.
-const PEERS_BYTES: usize = 4;
+const TOTAL_BYTES_FACTOR: usize = 4;
 
 /// Smaller size changes are ignored; the call limit bounds the error.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// The calls that are held. A peer may use half of its sub-streams for calls, and twice
-/// `Limits::frame_bytes` for what they carry. It gets no more calls while it does not take its answers.
-pub(in crate::functions) struct Room(Arc<Quota<2>>);
+/// Limits each peer to half of its sub-streams and twice `Limits::frame_bytes` for calls. Responses
+/// count until they are written, so a peer that does not read them exhausts its quota.
+pub(in crate::functions) struct CallQuota(Arc<Quota<2>>);
 
 /// A call's permit, held from reading the request until the response is delivered.
-pub(super) struct Share(Permit<2>);
+pub(super) struct QuotaPermit(Permit<2>);
 
-impl Room {
+impl CallQuota {
     pub(in crate::functions) fn new(limits: &Limits) -> Self {
         let calls = (limits.substreams_per_peer as usize / 2).max(1);
         let bytes = limits.frame_bytes.saturating_mul(2);
         let total = [
-            calls.saturating_mul(PEERS),
-            bytes.saturating_mul(PEERS_BYTES),
+            calls.saturating_mul(TOTAL_CALLS_FACTOR),
+            bytes.saturating_mul(TOTAL_BYTES_FACTOR),
         ];
         Self(Quota::new([calls, bytes], total))
     }
 
     /// Acquires a permit for a request of `bytes`, if the quota allows.
-    pub(super) fn share(&self, peer: PeerId, bytes: usize) -> Option<Share> {
-        self.0.try_acquire(peer, [1, bytes]).map(Share)
+    pub(super) fn try_acquire(&self, peer: PeerId, bytes: usize) -> Option<QuotaPermit> {
+        self.0.try_acquire(peer, [1, bytes]).map(QuotaPermit)
     }
 }
 
-impl Share {
+impl QuotaPermit {
     /// Updates the charged size. Never fails, because the data is already in memory.
     pub(super) fn resize(&mut self, bytes: usize) {
         let [calls, held] = self.0.amount();
@@ -57,19 +57,19 @@ mod tests {
         let mut limits = Limits::default();
         limits.substreams_per_peer = 4;
         limits.frame_bytes = 50_000;
-        let room = Room::new(&limits);
+        let quota = CallQuota::new(&limits);
         let [one, other] = [1, 2].map(|n| SecretKey::from_bytes(&[n; 32]).public());
-        let large = room.share(one, 60_000).unwrap();
-        assert!(room.share(one, 41_000).is_none(), "too many bytes");
-        let small = room.share(one, 40_000).unwrap();
-        assert!(room.share(one, 0).is_none(), "too many calls");
-        assert!(room.share(other, 100_000).is_some());
+        let large = quota.try_acquire(one, 60_000).unwrap();
+        assert!(quota.try_acquire(one, 41_000).is_none(), "too many bytes");
+        let small = quota.try_acquire(one, 40_000).unwrap();
+        assert!(quota.try_acquire(one, 0).is_none(), "too many calls");
+        assert!(quota.try_acquire(other, 100_000).is_some());
         let mut small = small;
         small.resize(300_000);
         drop(large);
-        assert!(room.share(one, 0).is_none(), "it does not take its answer");
+        assert!(quota.try_acquire(one, 0).is_none(), "the response is unread");
         drop(small);
-        assert!(room.share(one, 100_000).is_some());
-        assert!(room.0.is_unused());
+        assert!(quota.try_acquire(one, 100_000).is_some());
+        assert!(quota.0.is_unused());
     }
 }

@@ -57,13 +57,13 @@ impl Outcome {
     }
 }
 
-/// The work on one request.
+/// The future or stream that executes one request.
 pub(super) enum Work {
     One(BoxFuture<'static, Outcome>),
     Many(BoxStream<'static, Outcome>),
 }
 
-/// A function that answers once.
+/// A unary function.
 pub(super) struct One<F, Types> {
     pub(super) function: Arc<F>,
     pub(super) types: PhantomData<fn() -> Types>,
@@ -98,7 +98,7 @@ where
     }
 }
 
-/// A function that answers with a stream.
+/// A streaming function.
 pub(super) struct Many<F, Types> {
     pub(super) function: Arc<F>,
     pub(super) types: PhantomData<fn() -> Types>,

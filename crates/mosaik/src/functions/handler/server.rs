@@ -7,9 +7,9 @@ use {
     super::{
         answers::{Claim, Known},
         keys::{Claiming, SharedClaim},
-        room::Share,
+        room::QuotaPermit,
         run::{Outcome, Work},
-        serving::{Place, Serving},
+        serving::{CallPermit, Serving},
     },
     crate::{
         discovery::Discovery,
@@ -51,22 +51,22 @@ const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const PEER_CACHE_TTL: Duration = Duration::from_millis(250);
 /// How much later than the handler a caller may notice its deadline.
 const DEADLINE_GRACE: Duration = Duration::from_secs(1);
-/// How long a peer may take to confirm the end of an answer.
-const CONFIRMATION: Duration = Duration::from_secs(10);
+/// How long to wait for a caller to acknowledge the end of a response.
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An admitted call.
 struct Call {
     serving: Arc<Serving>,
     caller: PeerInfo,
     ask: Ask,
-    /// The front of the request.
+    /// The part of the request that arrived with the handshake.
     front: Bytes,
     reading: Reading,
     deadline: Option<Instant>,
-    share: Share,
+    quota_permit: QuotaPermit,
 }
 
-/// Admits or refuses a call, and answers it; then the next one on the same sub-stream.
+/// Serves consecutive calls on one sub-stream, until it closes or a call is refused.
 pub(in crate::functions) async fn answer(functions: Functions, incoming: Incoming) {
     let meter = &functions.0.meter;
     let max = functions.0.links.limits().greeting_bytes;
@@ -84,7 +84,7 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
     };
     let mut begun = incoming.begin();
     loop {
-        let (refused, reason) = match carry_out(&functions, begun, call).await {
+        let (refused, reason) = match execute(&functions, begun, call).await {
             Ok(None) => return,
             Ok(Some(answered)) => {
                 let Some((next, greeting)) = answered.next(max).await else {
@@ -160,8 +160,8 @@ async fn admit(
     if serving.many && !ask.many {
         return Err(DifferentType::REASON);
     }
-    let share = functions.0.room.share(peer, ask.request_bytes as usize);
-    let share = share.filter(|_| serving.has_place());
+    let quota_permit = functions.0.quota.try_acquire(peer, ask.request_bytes as usize);
+    let quota_permit = quota_permit.filter(|_| serving.has_capacity());
     Ok(Call {
         serving,
         caller,
@@ -169,7 +169,7 @@ async fn admit(
         front,
         reading,
         deadline,
-        share: share.ok_or(NoCapacity::REASON)?,
+        quota_permit: quota_permit.ok_or(NoCapacity::REASON)?,
     })
 }
 
@@ -182,7 +182,7 @@ fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason
     serving.types.admit(described).map_err(|mismatch| {
         if serving.told.is_news(peer) {
             let (caller, function) = (peer.fmt_short(), serving.id.short());
-            tracing::warn!(%caller, %function, "the caller's types are not this handler's: {mismatch}");
+            tracing::warn!(%caller, %function, "the caller's types do not match this handler's: {mismatch}");
         }
         DifferentType::REASON
     })
@@ -190,12 +190,12 @@ fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason
 
 /// Reads and executes the request. Returns the sub-stream if it is reusable or the call was
 /// refused.
-async fn carry_out(
+async fn execute(
     functions: &Functions,
     mut begun: Begun,
     mut call: Call,
 ) -> Result<Option<Begun>, (Begun, Reason)> {
-    let request = match arrive(&mut begun, &mut call).await {
+    let request = match read_request(&mut begun, &mut call).await {
         Ok(request) => request,
         Err(reason) => return Err((begun, reason)),
     };
@@ -214,35 +214,35 @@ async fn carry_out(
     if !begun.is_connected() {
         return Err((begun, NotAllowed::REASON));
     }
-    let (place, claims) = match begin(functions, &serving, &ask, &context, &request).await {
+    let (permit, claims) = match begin(functions, &serving, &ask, &context, &request).await {
         Ok(begins) => begins,
-        Err(Instead::Refuse(reason)) => return Err((begun, reason)),
-        Err(Instead::Answer(outcome)) => {
-            let answering = Answering::new(functions, &serving, &ask, begun, call.share);
-            return Ok(answering.end(outcome).await);
+        Err(Skip::Refuse(reason)) => return Err((begun, reason)),
+        Err(Skip::Answer(outcome)) => {
+            let responder = Responder::new(functions, &serving, &ask, begun, call.quota_permit);
+            return Ok(responder.end(outcome).await);
         }
-        Err(Instead::Repeat(outcome)) => {
-            let answering = Answering::new(functions, &serving, &ask, begun, call.share);
-            return Ok(answering.repeat(outcome, deadline).await);
+        Err(Skip::Repeat(outcome)) => {
+            let responder = Responder::new(functions, &serving, &ask, begun, call.quota_permit);
+            return Ok(responder.repeat(outcome, deadline).await);
         }
     };
-    let working = Working::new(functions, place, context);
-    let answering = Answering::new(functions, &serving, &ask, begun, call.share);
+    let running = RunningCall::new(functions, permit, context);
+    let responder = Responder::new(functions, &serving, &ask, begun, call.quota_permit);
     Ok(match work {
-        Work::One(work) => working.one(work, claims, answering).await,
+        Work::One(work) => running.one(work, claims, responder).await,
         Work::Many(answers) => {
-            working.many(answers, answering).await;
+            running.many(answers, responder).await;
             None
         }
     })
 }
 
-/// What is done with a request that is not executed.
-enum Instead {
+/// How to respond to a request without executing it.
+enum Skip {
     Refuse(Reason),
     /// Replay the cached outcome.
     Answer(Outcome),
-    /// It is being executed for another call.
+    /// Wait for the outcome of a running call with the same key.
     Repeat(watch::Receiver<Option<Outcome>>),
 }
 
@@ -260,15 +260,15 @@ async fn begin<'s>(
     ask: &Ask,
     context: &CallContext,
     request: &[u8],
-) -> Result<(Place, Claims<'s>), Instead> {
-    let refuse = |reason| Err(Instead::Refuse(reason));
+) -> Result<(CallPermit, Claims<'s>), Skip> {
+    let refuse = |reason| Err(Skip::Refuse(reason));
     let mut claims = Claims::default();
     let caller = context.caller().id();
     let key = ask.key.as_ref().filter(|_| !serving.many);
     if let Some(key) = key {
         match serving.answers.claim(*caller, *key, request) {
             Known::New(claim) => claims.own = Some(claim),
-            Known::Repeated(outcome) => return Err(Instead::Repeat(outcome)),
+            Known::Repeated(outcome) => return Err(Skip::Repeat(outcome)),
             Known::Reused => return refuse(KeyReused::REASON),
             Known::Full => return refuse(NoCapacity::REASON),
         }
@@ -278,11 +278,11 @@ async fn begin<'s>(
     if left.is_some_and(|left| left.is_zero()) {
         return refuse(HandshakeTimeout::REASON);
     }
-    let Some(place) = serving.place() else {
+    let Some(permit) = serving.try_acquire() else {
         return refuse(NoCapacity::REASON);
     };
     let (Some(keys), Some(key)) = (&serving.keys, key) else {
-        return Ok((place, claims));
+        return Ok((permit, claims));
     };
     let discovery = &functions.0.discovery;
     match keys.claim(discovery, caller, key, request).await {
@@ -292,16 +292,16 @@ async fn begin<'s>(
             if let Some(claim) = claims.own.filter(|_| is_known) {
                 claim.settle(outcome.clone());
             }
-            return Err(Instead::Answer(outcome));
+            return Err(Skip::Answer(outcome));
         }
         Claiming::Reused => return refuse(KeyReused::REASON),
         Claiming::Unavailable => return refuse(NoCapacity::REASON),
     }
-    Ok((place, claims))
+    Ok((permit, claims))
 }
 
 /// Waits for the rest of a request.
-async fn arrive(begun: &mut Begun, call: &mut Call) -> Result<Bytes, Reason> {
+async fn read_request(begun: &mut Begun, call: &mut Call) -> Result<Bytes, Reason> {
     let front = std::mem::take(&mut call.front);
     let missing = call.ask.request_bytes as usize - front.len();
     if missing == 0 {
@@ -321,36 +321,36 @@ async fn arrive(begun: &mut Begun, call: &mut Call) -> Result<Bytes, Reason> {
 }
 
 /// A call that is being executed.
-struct Working<'f> {
+struct RunningCall<'f> {
     functions: &'f Functions,
-    place: Place,
+    permit: CallPermit,
     context: CallContext,
     is_answered: bool,
 }
 
-impl<'f> Working<'f> {
-    fn new(functions: &'f Functions, place: Place, context: CallContext) -> Self {
+impl<'f> RunningCall<'f> {
+    fn new(functions: &'f Functions, permit: CallPermit, context: CallContext) -> Self {
         functions.0.meter.accepted.increment(1);
         functions.0.meter.inflight.increment(1.0);
         Self {
             functions,
-            place,
+            permit,
             context,
             is_answered: false,
         }
     }
 
     /// Resolves when the caller loses authorization.
-    async fn expelled(&self) {
-        let policy = &self.place.0.policy;
+    async fn admission_lost(&self) {
+        let policy = &self.permit.0.policy;
         let caller = self.context.caller().id();
-        let mut news = policy.news();
+        let mut updates = policy.updates();
         loop {
             tokio::select! {
                 () = tokio::time::sleep(LOOK_AGAIN) => {}
-                Ok(()) = news.changed() => {}
+                Ok(()) = updates.changed() => {}
             }
-            // If the caller left the catalog, validate its last known entry.
+            // A caller that has left the catalog is not revalidated.
             let entry = self.functions.0.discovery.entry(caller);
             if entry.is_some_and(|entry| matches!(policy.known(&entry), Some(Err(_)))) {
                 return;
@@ -362,29 +362,29 @@ impl<'f> Working<'f> {
         mut self,
         mut work: BoxFuture<'static, Outcome>,
         claims: Claims<'_>,
-        answering: Answering<'_>,
+        responder: Responder<'_>,
     ) -> Option<Begun> {
         let mut is_wanted = true;
         // Fast path: most functions complete on the first poll.
         let outcome = match futures::poll!(&mut work) {
             Poll::Ready(outcome) => outcome,
             Poll::Pending => {
-                let ended = &self.place.0.ended;
-                let expelled = self.expelled();
-                let goes_on = self.place.0.config.run_to_completion || claims.own.is_some();
-                let unwanted = async {
-                    answering.unwanted(self.context.deadline()).await;
+                let ended = &self.permit.0.ended;
+                let admission_lost = self.admission_lost();
+                let keeps_running = self.permit.0.config.run_to_completion || claims.own.is_some();
+                let abandoned = async {
+                    responder.abandoned(self.context.deadline()).await;
                     self.context.cancel();
-                    if goes_on {
+                    if keeps_running {
                         pending::<()>().await;
                     }
                 };
                 tokio::select! {
                     biased;
                     () = ended.cancelled() => Outcome::Failure(Cancelled::REASON),
-                    () = expelled => Outcome::Failure(Cancelled::REASON),
+                    () = admission_lost => Outcome::Failure(Cancelled::REASON),
                     outcome = &mut work => outcome,
-                    () = unwanted => {
+                    () = abandoned => {
                         is_wanted = false;
                         Outcome::Failure(Cancelled::REASON)
                     }
@@ -403,47 +403,47 @@ impl<'f> Working<'f> {
         // Release the permit before responding, since the next call may follow immediately.
         drop(self);
         if is_wanted {
-            return answering.end(outcome).await;
+            return responder.end(outcome).await;
         }
-        answering.give_up().await;
+        responder.give_up().await;
         None
     }
 
     async fn many(
         mut self,
         mut answers: BoxStream<'static, Outcome>,
-        mut answering: Answering<'_>,
+        mut responder: Responder<'_>,
     ) {
-        let unwanted = answering.unwanted(None);
+        let abandoned = responder.abandoned(None);
         let all = async {
-            answering.begin().await?;
+            responder.begin().await?;
             while let Some(outcome) = answers.next().await {
-                if !answering.say(outcome).await? {
+                if !responder.send_outcome(outcome).await? {
                     return Ok(false);
                 }
             }
-            answering.write(Frame::End).await?;
+            responder.write(Frame::End).await?;
             Ok::<bool, WriteError>(true)
         };
-        let ended = &self.place.0.ended;
-        let is_whole = tokio::select! {
+        let ended = &self.permit.0.ended;
+        let is_complete = tokio::select! {
             biased;
             () = ended.cancelled() => None,
-            () = self.expelled() => None,
-            is_whole = all => is_whole.ok(),
-            () = unwanted => Some(false),
+            () = self.admission_lost() => None,
+            is_complete = all => is_complete.ok(),
+            () = abandoned => Some(false),
         };
         drop(answers);
-        self.is_answered = is_whole == Some(true);
+        self.is_answered = is_complete == Some(true);
         drop(self);
-        match is_whole {
-            Some(_) => answering.confirmed().await,
-            None => answering.reset(),
+        match is_complete {
+            Some(_) => responder.confirmed().await,
+            None => responder.reset(),
         }
     }
 }
 
-impl Drop for Working<'_> {
+impl Drop for RunningCall<'_> {
     fn drop(&mut self) {
         self.context.cancel();
         let meter = &self.functions.0.meter;
@@ -454,31 +454,31 @@ impl Drop for Working<'_> {
             &meter.failed
         };
         count.increment(1);
-        self.place.0.stats.ended(self.is_answered);
+        self.permit.0.stats.ended(self.is_answered);
     }
 }
 
 /// Writes the response to a call.
-struct Answering<'f> {
+struct Responder<'f> {
     functions: &'f Functions,
     serving: Arc<Serving>,
     /// The handler's types, if the caller's differ.
     described: Bytes,
-    /// Whether the caller waits for the end after the last answer.
+    /// Whether the caller expects a stream, and so an end frame.
     many: bool,
     begun: Begun,
     has_begun: bool,
     /// The quota permit, now charged for the response.
-    share: Share,
+    quota_permit: QuotaPermit,
 }
 
-impl<'f> Answering<'f> {
+impl<'f> Responder<'f> {
     fn new(
         functions: &'f Functions,
         serving: &Arc<Serving>,
         ask: &Ask,
         begun: Begun,
-        share: Share,
+        quota_permit: QuotaPermit,
     ) -> Self {
         let described = if ask.types == serving.types.fingerprint() {
             Bytes::new()
@@ -492,12 +492,12 @@ impl<'f> Answering<'f> {
             many: ask.many,
             begun,
             has_begun: false,
-            share,
+            quota_permit,
         }
     }
 
-    /// Resolves when the caller does not wait any more.
-    fn unwanted(
+    /// Resolves when the caller stops reading or the deadline passes.
+    fn abandoned(
         &self,
         deadline: Option<Instant>,
     ) -> impl Future<Output = ()> + Send + 'static + use<> {
@@ -540,9 +540,9 @@ impl<'f> Answering<'f> {
     }
 
     /// Sends one outcome. Returns `true` if more may follow.
-    async fn say(&mut self, outcome: Outcome) -> Result<bool, WriteError> {
+    async fn send_outcome(&mut self, outcome: Outcome) -> Result<bool, WriteError> {
         let max = self.functions.0.links.limits().frame_bytes;
-        self.share.resize(outcome.len().min(max));
+        self.quota_permit.resize(outcome.len().min(max));
         let frame = match outcome {
             long if long.len() > max => {
                 let (len, function) = (long.len(), self.serving.id.short());
@@ -558,15 +558,15 @@ impl<'f> Answering<'f> {
         Ok(is_answer)
     }
 
-    /// Sends the final outcome, with a time limit. Returns the sub-stream if it is reusable.
+    /// Sends the final outcome. Returns the sub-stream if it is reusable.
     async fn end(mut self, outcome: Outcome) -> Option<Begun> {
-        let said = async {
-            if self.say(outcome).await? && self.many {
+        let sent = async {
+            if self.send_outcome(outcome).await? && self.many {
                 self.write(Frame::End).await?;
             }
             Ok::<(), WriteError>(())
         };
-        said.await.ok()?;
+        sent.await.ok()?;
         if self.many {
             self.confirmed().await;
             return None;
@@ -580,7 +580,7 @@ impl<'f> Answering<'f> {
         mut outcome: watch::Receiver<Option<Outcome>>,
         deadline: Option<Instant>,
     ) -> Option<Begun> {
-        let unwanted = self.unwanted(deadline);
+        let abandoned = self.abandoned(deadline);
         let known = async {
             let known = outcome.wait_for(Option::is_some).await;
             // Never re-execute a request whose outcome is unknown.
@@ -590,7 +590,7 @@ impl<'f> Answering<'f> {
             outcome = known => {
                 self.end(outcome.unwrap_or(Outcome::Failure(Cancelled::REASON))).await
             }
-            () = unwanted => {
+            () = abandoned => {
                 self.give_up().await;
                 None
             }
@@ -600,7 +600,7 @@ impl<'f> Answering<'f> {
     /// Waits until the caller acknowledges the response, disconnects or times out.
     async fn confirmed(mut self) {
         if self.begun.send.finish().is_ok()
-            && tokio::time::timeout(CONFIRMATION, self.begun.send.stopped())
+            && tokio::time::timeout(ACK_TIMEOUT, self.begun.send.stopped())
                 .await
                 .is_err()
         {
@@ -617,7 +617,7 @@ impl<'f> Answering<'f> {
 
     /// Resets the stream so that a partial response cannot look complete.
     fn reset(mut self) {
-        // Fails only where the stream has ended already.
+        // Fails only if the stream has already ended.
         let _ = self
             .begun
             .send

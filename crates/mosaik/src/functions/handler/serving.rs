@@ -1,7 +1,7 @@
 //! [`Serving`]: a type-erased local handler.
 
 use {
-    super::{answers::Answers, builder::HandlerConfig, keys::SharedKeys, run::Work},
+    super::{answers::OutcomeCache, builder::HandlerConfig, keys::SharedKeys, run::Work},
     crate::{
         functions::{context::CallContext, types::Types},
         tickets::Policy,
@@ -14,7 +14,7 @@ use {
     tokio_util::sync::CancellationToken,
 };
 
-/// Counts of the calls that a handler has answered.
+/// A handler's call counts.
 #[derive(Debug, Default)]
 pub struct Stats {
     served: AtomicUsize,
@@ -23,17 +23,17 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Calls that were answered.
+    /// Returns the number of calls that succeeded.
     pub fn served(&self) -> usize {
         self.served.load(Ordering::Relaxed)
     }
 
-    /// Calls that ended without an answer: with an error of the function, with a panic, or cancelled.
+    /// Returns the number of calls that returned an error, panicked or were cancelled.
     pub fn failed(&self) -> usize {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Calls that are being answered.
+    /// Returns the number of running calls.
     pub fn inflight(&self) -> usize {
         self.inflight.load(Ordering::Acquire)
     }
@@ -59,16 +59,16 @@ pub(super) trait Serve: Send + Sync {
 pub(in crate::functions) struct Serving {
     pub(super) id: FunctionId,
     pub(super) config: HandlerConfig,
-    /// Who may call.
+    /// The admission policy for callers.
     pub(super) policy: Policy,
     pub(super) types: Types,
-    /// Callers with mismatched types.
+    /// Callers whose type mismatch was already logged.
     pub(super) told: Told,
     pub(super) serve: Box<dyn Serve>,
-    /// Whether it answers with more than one value.
+    /// Whether the function returns a stream.
     pub(super) many: bool,
     pub(super) stats: Stats,
-    pub(super) answers: Arc<Answers>,
+    pub(super) answers: Arc<OutcomeCache>,
     /// Idempotency keys shared with other handlers.
     pub(super) keys: Option<Box<dyn SharedKeys>>,
     /// Cancelled when the handler stops.
@@ -78,24 +78,24 @@ pub(in crate::functions) struct Serving {
 }
 
 /// A concurrency permit for one call.
-pub(super) struct Place(pub(super) Arc<Serving>);
+pub(super) struct CallPermit(pub(super) Arc<Serving>);
 
 impl Serving {
     pub(in crate::functions) const fn id(&self) -> &FunctionId {
         &self.id
     }
 
-    /// Ends every call, and takes no more.
+    /// Cancels running calls and refuses new ones.
     pub(in crate::functions) fn end(&self) {
         self.ended.cancel();
     }
 
-    pub(super) fn has_place(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         !self.ended.is_cancelled() && self.stats.inflight() < self.config.max_concurrent
     }
 
     /// Acquires a permit, if one is available.
-    pub(super) fn place(self: &Arc<Self>) -> Option<Place> {
+    pub(super) fn try_acquire(self: &Arc<Self>) -> Option<CallPermit> {
         if self.ended.is_cancelled() {
             return None;
         }
@@ -105,11 +105,11 @@ impl Serving {
             .stats
             .inflight
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, more);
-        taken.ok().map(|_| Place(Arc::clone(self)))
+        taken.ok().map(|_| CallPermit(Arc::clone(self)))
     }
 }
 
-impl Drop for Place {
+impl Drop for CallPermit {
     fn drop(&mut self) {
         if self.0.stats.inflight.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.idle.notify_waiters();

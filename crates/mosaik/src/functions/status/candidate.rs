@@ -17,7 +17,7 @@ pub struct CandidateInfo {
     pub(in crate::functions) record: Arc<Record>,
 }
 
-/// Handlers by their nodes.
+/// Candidate handlers by peer id.
 pub type CandidatesMap = HashMap<PeerId, CandidateInfo>;
 
 impl CandidateInfo {

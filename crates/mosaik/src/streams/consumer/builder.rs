@@ -2,7 +2,7 @@
 
 use {
     super::{
-        ConsumerEvent, coordinator, handle::Consumer, places::Places, preferred::Preferred,
+        ConsumerEvent, coordinator, handle::Consumer, places::ResumeOffsets, preferred::Preferred,
         queue::Queue, sources::Sources,
     },
     crate::{
@@ -205,8 +205,8 @@ impl<'s, D: Datum> Builder<'s, D> {
             stats: Arc::new(Stats::new(labels.clone())),
             events: OnceLock::new(),
             meter: Meter::new(&labels),
-            look_again: Notify::new(),
-            places: Mutex::default(),
+            recheck: Notify::new(),
+            offsets: Mutex::default(),
             sources: Sources::new(),
             since: Instant::now(),
             taken: Taken::default(),
@@ -218,7 +218,7 @@ impl<'s, D: Datum> Builder<'s, D> {
             conditions,
             online,
         });
-        let wanted = Wanted::new(streams, shared.config.stream_id);
+        let wanted = Advertisement::new(streams, shared.config.stream_id);
         let coordinator = coordinator::run(Arc::clone(&shared), wanted);
         let coordinator = streams.0.links.tasks().spawn_owned(coordinator);
         if streams.0.links.tasks().is_cancelled() {
@@ -232,12 +232,12 @@ impl<'s, D: Datum> Builder<'s, D> {
 }
 
 /// A guard that advertises this consumer, so that new producers wait for it.
-pub(super) struct Wanted {
+pub(super) struct Advertisement {
     streams: Streams,
     stream_id: StreamId,
 }
 
-impl Wanted {
+impl Advertisement {
     fn new(streams: &Streams, stream_id: StreamId) -> Self {
         streams.0.discovery.want_stream(stream_id);
         let streams = streams.clone();
@@ -245,13 +245,13 @@ impl Wanted {
     }
 }
 
-impl Drop for Wanted {
+impl Drop for Advertisement {
     fn drop(&mut self) {
         self.streams.0.discovery.unwant_stream(self.stream_id);
     }
 }
 
-/// How many items a program has taken. On a cache line of its own: it changes with every item.
+/// The number of items that the application has received. Padded to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(super) struct Taken(AtomicU64);
@@ -282,12 +282,11 @@ pub(super) struct Shared<D> {
     pub(super) channels: ChannelsSender,
     pub(super) meter: Meter,
     /// Wakes the coordinator when a worker ends or a producer's admission expires.
-    pub(super) look_again: Notify,
-    pub(super) places: Mutex<Places>,
+    pub(super) recheck: Notify,
+    pub(super) offsets: Mutex<ResumeOffsets>,
     pub(super) sources: Sources,
     /// When the consumer was built.
     pub(super) since: Instant,
-    /// Items that the program has taken.
     pub(super) taken: Taken,
     conditions: ChannelConditions,
     online: Online,
@@ -314,9 +313,9 @@ impl<D> Shared<D> {
         events.subscribe()
     }
 
-    pub(super) fn tell(&self, event: ConsumerEvent) {
+    pub(super) fn emit(&self, event: ConsumerEvent) {
         if let Some(events) = self.events.get() {
-            // Nobody listening is fine.
+            // Fails only if there are no receivers.
             let _ = events.send(event);
         }
     }

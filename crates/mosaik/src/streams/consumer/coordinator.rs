@@ -3,7 +3,7 @@
 use {
     super::{
         ConsumerEvent,
-        builder::{Shared, Wanted},
+        builder::{Shared, Advertisement},
         nearness::{self, Measuring},
         worker::{self, Target, Unwanted},
     },
@@ -74,27 +74,27 @@ impl<D: Datum> Drop for CloseQueue<D> {
 ///
 /// Only producers that are no longer admitted are disconnected here. A producer that leaves the
 /// catalog or stops advertising the stream ends its subscriptions itself, or its link is lost.
-pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Wanted) {
+pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement) {
     let _close = CloseQueue::open(Arc::clone(&shared));
     let discovery = shared.streams.0.discovery.clone();
     let mut catalog = discovery.catalog_watch();
     let mut rtts = discovery.rtts_watch();
-    let mut rtts_looked_at = Instant::now();
+    let mut rtts_checked_at = Instant::now();
     let mut credentials = Credentials::of(&catalog.borrow());
     let mut workers: HashMap<PeerId, Worker> = HashMap::new();
     let mut measuring = Measuring::new(discovery);
     let mut refused = Refused::new();
-    let mut admissions = shared.policy.news();
+    let mut admissions = shared.policy.updates();
     let has_preferred = shared.preferred.is_some();
-    let mut sources = shared.sources.news();
-    let mut look_again = tokio::time::interval(LOOK_AGAIN);
-    look_again.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut sources = shared.sources.updates();
+    let mut recheck = tokio::time::interval(LOOK_AGAIN);
+    recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let now = Credentials::of(&catalog.borrow_and_update());
         rtts.mark_unchanged();
         admissions.mark_unchanged();
         sources.mark_unchanged();
-        let rtt_decides = look(&shared, &mut workers, &mut refused, &mut measuring);
+        let rtt_decides = reconcile(&shared, &mut workers, &mut refused, &mut measuring);
         if credentials != now {
             credentials = now;
             // Producers that refused this node may accept it now.
@@ -110,22 +110,22 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Wanted) {
                 }
             }
             // A worker has ended. If its producer is already back, it needs a new worker.
-            () = shared.look_again.notified() => {}
+            () = shared.recheck.notified() => {}
             Ok(()) = admissions.changed() => {}
-            _ = look_again.tick(), if shared.policy.needs_tickets() || has_preferred => {}
+            _ = recheck.tick(), if shared.policy.needs_tickets() || has_preferred => {}
             // Fail over from an unavailable preferred producer, or back to it.
             Ok(()) = sources.changed(), if has_preferred => {}
-            () = calm_change(&mut rtts, rtts_looked_at), if rtt_decides => {
-                rtts_looked_at = Instant::now();
+            () = throttled_change(&mut rtts, rtts_checked_at), if rtt_decides => {
+                rtts_checked_at = Instant::now();
             }
             never = measuring.run() => match never {},
         }
     }
 }
 
-/// Waits for round-trip times to change, rate-limited relative to `looked_at`.
-async fn calm_change(rtts: &mut watch::Receiver<()>, looked_at: Instant) {
-    tokio::time::sleep_until(looked_at + RTT_CHECK_INTERVAL).await;
+/// Waits for round-trip times to change, rate-limited relative to `checked_at`.
+async fn throttled_change(rtts: &mut watch::Receiver<()>, checked_at: Instant) {
+    tokio::time::sleep_until(checked_at + RTT_CHECK_INTERVAL).await;
     if rtts.changed().await.is_err() {
         // The catalog has closed too, which ends the caller's loop.
         std::future::pending::<()>().await;
@@ -153,7 +153,7 @@ impl Credentials {
 type Refused = HashMap<PeerId, &'static str>;
 
 /// Reconciles workers with eligible producers. Returns whether the choice depends on RTTs.
-fn look<D: Datum>(
+fn reconcile<D: Datum>(
     shared: &Arc<Shared<D>>,
     workers: &mut HashMap<PeerId, Worker>,
     refused: &mut Refused,
@@ -198,7 +198,7 @@ fn look<D: Datum>(
             }
             (None, Some(why)) if refused_before.get(&id) != Some(&why.label()) => {
                 let reason = worker::not_allowed(why);
-                shared.tell(ConsumerEvent::Refused {
+                shared.emit(ConsumerEvent::Refused {
                     producer: id,
                     reason,
                 });

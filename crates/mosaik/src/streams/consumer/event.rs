@@ -53,10 +53,9 @@ pub enum ConsumerEvent {
     Missed {
         /// The producer.
         producer: PeerId,
-        /// How many, or 0 if the producer cannot tell how many, or whether any were lost. Without
-        /// criteria it can always tell. For a consumer with criteria, it keeps counting the items
-        /// that match for two minutes after the subscription ended, or for less if very many
-        /// consumers come and go.
+        /// The number of lost items, or 0 if the producer cannot tell whether or how many were
+        /// lost. That happens only with criteria, for which the producer counts matching items for
+        /// at most two minutes after a subscription ends.
         count: u64,
     },
     /// Events were lost because the program did not take them in time.
@@ -66,7 +65,7 @@ pub enum ConsumerEvent {
     },
 }
 
-/// The events of a consumer, from the moment the program asked for them.
+/// The stream returned by [`Consumer::events`](super::Consumer::events).
 pub struct Events(BoxStream<'static, ConsumerEvent>);
 
 impl Events {

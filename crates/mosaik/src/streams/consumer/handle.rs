@@ -52,7 +52,7 @@ impl<D: Datum> Consumer<D> {
         }
     }
 
-    /// The stream.
+    /// Returns the stream's id.
     pub fn stream_id(&self) -> &StreamId {
         &self.shared.config.stream_id
     }
@@ -72,12 +72,12 @@ impl<D: Datum> Consumer<D> {
         &self.shared.config
     }
 
-    /// Counts of what has arrived and of what was announced as missed.
+    /// Returns the counts of received and missed items.
     pub fn stats(&self) -> &Stats {
         &self.shared.stats
     }
 
-    /// Events other than items, such as connections and losses, from now on.
+    /// Subscribes to future events, such as connections and lost items.
     pub fn events(&self) -> Events {
         Events::new(self.shared.listen())
     }
@@ -88,16 +88,15 @@ impl<D: Datum> Consumer<D> {
         channels.values().cloned().collect::<Vec<_>>().into_iter()
     }
 
-    /// The next item, or `None` when the network is closed and every item has been taken.
+    /// Receives the next item, or `None` once the network is closed and the buffer is empty.
     ///
     /// Dropping the future loses no item.
     pub async fn recv(&mut self) -> Option<D> {
         self.next().await
     }
 
-    /// The next item, or `None` when every producer that there was has ended or is gone and every
-    /// item has been taken, or when the network is closed. Waits for the first producer without a
-    /// time limit.
+    /// Like [`Consumer::recv`], but also returns `None` once all known producers have ended or are
+    /// lost and the buffer is empty. Waits indefinitely for the first producer.
     ///
     /// [`Consumer::sources`] then tells how each producer ended. If a producer's connection breaks,
     /// the consumer waits some 10 seconds for it to come back. Dropping the future loses no item.

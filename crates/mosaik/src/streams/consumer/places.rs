@@ -1,4 +1,4 @@
-//! [`Places`]: a consumer's resume offsets, one per producer.
+//! [`ResumeOffsets`]: a consumer's resume offsets, one per producer.
 //!
 //! On resubscribing, the offset lets the producer avoid duplicates and report missed items.
 
@@ -12,13 +12,13 @@ use {
 };
 
 /// Maximum number of offsets. The oldest is evicted, and its subscription then starts afresh.
-const MAX: usize = 256;
+const MAX_OFFSETS: usize = 256;
 
 /// Resume offsets, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Places(VecDeque<(PeerId, Resume)>);
+pub(super) struct ResumeOffsets(VecDeque<(PeerId, Resume)>);
 
-impl Places {
+impl ResumeOffsets {
     pub(super) fn of(&self, producer: &PeerId) -> Option<Resume> {
         let known = self.0.iter().rfind(|(peer, _)| peer == producer);
         known.map(|(_, resume)| *resume)
@@ -26,7 +26,7 @@ impl Places {
 
     fn remember(&mut self, producer: PeerId, resume: Resume) {
         self.0.retain(|(peer, _)| *peer != producer);
-        if self.0.len() == MAX {
+        if self.0.len() == MAX_OFFSETS {
             self.0.pop_front();
         }
         self.0.push_back((producer, resume));
@@ -43,20 +43,20 @@ pub(super) struct Received {
 }
 
 /// A guard that saves a subscription's resume offset on drop.
-pub(super) struct Place<'s> {
-    pub(super) places: &'s Mutex<Places>,
+pub(super) struct OffsetGuard<'s> {
+    pub(super) offsets: &'s Mutex<ResumeOffsets>,
     pub(super) producer: PeerId,
     pub(super) subscribed: Subscribed,
     pub(super) received: Received,
 }
 
-impl Drop for Place<'_> {
+impl Drop for OffsetGuard<'_> {
     fn drop(&mut self) {
         let resume = Resume {
             subscribed: self.subscribed,
             received: self.received.delivered + self.received.missed,
         };
-        self.places.lock().remember(self.producer, resume);
+        self.offsets.lock().remember(self.producer, resume);
     }
 }
 
@@ -72,10 +72,10 @@ mod tests {
 
     #[test]
     fn the_last_place_with_each_producer_is_remembered_and_not_too_many() {
-        let places = Mutex::default();
+        let offsets = Mutex::default();
         let end = |n, received| {
-            drop(Place {
-                places: &places,
+            drop(OffsetGuard {
+                offsets: &offsets,
                 producer: peer(n),
                 subscribed: Subscribed {
                     session: 1,
@@ -88,16 +88,16 @@ mod tests {
                 },
             });
         };
-        let known = |n| places.lock().of(&peer(n)).map(|resume| resume.received);
+        let known = |n| offsets.lock().of(&peer(n)).map(|resume| resume.received);
         assert_eq!(known(0), None);
         end(0, 5);
         assert_eq!(known(0), Some(15));
-        for n in 1..MAX {
+        for n in 1..MAX_OFFSETS {
             end(n, 1);
         }
         end(0, 7);
-        end(MAX, 1);
+        end(MAX_OFFSETS, 1);
         assert_eq!((known(0), known(1), known(2)), (Some(17), None, Some(11)));
-        assert_eq!(places.lock().0.len(), MAX);
+        assert_eq!(offsets.lock().0.len(), MAX_OFFSETS);
     }
 }

@@ -12,7 +12,7 @@ const FAILOVER_DELAY: Duration = Duration::from_secs(2);
 
 type Rank = Arc<dyn Fn(&PeerInfo) -> u64 + Send + Sync>;
 
-/// How many producers a consumer subscribes to, and which are better than others.
+/// The number of producers to subscribe to, and the function that ranks them.
 pub(super) struct Preferred {
     pub(super) count: usize,
     pub(super) rank: Rank,
@@ -27,34 +27,34 @@ impl Preferred {
     ///
     /// Unavailable producers are still retried, while the next best ones substitute for them.
     pub(super) fn choose<T>(&self, producers: &mut [(PeerInfo, T)], sources: &Sources) -> usize {
-        let standing = |id: &PeerId| match sources.since(id) {
-            Some((SourceState::Connected, _)) => Standing::Serves,
+        let availability = |id: &PeerId| match sources.since(id) {
+            Some((SourceState::Connected, _)) => Availability::Connected,
             Some((SourceState::Expected, since)) if since.elapsed() < FAILOVER_DELAY => {
-                Standing::Asked
+                Availability::Connecting
             }
             Some((SourceState::Expected | SourceState::Refused | SourceState::Lost, _)) => {
-                Standing::Fails
+                Availability::Failing
             }
             // A node whose producer has ended may start a new one.
-            Some((SourceState::Ended, _)) | None => Standing::New,
+            Some((SourceState::Ended, _)) | None => Availability::New,
         };
         // Break ties in favour of connected producers.
         producers
-            .sort_by_cached_key(|(info, _)| (self.rank(info), standing(info.id()), *info.id()));
-        let mut places = self.count;
+            .sort_by_cached_key(|(info, _)| (self.rank(info), availability(info.id()), *info.id()));
+        let mut slots = self.count;
         let chosen = producers.iter().take_while(|(info, _)| {
-            let has_place = places > 0;
-            places -= usize::from(has_place && standing(info.id()) != Standing::Fails);
-            has_place
+            let has_slot = slots > 0;
+            slots -= usize::from(has_slot && availability(info.id()) != Availability::Failing);
+            has_slot
         });
         chosen.count()
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
-    Serves,
-    Asked,
+enum Availability {
+    Connected,
+    Connecting,
     New,
-    Fails,
+    Failing,
 }

@@ -29,7 +29,7 @@ struct State<D> {
     /// The total in all lanes, excluding the oversized item.
     held: Amount,
     /// Whether a lane holds an item that exceeded the byte limit.
-    has_surplus: bool,
+    has_oversized: bool,
     max: Amount,
 }
 
@@ -56,7 +56,7 @@ struct Lane<D> {
     producer: PeerId,
     items: VecDeque<D>,
     bytes: usize,
-    /// Workers that wait for room.
+    /// Workers that are waiting for capacity.
     waiting: Vec<Waker>,
     /// Number of workers, briefly two during a replacement. An empty lane with none is removed.
     workers: usize,
@@ -147,7 +147,7 @@ impl<D> Queue<D> {
             receiver: None,
             closed: false,
             held: Amount::default(),
-            has_surplus: false,
+            has_oversized: false,
             // Reserve half for the receiver, which drains the whole queue into its own buffer.
             max: Amount {
                 items: (max_items / 2).max(1),
@@ -240,7 +240,7 @@ impl<D> State<D> {
             workers.append(&mut lane.waiting);
         }
         self.held = Amount::default();
-        self.has_surplus = false;
+        self.has_oversized = false;
         self.lanes.retain(|lane| lane.workers > 0);
         self.turn = self.turn.wrapping_add(1);
     }
@@ -250,7 +250,7 @@ impl<D> State<D> {
     }
 
     /// Returns the quota per lane for the current number of lanes.
-    fn share(&self) -> Amount {
+    fn quota(&self) -> Amount {
         let lanes = self.lanes.len().max(1);
         Amount {
             items: (self.max.items / lanes).max(LANE_ITEMS_MIN),
@@ -260,10 +260,10 @@ impl<D> State<D> {
 
     /// Moves as many items as fit into a lane, and returns whether any did.
     fn fill(&mut self, at: usize, batch: &mut Batch<D>) -> bool {
-        let share = self.share();
+        let quota = self.quota();
         let lane = &mut self.lanes[at];
         let all = batch.amount();
-        if lane.held().leaves_room_for(all, share) && self.held.leaves_room_for(all, self.max) {
+        if lane.held().leaves_room_for(all, quota) && self.held.leaves_room_for(all, self.max) {
             batch.append_to(&mut lane.items);
             lane.bytes += all.bytes;
             self.held.add(all);
@@ -272,16 +272,16 @@ impl<D> State<D> {
         let mut moved = false;
         while let Some(bytes) = batch.first_bytes() {
             let one = Amount { items: 1, bytes };
-            // An empty lane takes an item that is larger than its share.
-            let by_lane = lane.items.is_empty() || lane.held().leaves_room_for(one, share);
+            // An empty lane accepts an item that exceeds its quota.
+            let by_lane = lane.items.is_empty() || lane.held().leaves_room_for(one, quota);
             if !by_lane || self.held.items >= self.max.items {
                 break;
             }
             if self.held.leaves_room_for(one, self.max) {
                 self.held.add(one);
-            } else if lane.items.is_empty() && !self.has_surplus {
+            } else if lane.items.is_empty() && !self.has_oversized {
                 // Allow one oversized item per round, or it could never be delivered.
-                self.has_surplus = true;
+                self.has_oversized = true;
                 self.held.items += 1;
             } else {
                 break;
@@ -302,17 +302,17 @@ pub(super) struct LaneGuard<D> {
 
 impl<D> LaneGuard<D> {
     /// Returns the lane's free capacity in items, but at least 1.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         let state = self.queue.0.lock();
         let of_lane = state.position(self.id).map_or(0, |at| {
             let held = state.lanes[at].items.len();
-            state.share().items.saturating_sub(held)
+            state.quota().items.saturating_sub(held)
         });
         let of_all = state.max.items.saturating_sub(state.held.items);
         of_lane.min(of_all).max(1)
     }
 
-    /// Moves items from `batch` into the lane while there is room; ready when all are in.
+    /// Moves items from `batch` into the lane as capacity allows. Ready once `batch` is empty.
     pub(super) fn poll_push(&self, batch: &mut Batch<D>, cx: &Context<'_>) -> Poll<()> {
         let (receiver, done) = {
             let mut state = self.queue.0.lock();
@@ -434,7 +434,7 @@ mod tests {
         let queue = Arc::new(Queue::new(40, 200));
         let mut held = 0;
         for n in 0..1_000 {
-            // Many producers or one that comes back; each tries with one item.
+            // New and reconnecting producers each try to push one item.
             let bytes = if n % 2 == 0 { 1_000 } else { 30 };
             held += usize::from(push(&queue.lane(peer(n % 700)), [n], bytes).is_empty());
         }
@@ -482,10 +482,10 @@ mod tests {
     fn a_worker_decodes_no_more_than_its_lane_has_room_for() {
         let queue = Arc::new(Queue::new(40, 200));
         let (first, second) = (queue.lane(peer(0)), queue.lane(peer(1)));
-        assert_eq!((first.room(), second.room()), (10, 10));
+        assert_eq!((first.capacity(), second.capacity()), (10, 10));
         assert!(push(&first, 0..9, 1).is_empty());
-        assert_eq!((first.room(), second.room()), (1, 10));
+        assert_eq!((first.capacity(), second.capacity()), (1, 10));
         assert!(push(&first, [9], 1).is_empty());
-        assert_eq!(first.room(), 1, "one that waits");
+        assert_eq!(first.capacity(), 1, "one that waits");
     }
 }

@@ -11,8 +11,8 @@ use {
     mosaik_primitives::shape::Reading,
 };
 
-/// Chunks taken from the transport at a time; each is at most a packet's payload.
-const CHUNKS: usize = 64;
+/// Maximum number of chunks per read. A chunk is at most one packet's payload.
+const MAX_CHUNKS: usize = 64;
 /// Capacity retained by the buffer that reassembles items spanning chunks.
 const KEPT_BYTES: usize = 64 << 10;
 
@@ -38,7 +38,7 @@ pub(super) enum Read {
     Control(Control),
     /// All fetched chunks have been parsed.
     Parsed,
-    /// The transport's stream is finished.
+    /// The QUIC stream has finished.
     Finished,
 }
 
@@ -86,7 +86,7 @@ impl Reader {
 
     /// Waits for more chunks. Cancel safe.
     pub(super) async fn fetch(&mut self) -> Result<Read, ReaderError> {
-        self.chunks.resize(CHUNKS, Bytes::new());
+        self.chunks.resize(MAX_CHUNKS, Bytes::new());
         match self.recv.read_many_chunks(&mut self.chunks).await? {
             Some(count) => {
                 self.unparsed = 0..count;

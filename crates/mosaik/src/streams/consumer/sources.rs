@@ -9,7 +9,7 @@ use {
 };
 
 /// Maximum number of producers tracked. The oldest finished one is evicted first.
-const MAX: usize = 4_096;
+const MAX_SOURCES: usize = 4_096;
 /// Time allowed for discovering a new producer after all known ones have finished.
 const END_GRACE: Duration = Duration::from_millis(500);
 
@@ -52,18 +52,18 @@ impl Source {
     }
 }
 
-struct Known {
+struct Tracked {
     /// Totals that exclude the current subscription.
     source: Source,
     since: Instant,
     /// The counts of the present subscription, if there is one.
-    present: Option<Arc<Stats>>,
+    current: Option<Arc<Stats>>,
 }
 
-impl Known {
+impl Tracked {
     /// Adds the counts of the subscription that just ended to the totals.
     fn settle(&mut self) {
-        if let Some(stats) = self.present.take() {
+        if let Some(stats) = self.current.take() {
             self.source.received += stats.datums() as u64;
             self.source.missed += stats.missed() as u64;
         }
@@ -72,15 +72,15 @@ impl Known {
 
 /// The producers of one consumer.
 pub(super) struct Sources {
-    known: Mutex<HashMap<PeerId, Known>>,
-    news: watch::Sender<()>,
+    known: Mutex<HashMap<PeerId, Tracked>>,
+    updates: watch::Sender<()>,
 }
 
 impl Sources {
     pub(super) fn new() -> Self {
         Self {
             known: Mutex::default(),
-            news: watch::Sender::new(()),
+            updates: watch::Sender::new(()),
         }
     }
 
@@ -96,7 +96,7 @@ impl Sources {
                 known.source.torn = false;
             }
             known.source.state = SourceState::Connected;
-            known.present = Some(Arc::clone(stats));
+            known.current = Some(Arc::clone(stats));
         });
     }
 
@@ -109,12 +109,12 @@ impl Sources {
         });
     }
 
-    fn change(&self, producer: PeerId, change: impl FnOnce(&mut Known)) {
+    fn change(&self, producer: PeerId, change: impl FnOnce(&mut Tracked)) {
         let mut known = self.known.lock();
-        if known.len() >= MAX && !known.contains_key(&producer) {
-            forget_one(&mut known);
+        if known.len() >= MAX_SOURCES && !known.contains_key(&producer) {
+            evict_one(&mut known);
         }
-        let one = known.entry(producer).or_insert_with(|| Known {
+        let one = known.entry(producer).or_insert_with(|| Tracked {
             source: Source {
                 producer,
                 state: SourceState::Expected,
@@ -123,7 +123,7 @@ impl Sources {
                 torn: false,
             },
             since: Instant::now(),
-            present: None,
+            current: None,
         });
         let before = one.source.state;
         change(one);
@@ -131,7 +131,7 @@ impl Sources {
             one.since = Instant::now();
         }
         drop(known);
-        self.news.send_replace(());
+        self.updates.send_replace(());
     }
 
     /// Records that a producer's worker has stopped. Forgets a producer that was never reached.
@@ -147,13 +147,13 @@ impl Sources {
             }
         }
         drop(known);
-        self.news.send_replace(());
+        self.updates.send_replace(());
     }
 
     /// Whether there are producers and every one refuses this consumer.
     pub(super) fn all_refuse(&self) -> bool {
         let known = self.known.lock();
-        let refuses = |one: &Known| one.source.state == SourceState::Refused;
+        let refuses = |one: &Tracked| one.source.state == SourceState::Refused;
         !known.is_empty() && known.values().all(refuses)
     }
 
@@ -170,21 +170,21 @@ impl Sources {
     }
 
     /// Subscribes to changes of producer states.
-    pub(super) fn news(&self) -> watch::Receiver<()> {
-        self.news.subscribe()
+    pub(super) fn updates(&self) -> watch::Receiver<()> {
+        self.updates.subscribe()
     }
 
     pub(super) fn all(&self) -> Vec<Source> {
         let known = self.known.lock();
-        let with_present = |one: &Known| {
+        let with_current = |one: &Tracked| {
             let mut source = one.source;
-            if let Some(stats) = &one.present {
+            if let Some(stats) = &one.current {
                 source.received += stats.datums() as u64;
                 source.missed += stats.missed() as u64;
             }
             source
         };
-        known.values().map(with_present).collect()
+        known.values().map(with_current).collect()
     }
 
     /// Returns whether at least one producer is known and all have finished.
@@ -197,26 +197,26 @@ impl Sources {
 
     /// Resolves once [`Self::are_over`] has held for [`END_GRACE`].
     pub(super) async fn over(&self) {
-        let mut news = self.news.subscribe();
+        let mut updates = self.updates.subscribe();
         loop {
-            news.mark_unchanged();
-            let calm = async {
+            updates.mark_unchanged();
+            let finished = async {
                 if !self.are_over() {
                     core::future::pending::<()>().await;
                 }
                 tokio::time::sleep(END_GRACE).await;
             };
             tokio::select! {
-                () = calm => return,
-                _ = news.changed() => {}
+                () = finished => return,
+                _ = updates.changed() => {}
             }
         }
     }
 }
 
-/// Evicts the oldest finished producer, or any producer if none has finished.
-fn forget_one(known: &mut HashMap<PeerId, Known>) {
-    let is_alive = |one: &Known| one.source.state == SourceState::Connected;
+/// Evicts the producer whose state is oldest, preferring producers that are not connected.
+fn evict_one(known: &mut HashMap<PeerId, Tracked>) {
+    let is_alive = |one: &Tracked| one.source.state == SourceState::Connected;
     let oldest = known
         .iter()
         .min_by_key(|(_, one)| (is_alive(one), one.since));

@@ -8,20 +8,20 @@ use {
 };
 
 /// Retry interval for a producer at capacity, short so that a free slot is taken quickly.
-const FULL: Duration = Duration::from_secs(1);
+const NO_CAPACITY_DELAY: Duration = Duration::from_secs(1);
 /// Minimum delay once the backoff is exhausted.
-const GIVEN_UP_MIN: Duration = Duration::from_secs(1);
+const EXHAUSTED_MIN: Duration = Duration::from_secs(1);
 
-pub(super) struct Waits {
+pub(super) struct RetryDelays {
     backoff: Box<dyn Backoff + Send + Sync>,
     longest: Duration,
 }
 
-impl Waits {
+impl RetryDelays {
     pub(super) fn new(backoff: &BackoffFactory) -> Self {
         Self {
             backoff: backoff(),
-            longest: GIVEN_UP_MIN,
+            longest: EXHAUSTED_MIN,
         }
     }
 
@@ -36,7 +36,7 @@ impl Waits {
             self.longest = self.longest.max(wait);
         }
         let wait = wait.unwrap_or(self.longest);
-        if full { wait.min(FULL) } else { wait }
+        if full { wait.min(NO_CAPACITY_DELAY) } else { wait }
     }
 }
 
@@ -59,9 +59,9 @@ mod tests {
         }
     }
 
-    fn waits<B: Backoff + Clone + Send + Sync + 'static>(backoff: B) -> Waits {
+    fn waits<B: Backoff + Clone + Send + Sync + 'static>(backoff: B) -> RetryDelays {
         let factory: BackoffFactory = Arc::new(move || Box::new(backoff.clone()));
-        Waits::new(&factory)
+        RetryDelays::new(&factory)
     }
 
     #[test]
@@ -79,12 +79,12 @@ mod tests {
             max_elapsed_time: Some(Duration::ZERO),
             ..ExponentialBackoff::default()
         };
-        assert_eq!(waits(never).next(false), GIVEN_UP_MIN);
+        assert_eq!(waits(never).next(false), EXHAUSTED_MIN);
     }
 
     #[test]
     fn a_full_producer_is_asked_again_soon_however_long_the_backoff_waits() {
         let mut waits = waits(Two(0));
-        assert_eq!((0..4).map(|_| waits.next(true)).max(), Some(FULL));
+        assert_eq!((0..4).map(|_| waits.next(true)).max(), Some(NO_CAPACITY_DELAY));
     }
 }

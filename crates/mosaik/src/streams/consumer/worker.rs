@@ -4,11 +4,11 @@ use {
     super::{
         builder::Shared,
         event::ConsumerEvent,
-        places::{Place, Received},
+        places::{OffsetGuard, Received},
         queue::{Batch, LaneGuard},
         reader::{Read, Reader, ReaderError},
         sources::{SourceState, Sources},
-        waits::Waits,
+        waits::RetryDelays,
     },
     crate::{
         peer::PeerInfo,
@@ -52,12 +52,12 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 const RECONNECT_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum retry delay while reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
-/// Bytes of a greeting besides the criteria and the shape, at most.
-const REST_OF_GREETING: usize = 1 << 10;
+/// Bytes reserved in the handshake for fields other than the criteria and the shape.
+const HANDSHAKE_OVERHEAD: usize = 1 << 10;
 /// Timeout for sending a subscription's final report.
-const LAST_REPORT: Duration = Duration::from_secs(2);
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The producer, as the coordinator knows it now.
+/// The coordinator's current view of a producer.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) info: PeerInfo,
@@ -78,12 +78,12 @@ pub(super) enum Unwanted {
 }
 
 /// A guard that closes the producer's entry in `Sources` on drop.
-struct Asking<'s> {
+struct SourceGuard<'s> {
     sources: &'s Sources,
     producer: PeerId,
 }
 
-impl Drop for Asking<'_> {
+impl Drop for SourceGuard<'_> {
     fn drop(&mut self) {
         self.sources.close(&self.producer);
     }
@@ -92,24 +92,23 @@ impl Drop for Asking<'_> {
 /// Subscribes, reads, and subscribes again, until the producer is gone or the coordinator drops
 /// it.
 pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Receiver<Target>) {
-    let mut waits = Waits::new(&shared.config.backoff);
+    let mut waits = RetryDelays::new(&shared.config.backoff);
     let producer = *targets.borrow().info.id();
-    let asking = Asking {
+    let guard = SourceGuard {
         sources: &shared.sources,
         producer,
     };
-    // When reconnecting began.
-    let mut sought: Option<Instant> = None;
+    let mut reconnecting_since: Option<Instant> = None;
     // Whether a type mismatch has already been reported.
     let mut differs = false;
     loop {
         let target = targets.borrow_and_update().clone();
-        if !target.advertised && sought.is_none() {
+        if !target.advertised && reconnecting_since.is_none() {
             break;
         }
         if target.expiration.is_expired() {
             // The coordinator either renews the admission or drops this worker.
-            shared.look_again.notify_one();
+            shared.recheck.notify_one();
             if targets.changed().await.is_err() {
                 break;
             }
@@ -118,19 +117,19 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
         let since = Instant::now();
         let mut attempt = Attempt::new(&shared, target, targets.clone());
         attempt.differs = differs;
-        let ended = attempt.subscribe(sought).await;
+        let ended = attempt.subscribe(reconnecting_since).await;
         differs = ended == Ended::Refused(Some(DifferentType::REASON));
         if matches!(ended, Ended::Connected(_)) && since.elapsed() >= STABLE_AFTER {
             waits.reset();
         }
-        sought = attempt.note(ended, sought);
+        reconnecting_since = attempt.record(ended, reconnecting_since);
         // Update the visible state before the application receives the event.
         drop(attempt);
-        if !targets.borrow().advertised && sought.is_none() {
+        if !targets.borrow().advertised && reconnecting_since.is_none() {
             break;
         }
         let mut wait = waits.next(ended == Ended::Refused(Some(NoCapacity::REASON)));
-        if sought.is_some() {
+        if reconnecting_since.is_some() {
             wait = wait.min(RECONNECT_DELAY);
         }
         tokio::select! {
@@ -144,10 +143,10 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
             () = shared.streams.0.links.chance(&producer) => waits.reset(),
         }
     }
-    drop(asking);
+    drop(guard);
     // Drop before notifying: the coordinator detects an ended worker by its closed receiver.
     drop(targets);
-    shared.look_again.notify_one();
+    shared.recheck.notify_one();
 }
 
 /// How an attempt ended.
@@ -172,8 +171,8 @@ struct Attempt<'s, D: Datum> {
     connected: bool,
     /// Whether the previous attempt reported a type mismatch.
     differs: bool,
-    /// When the producer was asked.
-    asked: Instant,
+    /// When the attempt started.
+    started: Instant,
     /// The event to emit after the channel has been removed.
     outcome: Option<ConsumerEvent>,
 }
@@ -204,15 +203,15 @@ impl<'s, D: Datum> Attempt<'s, D> {
             stats,
             connected: false,
             differs: false,
-            asked: Instant::now(),
+            started: Instant::now(),
             outcome: None,
         }
     }
 
     /// Subscribes and reads. When reconnecting, the remaining window bounds the handshake.
-    async fn subscribe(&mut self, sought: Option<Instant>) -> Ended {
-        let resume = self.shared.places.lock().of(&self.producer);
-        let max_wait = sought
+    async fn subscribe(&mut self, reconnecting_since: Option<Instant>) -> Ended {
+        let resume = self.shared.offsets.lock().of(&self.producer);
+        let max_wait = reconnecting_since
             .map(|since| (since + RECONNECT_WINDOW).saturating_duration_since(Instant::now()));
         let open = self.open(resume);
         let opened = match max_wait {
@@ -231,7 +230,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         };
         let reading = match types::reading::<D>(&reply.shape) {
             Ok(reading) => reading,
-            Err(mismatch) => return self.differ(&mismatch),
+            Err(mismatch) => return self.handle_mismatch(&mismatch),
         };
         let mut subscribed = reply.subscribed;
         if let Some(age) = reply.age {
@@ -244,8 +243,8 @@ impl<'s, D: Datum> Attempt<'s, D> {
             }
         }
         self.accepted(resume, &subscribed);
-        let mut place = Place {
-            places: &self.shared.places,
+        let mut offset = OffsetGuard {
+            offsets: &self.shared.offsets,
             producer: self.producer,
             subscribed,
             received: Received::default(),
@@ -254,9 +253,9 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let mut reporter = Reporter::new(opened.send);
         let lane = self.shared.queue.lane(self.producer);
         let mut admission = self.admission.clone();
-        let (reason, told) = tokio::select! {
+        let (reason, event_reason) = tokio::select! {
             biased;
-            reason = self.read(&mut reader, &mut reporter, &lane, &mut place.received) => {
+            reason = self.read(&mut reader, &mut reporter, &lane, &mut offset.received) => {
                 (reason, reason.into())
             }
             () = expired(&mut admission, |target| target.expiration) => {
@@ -265,22 +264,22 @@ impl<'s, D: Datum> Attempt<'s, D> {
         };
         if [Success::REASON, GracefulShutdown::REASON].contains(&reason) {
             // Send the final report now: the producer awaits it, and this process may exit.
-            let last = reporter.end(place.received.delivered);
-            if tokio::time::timeout(LAST_REPORT, last).await.is_err() {
+            let last = reporter.end(offset.received.delivered);
+            if tokio::time::timeout(FINAL_REPORT_TIMEOUT, last).await.is_err() {
                 tracing::debug!("the final report timed out");
             }
         } else {
             reader.stop(VarInt::from_u32(reason.code));
         }
-        drop(place);
+        drop(offset);
         tracing::debug!(producer = %self.producer.fmt_short(), ?reason, "subscription ended");
-        self.outcome = Some(self.disconnected(told));
+        self.outcome = Some(self.disconnected(event_reason));
         Ended::Connected(reason)
     }
 
     /// Records the outcome. Returns when reconnecting began, if it should continue.
-    fn note(&self, ended: Ended, sought: Option<Instant>) -> Option<Instant> {
-        let (state, torn, sought) = match ended {
+    fn record(&self, ended: Ended, reconnecting_since: Option<Instant>) -> Option<Instant> {
+        let (state, torn, reconnecting_since) = match ended {
             Ended::Connected(reason) if reason == Success::REASON => {
                 (SourceState::Ended, false, None)
             }
@@ -290,11 +289,11 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 (SourceState::Lost, true, None)
             }
             Ended::Connected(_) => (SourceState::Expected, true, Some(Instant::now())),
-            Ended::Refused(Some(StreamNotFound::REASON)) if sought.is_none() => return None,
+            Ended::Refused(Some(StreamNotFound::REASON)) if reconnecting_since.is_none() => return None,
             Ended::Refused(Some(StreamNotFound::REASON)) => (SourceState::Lost, false, None),
             Ended::Refused(Some(_)) => (SourceState::Refused, false, None),
             Ended::Refused(None) => {
-                let since = sought.unwrap_or_else(Instant::now);
+                let since = reconnecting_since.unwrap_or_else(Instant::now);
                 if since.elapsed() < RECONNECT_WINDOW {
                     return Some(since);
                 }
@@ -302,18 +301,18 @@ impl<'s, D: Datum> Attempt<'s, D> {
             }
         };
         self.shared.sources.leave(self.producer, state, torn);
-        sought
+        reconnecting_since
     }
 
     /// Chooses where to start with a producer of the given `age` that has already accepted items.
     fn since(&self, age: Duration) -> Since {
-        let mut here = self.shared.since.elapsed();
+        let mut own_age = self.shared.since.elapsed();
         // Latency can make it unclear which side was built first. If so, assume that a consumer
         // that asks for history came late, and that any other wants everything.
         if self.shared.config.criteria.history() > 0 {
-            here = here.saturating_sub(self.asked.elapsed());
+            own_age = own_age.saturating_sub(self.started.elapsed());
         }
-        if here >= age {
+        if own_age >= age {
             Since::First
         } else {
             Since::Now
@@ -327,14 +326,14 @@ impl<'s, D: Datum> Attempt<'s, D> {
         let config = &self.shared.config;
         let links = &self.shared.streams.0.links;
         let criteria = config.criteria.to_wire();
-        let room = links
+        let capacity = links
             .limits()
             .greeting_bytes
-            .saturating_sub(criteria.len() + REST_OF_GREETING);
+            .saturating_sub(criteria.len() + HANDSHAKE_OVERHEAD);
         let greeting = Subscribe {
             criteria,
             resume,
-            shape: types::wanted::<D>(room),
+            shape: types::wanted::<D>(capacity),
         };
         let greeting = greeting.to_versioned().map_err(|_| LinkError::Malformed)?;
         let addr = self.target.info.address().clone();
@@ -344,7 +343,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
     }
 
     /// Handles a type mismatch. The producer detects it too and ends the subscription.
-    fn differ(&mut self, mismatch: &Mismatch) -> Ended {
+    fn handle_mismatch(&mut self, mismatch: &Mismatch) -> Ended {
         self.shared.meter.rejected.increment(1);
         if !self.differs {
             let producer = self.producer.fmt_short();
@@ -391,7 +390,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         self.stats.set_connected(true);
         self.state.send_replace(State::Connected);
         self.shared.update_online();
-        self.shared.tell(ConsumerEvent::Connected {
+        self.shared.emit(ConsumerEvent::Connected {
             producer: self.producer,
         });
     }
@@ -406,18 +405,18 @@ impl<'s, D: Datum> Attempt<'s, D> {
     ) -> Reason {
         let mut batch = Batch::default();
         loop {
-            let mut read = reader.parse(&mut batch, lane.room());
+            let mut read = reader.parse(&mut batch, lane.capacity());
             // Deliver the items decoded before any error.
             self.deliver(&mut batch, lane, received, reporter).await;
             if matches!(read, Ok(Read::Parsed)) {
                 // Report before waiting for data, since the producer may be blocked on the report.
-                told(&reporter.report(received.delivered).await);
+                log_report_error(&reporter.report(received.delivered).await);
                 read = if reporter.is_behind(received.delivered) {
-                    let calm = tokio::time::timeout(report::CALM, reader.fetch());
-                    if let Ok(read) = calm.await {
+                    let fetch_briefly = tokio::time::timeout(report::IDLE_DELAY, reader.fetch());
+                    if let Ok(read) = fetch_briefly.await {
                         read
                     } else {
-                        told(&reporter.report_now(received.delivered).await);
+                        log_report_error(&reporter.report_now(received.delivered).await);
                         reader.fetch().await
                     }
                 } else {
@@ -457,7 +456,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         }
     }
 
-    /// Puts a batch into the consumer's queue, waiting for room.
+    /// Moves a batch into the consumer's queue, waiting for capacity.
     async fn deliver(
         &self,
         batch: &mut Batch<D>,
@@ -485,7 +484,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 received.delivered += (before - batch.len()) as u64;
                 pushed
             });
-            if tokio::time::timeout(report::SIGN_OF_LIFE, pushed)
+            if tokio::time::timeout(report::HEARTBEAT_INTERVAL, pushed)
                 .await
                 .is_ok()
             {
@@ -494,9 +493,9 @@ impl<'s, D: Datum> Attempt<'s, D> {
             }
             // The application may be making progress even though the queue is still full.
             let now = self.shared.taken.get();
-            let takes = std::mem::replace(&mut taken, now) != now;
-            if takes || reporter.is_behind(received.delivered) {
-                told(&reporter.report_now(received.delivered).await);
+            let is_reading = std::mem::replace(&mut taken, now) != now;
+            if is_reading || reporter.is_behind(received.delivered) {
+                log_report_error(&reporter.report_now(received.delivered).await);
             }
         }
     }
@@ -521,7 +520,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
     fn missed(&self, count: u64) {
         self.stats.add_missed(count as usize);
         self.shared.stats.add_missed(count as usize);
-        self.shared.tell(ConsumerEvent::Missed {
+        self.shared.emit(ConsumerEvent::Missed {
             producer: self.producer,
             count,
         });
@@ -536,7 +535,7 @@ pub(super) fn not_allowed(why: &Denial) -> ApplicationClose {
 }
 
 /// Tolerates a failed report: the producer has stopped, and the read side gets the reason.
-fn told(reported: &Result<(), WriteError>) {
+fn log_report_error(reported: &Result<(), WriteError>) {
     if reported.is_err() {
         tracing::trace!("the producer stopped reading reports");
     }
@@ -558,7 +557,7 @@ impl<D: Datum> Drop for Attempt<'_, D> {
         let outcome = self.outcome.take();
         let dropped = || self.connected.then(|| self.disconnected(self.dropped()));
         if let Some(outcome) = outcome.or_else(dropped) {
-            self.shared.tell(outcome);
+            self.shared.emit(outcome);
         }
     }
 }

@@ -15,11 +15,11 @@ use {
 };
 
 /// How long an ended subscription keeps counting missed items.
-const ABSENCE: Duration = Duration::from_mins(2);
+const MAX_ABSENCE: Duration = Duration::from_mins(2);
 /// Maximum number of ended subscriptions tracked. The oldest is evicted first.
 const ABSENT_MAX: usize = 256;
 
-/// Items missed since the subscription that another one continues.
+/// The items that a consumer missed between two subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missed {
     Counted(u64),
@@ -49,7 +49,7 @@ impl Missed {
 }
 
 /// A filtered subscription.
-pub(super) struct Selecting {
+pub(super) struct FilteredSubscription {
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,
     pub(super) selector: Selector,
@@ -59,8 +59,8 @@ pub(super) struct Selecting {
 
 /// A filtered subscription that has ended and may be resumed.
 struct Absent {
-    of: Selecting,
-    /// Items it was or would have been offered.
+    of: FilteredSubscription,
+    /// The number of matching items, including those sent since the subscription ended.
     offered: u64,
     since: Instant,
 }
@@ -70,7 +70,7 @@ struct Absent {
 pub(super) struct Absences(VecDeque<Absent>);
 
 impl Absences {
-    pub(super) fn remember(&mut self, of: Selecting, offered: u64, since: Instant) {
+    pub(super) fn remember(&mut self, of: FilteredSubscription, offered: u64, since: Instant) {
         self.forget(since);
         if self.0.len() == ABSENT_MAX {
             self.0.pop_front();
@@ -79,7 +79,7 @@ impl Absences {
     }
 
     fn forget(&mut self, now: Instant) {
-        let is_over = |one: &Absent| now.duration_since(one.since) > ABSENCE;
+        let is_over = |one: &Absent| now.duration_since(one.since) > MAX_ABSENCE;
         while self.0.front().is_some_and(is_over) {
             self.0.pop_front();
         }
@@ -96,7 +96,7 @@ impl Absences {
         }
     }
 
-    /// What a returning consumer missed; `None` when its subscription is not remembered.
+    /// Returns what a reconnecting consumer missed, or `None` if its subscription was evicted.
     pub(super) fn take(&mut self, peer: PeerId, resume: Resume, now: Instant) -> Option<Missed> {
         self.forget(now);
         let id = resume.subscribed.subscription;
@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    fn strangers(producer: &Arc<Shared>, criteria: &Criteria) {
+    fn churn(producer: &Arc<Shared>, criteria: &Criteria) {
         for _ in 0..=ABSENT_MAX {
             drop(producer.subscribe(peer(), criteria, None));
         }
@@ -201,11 +201,11 @@ mod tests {
         let resume = Some(left(&first, 3));
         drop(first);
         push(&producer, 0..4);
-        strangers(&producer, &all);
-        strangers(&producer, &even());
+        churn(&producer, &all);
+        churn(&producer, &even());
         let second = producer.subscribe(peer, &all, resume).unwrap();
         assert_eq!(second.missed, Missed::Counted(2 + 4));
-        // The connection is lost before the consumer hears of it.
+        // The connection breaks before the loss announcement arrives.
         let resume = Some(left(&second, 0));
         push(&producer, 0..1);
         let third = producer.subscribe(peer, &all, resume).unwrap();
@@ -223,10 +223,10 @@ mod tests {
         push(&producer, 0..10);
         let resume = Some(left(&first, 2));
         drop(first);
-        strangers(&producer, &even());
+        churn(&producer, &even());
         let second = producer.subscribe(peer, &even(), resume).unwrap();
         assert_eq!(second.missed, Missed::Uncounted);
-        // The connection is lost before the consumer hears of it.
+        // The connection breaks before the loss announcement arrives.
         let resume = Some(left(&second, 0));
         drop(second);
         let third = producer.subscribe(peer, &even(), resume).unwrap();
@@ -247,13 +247,13 @@ mod tests {
         let second = producer.subscribe(consumer, &even(), resume).unwrap();
         assert_eq!(second.missed, Missed::Counted(3));
         let other = producer.subscribe(peer(), &even(), resume).unwrap();
-        assert_eq!(other.missed, Missed::Uncounted, "it was another's");
+        assert_eq!(other.missed, Missed::Uncounted, "the subscription is another peer's");
     }
 
     #[test]
     fn an_absence_is_forgotten_in_time() {
         let (mut absences, peer, now) = (Absences::default(), peer(), Instant::now());
-        let of = |id| Selecting {
+        let of = |id| FilteredSubscription {
             id,
             peer,
             selector: Selector::new(even()),
@@ -269,9 +269,9 @@ mod tests {
         };
         absences.remember(of(1), 3, now);
         absences.remember(of(2), 3, now);
-        let told = absences.take(peer, resume(1), now + ABSENCE);
+        let told = absences.take(peer, resume(1), now + MAX_ABSENCE);
         assert_eq!(told, Some(Missed::Counted(2)));
-        let later = now + ABSENCE + Duration::from_secs(1);
+        let later = now + MAX_ABSENCE + Duration::from_secs(1);
         assert_eq!(absences.take(peer, resume(2), later), None);
     }
 }

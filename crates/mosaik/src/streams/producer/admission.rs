@@ -41,11 +41,11 @@ pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
 }
 
 /// The entry version that admitted a subscriber, and the admission's expiry.
-type Standing = (PeerEntryVersion, Expiration);
+type Validity = (PeerEntryVersion, Expiration);
 
-/// The admissions of a producer's subscriptions, as they stand now.
+/// The current admission of each of a producer's subscriptions.
 #[derive(Default)]
-pub(super) struct Admissions(Mutex<HashMap<SubscriptionId, watch::Sender<Standing>>>);
+pub(super) struct Admissions(Mutex<HashMap<SubscriptionId, watch::Sender<Validity>>>);
 
 impl Admissions {
     /// Registers a subscription's admission until the guard is dropped.
@@ -55,12 +55,12 @@ impl Admissions {
         by: PeerEntryVersion,
         until: Expiration,
     ) -> Admission {
-        let (sender, standing) = watch::channel((by, until));
+        let (sender, validity) = watch::channel((by, until));
         self.0.lock().insert(id, sender);
         Admission {
             admissions: Arc::clone(self),
             id,
-            standing,
+            validity,
         }
     }
 
@@ -82,13 +82,13 @@ impl Admissions {
 pub(super) struct Admission {
     admissions: Arc<Admissions>,
     id: SubscriptionId,
-    standing: watch::Receiver<Standing>,
+    validity: watch::Receiver<Validity>,
 }
 
 impl Admission {
-    /// Resolves when it expires without having been renewed.
+    /// Resolves when the admission expires without being renewed.
     pub(super) async fn expired(&mut self) {
-        expired(&mut self.standing, |(_, until)| *until).await;
+        expired(&mut self.validity, |(_, until)| *until).await;
     }
 }
 
@@ -163,7 +163,7 @@ mod tests {
         let admission = admissions.open(7, old, Expiration::already_expired());
         admissions.renew(7, new, Expiration::Never);
         admissions.renew(7, old, Expiration::already_expired());
-        assert_eq!(admission.standing.borrow().1, Expiration::Never);
+        assert_eq!(admission.validity.borrow().1, Expiration::Never);
         drop(admission);
         assert!(admissions.0.lock().is_empty());
         // A late renewal is ignored.
@@ -193,7 +193,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        let told = async {
+        let refused = async {
             loop {
                 match events.next().await {
                     Some(ConsumerEvent::Refused { reason, .. }) => break reason,
@@ -208,14 +208,14 @@ mod tests {
         in_time("cut off and refused", async {
             tokio::select! {
                 never = pretend => never,
-                reason = told => assert!(close::NotAllowed == reason, "{reason}"),
+                reason = refused => assert!(close::NotAllowed == reason, "{reason}"),
             }
         })
         .await;
         in_time("nearer with each measurement", producer.when().online()).await;
     }
 
-    /// Awaits `future` for a minute, or longer on a machine that `TIME_FACTOR` says is slow.
+    /// Panics unless `future` completes within a minute, scaled by `TIME_FACTOR`.
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
         let factor = std::env::var("TIME_FACTOR").ok();
         let factor = factor.and_then(|factor| factor.parse().ok());

@@ -27,7 +27,7 @@ use {
     tokio::sync::mpsc::UnboundedSender,
 };
 
-/// Decides by a peer's entry whether it may subscribe.
+/// A predicate that peers must meet.
 pub(in crate::streams) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 /// Refines the condition that makes a producer or consumer online.
 pub(in crate::streams) type OnlineWhen =

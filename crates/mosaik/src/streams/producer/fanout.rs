@@ -63,7 +63,7 @@ struct Subscription {
     own: VecDeque<Bytes>,
     own_bytes: usize,
     /// Whether the subscription is filtered, and so bypasses the ring.
-    selects: bool,
+    is_filtered: bool,
     /// The ring's head when the subscription began.
     joined: u64,
     /// Total frames added to `own`.
@@ -72,9 +72,9 @@ struct Subscription {
     cut: Option<Reason>,
     /// Total bytes of completely written batches.
     passed_bytes: u64,
-    line: Arc<Line>,
+    writer_state: Arc<WriterState>,
     /// The batch being written.
-    handing: Option<Batch>,
+    in_flight: Option<Batch>,
     unconfirmed: Unconfirmed,
     /// Whether a writer is attached. If not, the subscription is waiting to be resumed.
     served: bool,
@@ -86,11 +86,11 @@ struct Unconfirmed {
     /// Retained frames and their item counts, oldest first. Empty unless the queue is lossless.
     frames: VecDeque<(Bytes, u64)>,
     bytes: usize,
-    /// Items given to the transport.
-    given: u64,
+    /// The number of items written to the QUIC stream.
+    sent: u64,
     confirmed: u64,
     /// Confirmed items whose frames have been freed.
-    gone: u64,
+    freed: u64,
 }
 
 impl Unconfirmed {
@@ -101,11 +101,11 @@ impl Unconfirmed {
 
     /// Records that the consumer has received `items` items in total.
     fn confirm(&mut self, items: u64) {
-        self.confirmed = self.confirmed.max(items.min(self.given));
+        self.confirmed = self.confirmed.max(items.min(self.sent));
         while let Some((bytes, items)) = self.frames.front()
-            && self.gone + items <= self.confirmed
+            && self.freed + items <= self.confirmed
         {
-            self.gone += items;
+            self.freed += items;
             self.bytes -= bytes.len();
             self.frames.pop_front();
         }
@@ -113,7 +113,7 @@ impl Unconfirmed {
 
     /// Returns the unconfirmed frames, one per item.
     fn rest(self) -> VecDeque<Bytes> {
-        let mut skip = self.confirmed - self.gone;
+        let mut skip = self.confirmed - self.freed;
         let mut rest = VecDeque::new();
         for (mut bytes, _) in self.frames {
             while let Ok(Parsed::Frame(_, len)) = frame::parse(&bytes, usize::MAX) {
@@ -131,21 +131,21 @@ impl Unconfirmed {
 
 /// State that a writer shares with the queue outside the queue's lock.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct WriterState {
     /// Wakes the writer out of a write that waits for the peer.
     pub(super) interrupt: Notify,
     written_bytes: AtomicU64,
     reports: AtomicU64,
 }
 
-impl Line {
+impl WriterState {
     /// Counts a consumer's report as progress.
-    pub(super) fn heard(&self) {
+    pub(super) fn on_report(&self) {
         self.reports.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A number that changes whenever the consumer takes something.
-    pub(super) fn moves(&self) -> u64 {
+    /// Returns a counter that changes whenever the consumer makes progress.
+    pub(super) fn activity(&self) -> u64 {
         let reports = self.reports.load(Ordering::Relaxed);
         reports.wrapping_add(self.written_bytes.load(Ordering::Relaxed))
     }
@@ -160,12 +160,12 @@ impl Line {
 impl Subscription {
     /// Returns the total items offered to this subscription, given the ring's `head`.
     const fn offered(&self, head: u64) -> u64 {
-        let shared = if self.selects { 0 } else { head - self.joined };
+        let shared = if self.is_filtered { 0 } else { head - self.joined };
         self.own_offered + shared
     }
 
-    /// Items that its consumer has not confirmed.
-    const fn lacks(&self, head: u64) -> u64 {
+    /// Returns the number of items that the consumer has not confirmed.
+    const fn outstanding(&self, head: u64) -> u64 {
         self.offered(head)
             .saturating_sub(self.unconfirmed.confirmed)
     }
@@ -189,7 +189,7 @@ impl Capacity {
 pub(super) struct Fanout {
     capacity: Capacity,
     /// Whether the queue is lossless, retaining sent items until they are confirmed.
-    keeps: bool,
+    is_lossless: bool,
     ring: VecDeque<Chunk>,
     ring_bytes: usize,
     open: BytesMut,
@@ -199,16 +199,16 @@ pub(super) struct Fanout {
     /// Whether all items are still retained for expected consumers.
     holds_first: bool,
     /// Whether those items are released as soon as the queue is full.
-    first_gives_way: bool,
+    may_release_first: bool,
     /// Items ever offered to the ring's subscriptions.
     head: u64,
     next_id: SubscriptionId,
     subscriptions: BTreeMap<SubscriptionId, Subscription>,
     /// Number of unfiltered subscriptions.
-    sharing: usize,
+    unfiltered: usize,
     /// Number of filtered subscriptions.
-    selecting: usize,
-    /// Subscriptions whose writers may wait for an item.
+    filtered: usize,
+    /// The number of writers that have registered a waker.
     parked: usize,
     /// Whether a sender found the queue full since the keeper's last check.
     refused: bool,
@@ -217,7 +217,7 @@ pub(super) struct Fanout {
 
 /// A snapshot of a subscription's progress, for detecting slow consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct Progress {
     pub(super) id: SubscriptionId,
     /// Number of items not yet completely written.
     pub(super) lag: usize,
@@ -226,27 +226,27 @@ pub(super) struct Standing {
     /// The part of `lag_bytes` that is already written.
     pub(super) part_bytes: usize,
     /// Changes whenever the consumer makes progress, even within an item.
-    pub(super) moves: u64,
+    pub(super) activity: u64,
 }
 
 impl Fanout {
     /// Creates a queue that retains all items until [`Fanout::release_first`].
-    pub(super) fn new(capacity: Capacity, keeps: bool) -> Self {
+    pub(super) fn new(capacity: Capacity, is_lossless: bool) -> Self {
         Self {
             capacity,
-            keeps,
+            is_lossless,
             ring: VecDeque::new(),
             ring_bytes: 0,
             open: BytesMut::new(),
             open_items: 0,
             open_payload: 0,
             holds_first: true,
-            first_gives_way: false,
+            may_release_first: false,
             head: 0,
             next_id: 1,
             subscriptions: BTreeMap::new(),
-            sharing: 0,
-            selecting: 0,
+            unfiltered: 0,
+            filtered: 0,
             parked: 0,
             refused: false,
             closed: false,
@@ -259,25 +259,25 @@ impl Fanout {
             .map_or(self.head - self.open_items, |chunk| chunk.first)
     }
 
-    /// Like [`Fanout::room`], but records a full queue for the keeper.
-    pub(super) fn has_room(&mut self) -> bool {
-        let mut room = self.room();
-        if !room && self.first_gives_way && self.holds_first {
+    /// Like [`Fanout::has_capacity`], but records a full queue for the keeper.
+    pub(super) fn check_capacity(&mut self) -> bool {
+        let mut has_capacity = self.has_capacity();
+        if !has_capacity && self.may_release_first && self.holds_first {
             self.release_first();
-            room = self.room();
+            has_capacity = self.has_capacity();
         }
-        self.refused |= !room;
-        room
+        self.refused |= !has_capacity;
+        has_capacity
     }
 
     /// Whether one more item may be pushed.
-    pub(super) fn room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         let shared = (self.head - self.ring_start()) as usize;
         let fits = |items: usize, bytes: usize| {
             items == 0 || (items < self.capacity.items && bytes < self.capacity.bytes)
         };
         fits(shared, self.ring_bytes + self.open.len())
-            && (self.selecting == 0
+            && (self.filtered == 0
                 || self
                     .subscriptions
                     .values()
@@ -288,12 +288,12 @@ impl Fanout {
     pub(super) fn is_confirmed(&self) -> bool {
         self.subscriptions
             .values()
-            .all(|one| one.lacks(self.head) == 0)
+            .all(|one| one.outstanding(self.head) == 0)
     }
 
     /// Returns the initial `pending` count of a new chunk.
     fn followers(&self) -> usize {
-        self.sharing + usize::from(self.holds_first)
+        self.unfiltered + usize::from(self.holds_first)
     }
 
     pub(super) const fn holds_first(&self) -> bool {
@@ -302,7 +302,7 @@ impl Fanout {
 
     /// Returns whether the first items must be retained even if the queue is full.
     pub(super) const fn awaits_first(&self) -> bool {
-        self.holds_first && !self.first_gives_way
+        self.holds_first && !self.may_release_first
     }
 
     /// Stops retaining items for consumers that have not subscribed yet.
@@ -315,8 +315,8 @@ impl Fanout {
     }
 
     /// Allows the first items to be released as soon as the queue is full.
-    pub(super) const fn let_first_give_way(&mut self) {
-        self.first_gives_way = true;
+    pub(super) const fn allow_first_release(&mut self) {
+        self.may_release_first = true;
     }
 
     /// Rewinds an unstarted subscription to the first item, applying `select` if it is filtered.
@@ -331,7 +331,7 @@ impl Fanout {
             return false;
         };
         one.own.clear();
-        if one.selects {
+        if one.is_filtered {
             for chunk in &self.ring {
                 let mut bytes = chunk.bytes.clone();
                 while let Ok(Parsed::Frame(_, len)) = frame::parse(&bytes, usize::MAX) {
@@ -387,12 +387,12 @@ impl Fanout {
             }
         }
         if self.parked > 0 {
-            self.wake_sharing(wake);
+            self.wake_unfiltered(wake);
         }
     }
 
-    fn wake_sharing(&mut self, wake: &mut Vec<Waker>) {
-        for subscription in self.subscriptions.values_mut().filter(|one| !one.selects) {
+    fn wake_unfiltered(&mut self, wake: &mut Vec<Waker>) {
+        for subscription in self.subscriptions.values_mut().filter(|one| !one.is_filtered) {
             if let Some(waker) = subscription.waker.take() {
                 self.parked -= 1;
                 wake.push(waker);
@@ -443,17 +443,17 @@ impl Fanout {
     /// Adds a subscription that gets `history` first, then what is pushed from now on.
     pub(super) fn subscribe(
         &mut self,
-        selects: bool,
+        is_filtered: bool,
         history: VecDeque<Bytes>,
-    ) -> (SubscriptionId, Arc<Line>) {
+    ) -> (SubscriptionId, Arc<WriterState>) {
         self.seal();
         let id = self.next_id;
         self.next_id += 1;
-        let line = Arc::<Line>::default();
-        if selects {
-            self.selecting += 1;
+        let writer_state = Arc::<WriterState>::default();
+        if is_filtered {
+            self.filtered += 1;
         } else {
-            self.sharing += 1;
+            self.unfiltered += 1;
         }
         let subscription = Subscription {
             cursor: self.head,
@@ -461,30 +461,30 @@ impl Fanout {
             own_offered: history.len() as u64,
             own_bytes: history.iter().map(Bytes::len).sum(),
             own: history,
-            selects,
+            is_filtered,
             waker: None,
             cut: None,
             passed_bytes: 0,
-            line: Arc::clone(&line),
-            handing: None,
+            writer_state: Arc::clone(&writer_state),
+            in_flight: None,
             unconfirmed: Unconfirmed::default(),
             served: true,
         };
         self.subscriptions.insert(id, subscription);
-        (id, line)
+        (id, writer_state)
     }
 
     /// Detaches a subscription's writer. Returns whether the subscription is retained for resuming.
     pub(super) fn detach(&mut self, id: SubscriptionId) -> bool {
-        let handing = self.subscriptions.get_mut(&id).and_then(|one| {
+        let in_flight = self.subscriptions.get_mut(&id).and_then(|one| {
             one.served = false;
-            one.handing.take()
+            one.in_flight.take()
         });
         // Part of the batch in progress may have arrived.
-        if let Some(batch) = handing {
+        if let Some(batch) = in_flight {
             self.taken(id, &batch);
         }
-        self.keeps && self.subscriptions.contains_key(&id)
+        self.is_lossless && self.subscriptions.contains_key(&id)
     }
 
     /// Resumes a subscription under a new id, first resending the items that did not arrive. The
@@ -494,8 +494,8 @@ impl Fanout {
         old: SubscriptionId,
         received: u64,
         wake: &mut Vec<Waker>,
-    ) -> Option<(SubscriptionId, Arc<Line>)> {
-        if !self.keeps || !self.detach(old) {
+    ) -> Option<(SubscriptionId, Arc<WriterState>)> {
+        if !self.is_lossless || !self.detach(old) {
             return None;
         }
         let mut one = self.subscriptions.remove(&old)?;
@@ -503,11 +503,11 @@ impl Fanout {
             self.parked -= 1;
             wake.push(waker);
         }
-        one.line.interrupt.notify_one();
+        one.writer_state.interrupt.notify_one();
         one.unconfirmed.confirm(received);
         let mut own = std::mem::take(&mut one.unconfirmed).rest();
         own.append(&mut one.own);
-        let line = Arc::<Line>::default();
+        let writer_state = Arc::<WriterState>::default();
         let id = self.next_id;
         self.next_id += 1;
         let continued = Subscription {
@@ -516,17 +516,17 @@ impl Fanout {
             own_offered: own.len() as u64,
             own_bytes: own.iter().map(Bytes::len).sum(),
             own,
-            selects: one.selects,
+            is_filtered: one.is_filtered,
             waker: None,
             cut: None,
             passed_bytes: 0,
-            line: Arc::clone(&line),
-            handing: None,
+            writer_state: Arc::clone(&writer_state),
+            in_flight: None,
             unconfirmed: Unconfirmed::default(),
             served: true,
         };
         self.subscriptions.insert(id, continued);
-        Some((id, line))
+        Some((id, writer_state))
     }
 
     /// Records a consumer's confirmed item count, and returns whether it has every item.
@@ -546,7 +546,7 @@ impl Fanout {
             self.parked -= 1;
             wake.push(waker);
         }
-        one.lacks(head) == 0
+        one.outstanding(head) == 0
     }
 
     /// Returns whether a subscription has reached its limit on unconfirmed bytes.
@@ -556,9 +556,9 @@ impl Fanout {
     }
 
     /// Items that a subscription's consumer has not confirmed.
-    pub(super) fn lacks(&self, id: SubscriptionId) -> u64 {
+    pub(super) fn outstanding(&self, id: SubscriptionId) -> u64 {
         let one = self.subscriptions.get(&id);
-        one.map_or(0, |one| one.lacks(self.head))
+        one.map_or(0, |one| one.outstanding(self.head))
     }
 
     /// Removes a subscription; returns how many items were ever offered to it.
@@ -567,10 +567,10 @@ impl Fanout {
         let subscription = self.subscriptions.remove(&id)?;
         self.parked -= usize::from(subscription.waker.is_some());
         let offered = subscription.offered(self.head);
-        if subscription.selects {
-            self.selecting -= 1;
+        if subscription.is_filtered {
+            self.filtered -= 1;
         } else {
-            self.sharing -= 1;
+            self.unfiltered -= 1;
             self.pass(subscription.cursor, self.head);
         }
         Some(offered)
@@ -605,7 +605,7 @@ impl Fanout {
     ) -> Batch {
         let batch = self.next_batch(id, max_bytes, out);
         if let Some(one) = self.subscriptions.get_mut(&id) {
-            one.handing = Some(batch);
+            one.in_flight = Some(batch);
         }
         batch
     }
@@ -626,7 +626,7 @@ impl Fanout {
                 batch.own += 1;
                 out.push(frame.clone());
             }
-            if subscription.selects {
+            if subscription.is_filtered {
                 return batch;
             }
         }
@@ -657,7 +657,7 @@ impl Fanout {
         let Some(subscription) = self.subscriptions.get(&id) else {
             return 0;
         };
-        if subscription.selects {
+        if subscription.is_filtered {
             return subscription.own_bytes;
         }
         let at = self
@@ -677,21 +677,21 @@ impl Fanout {
         let Some(subscription) = self.subscriptions.get_mut(&id) else {
             return;
         };
-        subscription.handing = None;
+        subscription.in_flight = None;
         subscription.passed_bytes += batch.bytes as u64;
-        subscription.unconfirmed.given += batch.items();
+        subscription.unconfirmed.sent += batch.items();
         for frame in subscription.own.drain(..batch.own) {
             subscription.own_bytes -= frame.len();
-            if self.keeps {
+            if self.is_lossless {
                 subscription.unconfirmed.keep(frame, 1);
             }
         }
         if batch.shared > 0 {
             let from = subscription.cursor;
-            if self.keeps {
+            if self.is_lossless {
                 let at = self.ring.partition_point(|chunk| chunk.first < from);
-                let given = self.ring.iter().skip(at);
-                for chunk in given.take_while(|chunk| chunk.end() <= batch.upto) {
+                let sent = self.ring.iter().skip(at);
+                for chunk in sent.take_while(|chunk| chunk.end() <= batch.upto) {
                     let unconfirmed = &mut subscription.unconfirmed;
                     unconfirmed.keep(chunk.bytes.clone(), chunk.items);
                 }
@@ -722,7 +722,7 @@ impl Fanout {
                 self.parked -= 1;
                 wake.push(waker);
             }
-            subscription.line.interrupt.notify_one();
+            subscription.writer_state.interrupt.notify_one();
         }
     }
 
@@ -751,8 +751,8 @@ impl Fanout {
     }
 
     /// Returns whether there is an unfiltered subscription.
-    pub(super) const fn has_sharing(&self) -> bool {
-        self.sharing > 0
+    pub(super) const fn has_unfiltered(&self) -> bool {
+        self.unfiltered > 0
     }
 
     /// Returns the total items offered to unfiltered subscriptions.
@@ -783,28 +783,28 @@ impl Fanout {
     }
 
     /// Returns the progress of each subscription.
-    pub(super) fn standings(&self) -> Vec<Standing> {
-        let standing = |(id, one): (&SubscriptionId, &Subscription)| {
-            let shared = if one.selects {
+    pub(super) fn progress_snapshots(&self) -> Vec<Progress> {
+        let progress = |(id, one): (&SubscriptionId, &Subscription)| {
+            let shared = if one.is_filtered {
                 0
             } else {
                 self.head - one.cursor
             };
-            let taken_bytes = one.line.written_bytes.load(Ordering::Relaxed);
-            Standing {
+            let taken_bytes = one.writer_state.written_bytes.load(Ordering::Relaxed);
+            Progress {
                 id: *id,
                 lag: shared as usize + one.own.len(),
                 lag_bytes: self.waiting_bytes(*id),
                 part_bytes: taken_bytes.saturating_sub(one.passed_bytes) as usize,
-                moves: one.line.moves(),
+                activity: one.writer_state.activity(),
             }
         };
         let served = self.subscriptions.iter().filter(|(_, one)| one.served);
-        served.map(standing).collect()
+        served.map(progress).collect()
     }
 }
 
-/// Part of the queue that a writer is handing to the transport.
+/// A range of the queue that a writer is sending.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Batch {
     own: usize,
@@ -821,7 +821,7 @@ impl Batch {
     }
 }
 
-/// An encoded frame in a buffer that is copied from or, at most once, turned into shared bytes.
+/// An encoded frame that is converted to shared [`Bytes`] only if needed.
 pub(super) struct FrameSource<'b> {
     buffer: &'b mut BytesMut,
     start: usize,
@@ -831,7 +831,7 @@ pub(super) struct FrameSource<'b> {
 }
 
 impl<'b> FrameSource<'b> {
-    /// The frame that begins at `start` and ends with the buffer.
+    /// Wraps the frame in `buffer[start..]`.
     pub(super) fn new(buffer: &'b mut BytesMut, start: usize) -> Self {
         Self {
             payload: buffer.len() - frame::MAX_PREFIX,
@@ -852,7 +852,7 @@ impl<'b> FrameSource<'b> {
         }
     }
 
-    /// The frame as shared bytes; all callers get the same ones.
+    /// Returns the frame as [`Bytes`], converting it on the first call.
     pub(super) fn shared(&mut self) -> Bytes {
         if self.shared.is_none() {
             let frame = if self.buffer.len() - self.start >= LARGE_FRAME_BYTES {

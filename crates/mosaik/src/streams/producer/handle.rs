@@ -52,11 +52,11 @@ use {
 pub struct Producer<D: Datum> {
     core: Arc<Core<D>>,
     when: When,
-    /// Set by `close`: this clone sends no more.
+    /// Set by `close`, after which this clone rejects items.
     closed: bool,
-    /// What `close` waits for.
+    /// The pending wait for confirmations in `poll_close`.
     closing: Option<SyncWrapper<BoxFuture<'static, ()>>>,
-    /// When a writer was woken that may not have run since.
+    /// When this sender first woke a writer since it last yielded.
     woke: Option<Instant>,
 }
 
@@ -169,8 +169,8 @@ impl<D: Datum> Producer<D> {
         }
     }
 
-    /// Whether it is time to let the writers run.
-    fn gives_way(&mut self) -> bool {
+    /// Returns whether the sender should yield so that woken writers can run.
+    fn should_yield(&mut self) -> bool {
         let due = self.woke.is_some_and(|woke| woke.elapsed() >= YIELD_AFTER);
         if due {
             self.woke = None;
@@ -178,7 +178,7 @@ impl<D: Datum> Producer<D> {
         due
     }
 
-    /// The stream.
+    /// Returns the stream's id.
     pub fn stream_id(&self) -> &StreamId {
         &self.core.shared.config.stream_id
     }
@@ -239,7 +239,7 @@ impl<D: Datum> Producer<D> {
             if !state.is_online() {
                 return Some(Error::Offline);
             }
-            if !state.fanout.has_room() {
+            if !state.fanout.check_capacity() {
                 self.core.shared.refused.notify_one();
                 return Some(Error::Full);
             }
@@ -279,15 +279,15 @@ impl<D: Datum> Sink<D> for Producer<D> {
         if self.closed {
             return Poll::Ready(Err(Error::Closed(None)));
         }
-        if self.gives_way() {
+        if self.should_yield() {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let room = self.core.shared.poll_room(cx);
-        if room.is_pending() {
+        let capacity = self.core.shared.poll_capacity(cx);
+        if capacity.is_pending() {
             self.when.begins();
         }
-        room.map_err(|()| Error::Closed(None))
+        capacity.map_err(|()| Error::Closed(None))
     }
 
     /// Queues the item. Clones that race for the last slot all succeed if they were polled ready.

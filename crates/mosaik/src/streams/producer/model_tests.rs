@@ -14,7 +14,7 @@ const BYTES: usize = 64 << 10;
 #[derive(Clone, Debug)]
 enum Op {
     Subscribe {
-        selects: bool,
+        is_filtered: bool,
         history: usize,
         /// Whether the consumer existed before the queue.
         first: bool,
@@ -46,7 +46,7 @@ fn op() -> impl Strategy<Value = Op> {
     let lens = prop_oneof![8 => 4..64usize, 1 => LARGE_FRAME_BYTES..2 * LARGE_FRAME_BYTES];
     prop_oneof![
         1 => (any::<bool>(), 0..4usize, any::<bool>())
-            .prop_map(|(selects, history, first)| Op::Subscribe { selects, history, first }),
+            .prop_map(|(is_filtered, history, first)| Op::Subscribe { is_filtered, history, first }),
         1 => any::<usize>().prop_map(Op::Unsubscribe),
         1 => Just(Op::ReleaseFirst),
         2 => (any::<usize>(), any::<u8>()).prop_map(|(who, part)| Op::Confirm { who, part }),
@@ -59,14 +59,14 @@ fn op() -> impl Strategy<Value = Op> {
 
 #[derive(Default)]
 struct Expected {
-    selects: bool,
+    is_filtered: bool,
     items: VecDeque<u32>,
     offered: u64,
-    /// Given to the transport, and not confirmed.
-    given: VecDeque<u32>,
+    /// Items that are sent but not confirmed.
+    sent: VecDeque<u32>,
     confirmed: u64,
-    /// How many of the items are being handed over.
-    handing: usize,
+    /// The number of items in the batch being written.
+    in_flight: usize,
     /// Items requeued on resume.
     returned: usize,
 }
@@ -125,16 +125,16 @@ impl Run {
     fn apply(&mut self, op: &Op) {
         match *op {
             Op::Subscribe {
-                selects,
+                is_filtered,
                 history,
                 first,
-            } => self.subscribe(selects, history, first),
+            } => self.subscribe(is_filtered, history, first),
             Op::ReleaseFirst => self.fanout.release_first(),
             Op::Confirm { who, part } => {
                 if let Some(id) = self.pick(who) {
                     let expected = self.model.get_mut(&id).unwrap();
-                    let count = part_of(expected.given.len(), part);
-                    expected.given.drain(..count);
+                    let count = part_of(expected.sent.len(), part);
+                    expected.sent.drain(..count);
                     expected.confirmed += count as u64;
                     let confirmed = expected.confirmed;
                     self.fanout.confirm(id, confirmed, &mut Vec::new());
@@ -167,19 +167,19 @@ impl Run {
     fn resume(&mut self, old: u64, part: u8) {
         let mut expected = self.model.remove(&old).unwrap();
         expected
-            .given
-            .extend(expected.items.drain(..expected.handing));
-        let arrived = part_of(expected.given.len(), part);
+            .sent
+            .extend(expected.items.drain(..expected.in_flight));
+        let arrived = part_of(expected.sent.len(), part);
         let received = expected.confirmed + arrived as u64;
         let resumed = self.fanout.resume(old, received, &mut Vec::new());
         let (id, _) = resumed.expect("the queue loses nothing");
-        let mut items = expected.given.split_off(arrived);
+        let mut items = expected.sent.split_off(arrived);
         let returned = items.len();
         items.append(&mut expected.items);
         // The model's filters depend on the original id.
         self.names.insert(id, self.name(old));
         let continued = Expected {
-            selects: expected.selects,
+            is_filtered: expected.is_filtered,
             offered: items.len() as u64,
             items,
             returned: returned + expected.returned,
@@ -193,9 +193,9 @@ impl Run {
         self.names.get(&id).copied().unwrap_or(id)
     }
 
-    fn subscribe(&mut self, selects: bool, history: usize, first: bool) {
+    fn subscribe(&mut self, is_filtered: bool, history: usize, first: bool) {
         let mut expected = Expected {
-            selects,
+            is_filtered,
             ..Expected::default()
         };
         let mut frames = VecDeque::new();
@@ -207,9 +207,9 @@ impl Run {
             expected.offered += 1;
             self.next += 1;
         }
-        let (id, _) = self.fanout.subscribe(selects, frames);
+        let (id, _) = self.fanout.subscribe(is_filtered, frames);
         if first {
-            let wanted = |selected| !selects || wants(id, selected);
+            let wanted = |selected| !is_filtered || wants(id, selected);
             let all = self.pushed.iter();
             let all = all.filter(|(_, selected)| wanted(*selected));
             let all: VecDeque<_> = all.map(|(number, _)| *number).collect();
@@ -226,7 +226,7 @@ impl Run {
     }
 
     fn push(&mut self, len: usize, selected: u8) {
-        if !self.fanout.has_room() {
+        if !self.fanout.check_capacity() {
             let longest = self
                 .model
                 .values()
@@ -248,8 +248,8 @@ impl Run {
         self.pushed.push((number, selected));
         for (id, expected) in &mut self.model {
             let name = self.names.get(id).copied().unwrap_or(*id);
-            let wanted = !expected.selects || wants(name, selected);
-            if expected.selects && wanted {
+            let wanted = !expected.is_filtered || wants(name, selected);
+            if expected.is_filtered && wanted {
                 self.fanout.push_selected(*id, source.shared(), &mut wake);
             }
             if wanted {
@@ -276,29 +276,29 @@ impl Run {
             expected.items.is_empty(),
             "everything offered can be had"
         );
-        expected.handing = got.len();
+        expected.in_flight = got.len();
         if completes {
             self.fanout.taken(id, &batch);
-            expected.given.extend(expected.items.drain(..got.len()));
-            expected.handing = 0;
+            expected.sent.extend(expected.items.drain(..got.len()));
+            expected.in_flight = 0;
         }
     }
 
     fn check(&self) {
-        for standing in self.fanout.standings() {
-            let expected = &self.model[&standing.id];
-            assert_eq!(standing.lag, expected.items.len());
-            // One item more than the bound: the ring counts from the slowest.
-            let most = ITEMS + 4 + expected.returned;
-            assert!(standing.lag <= most, "bounded, history aside");
-            let lacks = expected.items.len() + expected.given.len();
-            assert_eq!(self.fanout.lacks(standing.id), lacks as u64);
+        for progress in self.fanout.progress_snapshots() {
+            let expected = &self.model[&progress.id];
+            assert_eq!(progress.lag, expected.items.len());
+            // Allow for history items and for items requeued on resume.
+            let max_lag = ITEMS + 4 + expected.returned;
+            assert!(progress.lag <= max_lag, "bounded, history aside");
+            let outstanding = expected.items.len() + expected.sent.len();
+            assert_eq!(self.fanout.outstanding(progress.id), outstanding as u64);
         }
-        let has_all = |one: &Expected| one.items.is_empty() && one.given.is_empty();
+        let has_all = |one: &Expected| one.items.is_empty() && one.sent.is_empty();
         let confirmed = self.model.values().all(has_all);
         assert_eq!(self.fanout.is_confirmed(), confirmed);
         if self.model.values().all(|one| one.items.is_empty()) && !self.fanout.holds_first() {
-            assert!(self.fanout.room());
+            assert!(self.fanout.has_capacity());
         }
     }
 }

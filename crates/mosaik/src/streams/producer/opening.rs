@@ -22,19 +22,19 @@ const LINGER: Duration = Duration::from_secs(2);
 /// Subscription attempts per peer. Each consumer on a peer subscribes separately.
 #[derive(Default)]
 pub(super) struct Arrivals {
-    come: Mutex<HashMap<PeerId, u32>>,
-    news: Notify,
+    counts: Mutex<HashMap<PeerId, u32>>,
+    changed: Notify,
 }
 
 impl Arrivals {
-    /// A consumer of this peer has subscribed, or was refused.
+    /// Records that one of the peer's consumers subscribed or was refused.
     pub(super) fn add(&self, peer: PeerId) {
-        *self.come.lock().entry(peer).or_default() += 1;
-        self.news.notify_waiters();
+        *self.counts.lock().entry(peer).or_default() += 1;
+        self.changed.notify_waiters();
     }
 
     fn of(&self, peer: &PeerId) -> u32 {
-        self.come.lock().get(peer).copied().unwrap_or(0)
+        self.counts.lock().get(peer).copied().unwrap_or(0)
     }
 }
 
@@ -51,7 +51,7 @@ impl Drop for Opening<'_> {
 pub(super) async fn run(streams: &Streams, shared: &Shared) {
     let _opening = Opening(shared);
     tokio::select! {
-        () = everybody(streams, shared) => {}
+        () = all_subscribed(streams, shared) => {}
         () = shared.closed_unused() => {}
         () = async {
             shared.first_online().await;
@@ -61,7 +61,7 @@ pub(super) async fn run(streams: &Streams, shared: &Shared) {
             tracing::debug!(%stream, "an expected consumer did not subscribe");
         }
     }
-    shared.let_first_give_way();
+    shared.allow_first_release();
     tokio::select! {
         () = shared.closed() => {}
         () = tokio::time::sleep(LINGER) => {}
@@ -69,13 +69,13 @@ pub(super) async fn run(streams: &Streams, shared: &Shared) {
 }
 
 /// Resolves when all existing consumers have subscribed.
-async fn everybody(streams: &Streams, shared: &Shared) {
+async fn all_subscribed(streams: &Streams, shared: &Shared) {
     let discovery = &streams.0.discovery;
     tokio::join!(discovery.settled(), tokio::time::sleep(DISCOVERY_DELAY));
     let mut catalog = discovery.catalog_watch();
-    let mut admissions = shared.policy.news();
+    let mut admissions = shared.policy.updates();
     loop {
-        let arrival = shared.arrivals.news.notified();
+        let arrival = shared.arrivals.changed.notified();
         catalog.mark_unchanged();
         admissions.mark_unchanged();
         if !is_anybody_missing(streams, shared) {

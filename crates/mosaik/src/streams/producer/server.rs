@@ -5,7 +5,7 @@ use {
         admission,
         fanout::SubscriptionId,
         keeper,
-        shared::{Registered, STUCK, Shared, Subscription},
+        shared::{Registered, STALL_TIMEOUT, Shared, Subscription},
         writer::{self, Ended},
     },
     crate::{
@@ -48,13 +48,13 @@ struct Admitted {
 
 /// Admits or refuses a consumer, and serves it until the subscription ends.
 pub(in crate::streams) async fn subscribe(streams: Streams, incoming: Incoming) {
-    let Some(_place) = streams.subscriber(incoming.peer) else {
+    let Some(_permit) = streams.subscriber(incoming.peer) else {
         return incoming.refuse(TooManyConnections).await;
     };
     match admit(&streams, &incoming).await {
         Ok(admitted) => match admitted.offered.differs(&admitted.greeting.shape) {
             None => serve(&streams, incoming, admitted).await,
-            Some(mismatch) => differ(&streams, incoming, &admitted, &mismatch).await,
+            Some(mismatch) => reject_mismatch(&streams, incoming, &admitted, &mismatch).await,
         },
         Err((shared, reason)) => {
             if let Some(shared) = shared {
@@ -118,7 +118,7 @@ async fn admit(
 }
 
 /// Replies with the item shape, so that the consumer can diagnose the type mismatch.
-async fn differ(streams: &Streams, incoming: Incoming, admitted: &Admitted, mismatch: &Mismatch) {
+async fn reject_mismatch(streams: &Streams, incoming: Incoming, admitted: &Admitted, mismatch: &Mismatch) {
     let shared = &admitted.shared;
     shared.meter.rejected.increment(1);
     shared.arrivals.add(incoming.peer);
@@ -162,20 +162,20 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     };
     // Default to `Lost` in case shutdown cancels this task.
     subscription.ended = Ended::Lost;
-    let ended = attend(streams, incoming, admitted, &mut subscription).await;
+    let ended = run_subscription(streams, incoming, admitted, &mut subscription).await;
     tracing::debug!(peer = %subscription.peer.fmt_short(), ?ended, "subscription ended");
     subscription.ended = ended;
     if ended == Ended::Lost && shared.detach(subscription.id) {
         tokio::select! {
             () = shared.resumed(subscription.id) => subscription.ended = Ended::Replaced,
             () = tokio::time::sleep(RESUME_WINDOW) => {}
-            () = hurried(&shared) => {}
+            () = shutdown_timeout(&shared) => {}
         }
     }
 }
 
 /// Serves a subscription as long as its connection lasts.
-async fn attend(
+async fn run_subscription(
     streams: &Streams,
     incoming: Incoming,
     admitted: Admitted,
@@ -190,7 +190,7 @@ async fn attend(
         ..
     } = admitted;
     // A consumer that misses the reply subscribes again.
-    let unheard = if subscription.continues {
+    let if_interrupted = if subscription.continues {
         Ended::Lost
     } else {
         Ended::Replaced
@@ -206,17 +206,17 @@ async fn attend(
         shape: offered.to_wire(),
     };
     let Ok(reply) = reply.to_versioned() else {
-        return unheard;
+        return if_interrupted;
     };
     let Some((send, mut recv, link)) = incoming.accept(reply).await else {
-        return unheard;
+        return if_interrupted;
     };
     if subscription.before.is_some() {
         let mut since = [0];
         let max_wait = streams.0.links.limits().handshake_timeout;
         let read = tokio::time::timeout(max_wait, recv.read_exact(&mut since));
         if !matches!(read.await, Ok(Ok(()))) {
-            return unheard;
+            return if_interrupted;
         }
         shared.since(subscription, Since::from_byte(since[0]));
     }
@@ -240,33 +240,33 @@ async fn attend(
     // The keeper skipped this channel for any entry update since admission.
     let known = streams.0.discovery.entry(&subscription.peer);
     if known.is_some_and(|known| known.update_version() != admitted_by) {
-        keeper::look_again(streams, &shared, subscription.id, &consumer);
+        keeper::recheck(streams, &shared, subscription.id, &consumer);
     }
-    let peers = Peers { send, recv, link };
+    let substream = Substream { send, recv, link };
     let far = async {
         admission::too_far(&streams.0.discovery, &consumer).await;
         shared.cut(subscription.id, NotAllowed::REASON);
         pending::<Infallible>().await
     };
     tokio::select! {
-        ended = writer::run(subscription, &channel.stats, admission, peers) => ended,
+        ended = writer::run(subscription, &channel.stats, admission, substream) => ended,
         never = far => match never {},
     }
 }
 
-/// Resolves some time after the network began to close.
-async fn hurried(shared: &Shared) {
+/// Resolves [`STALL_TIMEOUT`] after network shutdown begins.
+async fn shutdown_timeout(shared: &Shared) {
     // Cannot fail: `shared` owns the sender.
     let _ = shared
-        .hurries
+        .shutting_down
         .subscribe()
-        .wait_for(|hurries| *hurries)
+        .wait_for(|shutting_down| *shutting_down)
         .await;
-    tokio::time::sleep(STUCK).await;
+    tokio::time::sleep(STALL_TIMEOUT).await;
 }
 
-/// The transport's side of a subscription.
-pub(super) struct Peers {
+/// A subscription's QUIC stream, and the guard that keeps its link open.
+pub(super) struct Substream {
     pub(super) send: SendStream,
     pub(super) recv: RecvStream,
     pub(super) link: LinkUse,

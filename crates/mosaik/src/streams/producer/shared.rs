@@ -2,12 +2,12 @@
 
 use {
     super::{
-        absence::{Absences, Missed, Selecting},
+        absence::{Absences, Missed, FilteredSubscription},
         admission::Admissions,
         builder::ProducerConfig,
-        fanout::{Batch, Capacity, Fanout, FrameSource, Line, SubscriptionId},
+        fanout::{Batch, Capacity, Fanout, FrameSource, WriterState, SubscriptionId},
         opening::Arrivals,
-        tally::{Delivered, Lack, Tally, Undelivered},
+        tally::{Delivered, Loss, Tally, Undelivered},
         writer::Ended,
     },
     crate::{
@@ -38,11 +38,11 @@ use {
 };
 
 /// How long a closing producer waits for a stalled consumer, unless the producer is lossless.
-pub(super) const STUCK: Duration = Duration::from_secs(5);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between checks of a consumer's progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Selects from the history: whether an encoded item is wanted.
+/// Evaluates a filter on an encoded item.
 type Matches = fn(&mut Selector, &[u8]) -> bool;
 
 /// A type-erased registry entry that does not keep the producer open.
@@ -77,16 +77,16 @@ pub(in crate::streams) struct Shared {
     /// Whether the producer was ever online.
     was_online: watch::Sender<bool>,
     /// Set during network shutdown, when even lossless producers drop stalled consumers.
-    pub(super) hurries: watch::Sender<bool>,
+    pub(super) shutting_down: watch::Sender<bool>,
     /// Set by `Producer::end_early` to mark the stream as incomplete.
     pub(super) ends_early: AtomicBool,
-    /// A consumer has confirmed everything there was.
+    /// Notified when a consumer has confirmed all its items.
     confirmed: Notify,
-    /// A sender found the queue full.
+    /// Notified when a sender finds the queue full.
     pub(super) refused: Notify,
-    /// A subscription ended.
+    /// Notified when a subscription ends.
     ended: Notify,
-    /// The producer closed.
+    /// Notified when the producer closes.
     closing: Notify,
     pub(super) matches: Matches,
     pub(super) meter: Meter,
@@ -126,40 +126,40 @@ impl Meter {
     }
 }
 
-/// Behind the producer's one lock; nothing is awaited or woken while it is held.
+/// The producer's mutable state. Never await or wake a `Waker` while holding its lock.
 pub(super) struct State {
     pub(super) fanout: Fanout,
     online: bool,
     senders: Vec<Waker>,
-    selecting: Vec<Selecting>,
+    filtered: Vec<FilteredSubscription>,
     history: History,
     absences: Absences,
-    places: HashMap<SubscriptionId, Place>,
+    infos: HashMap<SubscriptionId, SubscriptionInfo>,
     tally: Tally,
 }
 
 /// A subscription's metadata.
 #[derive(Clone, Copy)]
-struct Place {
+struct SubscriptionInfo {
     peer: PeerId,
     /// The loss to announce before the first item.
     missed: Missed,
     /// The consumer's total loss from this producer, including `missed`.
-    lack: Lack,
+    loss: Loss,
     /// The id of the resumed subscription, which the consumer uses until it gets our reply.
     continues: Option<SubscriptionId>,
 }
 
-impl Place {
-    fn new(peer: PeerId, missed: Missed, mut lack: Lack) -> Self {
+impl SubscriptionInfo {
+    fn new(peer: PeerId, missed: Missed, mut loss: Loss) -> Self {
         match missed {
-            Missed::Counted(count) => lack.items += count,
-            Missed::Uncounted => lack.uncounted = true,
+            Missed::Counted(count) => loss.items += count,
+            Missed::Uncounted => loss.uncounted = true,
         }
         Self {
             peer,
             missed,
-            lack,
+            loss,
             continues: None,
         }
     }
@@ -172,9 +172,9 @@ struct History {
 }
 
 pub(super) enum Pushed {
-    /// At least one subscription has it.
+    /// The item was queued for at least one subscription.
     Offered,
-    /// No subscription wants it.
+    /// The item matched no subscription.
     Unwanted,
 }
 
@@ -183,7 +183,7 @@ pub(super) struct Subscription {
     pub(super) shared: Arc<Shared>,
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,
-    pub(super) line: Arc<Line>,
+    pub(super) writer_state: Arc<WriterState>,
     /// The offset of the first item, delivered or missed.
     pub(super) start: u64,
     /// Items missed since the subscription that this one continues.
@@ -203,9 +203,9 @@ impl Drop for Subscription {
 
 /// What a writer does next.
 pub(super) enum Next {
-    /// Hand this to the transport.
+    /// Write this batch.
     Batch(Batch),
-    /// End for this reason.
+    /// Disconnect the consumer for this reason.
     Cut(Reason),
     /// The producer has closed and every item is written.
     Drained,
@@ -235,19 +235,19 @@ impl Shared {
                 fanout: Fanout::new(capacity, !config.disconnect_lagging),
                 online,
                 senders: Vec::new(),
-                selecting: Vec::new(),
+                filtered: Vec::new(),
                 history: History {
                     frames: VecDeque::new(),
                     items: config.history,
                 },
                 absences: Absences::default(),
-                places: HashMap::new(),
+                infos: HashMap::new(),
                 tally: Tally::default(),
             }),
             since: Instant::now(),
             arrivals: Arrivals::default(),
             was_online: watch::Sender::new(online),
-            hurries: watch::Sender::new(false),
+            shutting_down: watch::Sender::new(false),
             ends_early: AtomicBool::new(false),
             confirmed: Notify::new(),
             channels,
@@ -281,14 +281,14 @@ impl Shared {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// Whether an item may be pushed now; otherwise registers the waker.
-    pub(super) fn poll_room(&self, cx: &Context<'_>) -> Poll<Result<(), ()>> {
+    /// Ready when an item can be pushed. Fails if the producer is closed.
+    pub(super) fn poll_capacity(&self, cx: &Context<'_>) -> Poll<Result<(), ()>> {
         let mut state = self.state.lock();
         if state.fanout.is_closed() {
             return Poll::Ready(Err(()));
         }
         if state.online {
-            if state.fanout.has_room() {
+            if state.fanout.check_capacity() {
                 return Poll::Ready(Ok(()));
             }
             self.refused.notify_one();
@@ -302,25 +302,25 @@ impl Shared {
     pub(super) async fn confirmed(&self) {
         let mut last = (0, Instant::now());
         loop {
-            let news = self.confirmed.notified();
-            let moves = {
+            let changed = self.confirmed.notified();
+            let activity = {
                 let state = self.state.lock();
-                if !state.is_missed() && state.fanout.is_confirmed() {
+                if !state.awaits_consumers() && state.fanout.is_confirmed() {
                     return;
                 }
-                let standings = state.fanout.standings();
-                let moves = standings.iter().map(|one| one.moves);
-                moves.fold(0, u64::wrapping_add)
+                let progress_snapshots = state.fanout.progress_snapshots();
+                let activity = progress_snapshots.iter().map(|one| one.activity);
+                activity.fold(0, u64::wrapping_add)
             };
-            if moves != last.0 {
-                last = (moves, Instant::now());
+            if activity != last.0 {
+                last = (activity, Instant::now());
             }
-            let waits_for_all = !self.config.disconnect_lagging && !*self.hurries.borrow();
-            if last.1.elapsed() >= STUCK && !waits_for_all {
+            let waits_for_all = !self.config.disconnect_lagging && !*self.shutting_down.borrow();
+            if last.1.elapsed() >= STALL_TIMEOUT && !waits_for_all {
                 return;
             }
             tokio::select! {
-                () = news => {}
+                () = changed => {}
                 () = tokio::time::sleep(CHECK_INTERVAL) => {}
             }
         }
@@ -334,8 +334,8 @@ impl Shared {
         frame: &mut FrameSource<'_>,
         wake: &mut Vec<Waker>,
     ) -> Pushed {
-        let mut wanted = state.fanout.has_sharing();
-        for one in &mut state.selecting {
+        let mut wanted = state.fanout.has_unfiltered();
+        for one in &mut state.filtered {
             if one.selector.wants(item) {
                 wanted = true;
                 state.fanout.push_selected(one.id, frame.shared(), wake);
@@ -372,10 +372,10 @@ impl Shared {
         if is_over || state.fanout.served() >= self.config.max_consumers {
             return None;
         }
-        let selects = !criteria.wants_everything();
+        let is_filtered = !criteria.wants_everything();
         let missed = match resume {
             None => Missed::Counted(0),
-            Some(resume) if selects => state.missed(peer, resume),
+            Some(resume) if is_filtered => state.missed(peer, resume),
             Some(resume) => Missed::Counted(state.fanout.head().saturating_sub(resume.position())),
         };
         let mut selector = Selector::new(criteria.clone());
@@ -389,17 +389,17 @@ impl Shared {
         let head = state.fanout.head();
         let known = history.len() as u64 + missed.at_least();
         let start = head.saturating_sub(known);
-        let (id, line) = state.fanout.subscribe(selects, history);
-        let told = resume.and_then(|resume| {
+        let (id, writer_state) = state.fanout.subscribe(is_filtered, history);
+        let announced = resume.and_then(|resume| {
             let old = resume.subscribed.subscription;
             // The old subscription may still look connected.
-            let open = state.places.remove(&old).map(|place| place.lack);
+            let open = state.infos.remove(&old).map(|info| info.loss);
             open.or_else(|| state.tally.returned(old))
         });
-        let place = Place::new(peer, missed, told.unwrap_or_default());
-        state.places.insert(id, place);
-        if selects {
-            state.selecting.push(Selecting {
+        let info = SubscriptionInfo::new(peer, missed, announced.unwrap_or_default());
+        state.infos.insert(id, info);
+        if is_filtered {
+            state.filtered.push(FilteredSubscription {
                 id,
                 peer,
                 selector,
@@ -411,7 +411,7 @@ impl Shared {
             shared,
             id,
             peer,
-            line,
+            writer_state,
             start,
             missed,
             before: (resume.is_none() && start > 0).then_some(start),
@@ -424,35 +424,35 @@ impl Shared {
     fn resume(self: &Arc<Self>, peer: PeerId, resume: Resume) -> Option<Subscription> {
         let name = resume.subscribed.subscription;
         let mut wake = Vec::new();
-        let (id, line, missed) = {
+        let (id, writer_state, missed) = {
             let mut state = self.state.lock();
-            let of_peer = state.places.iter().filter(|(_, place)| place.peer == peer);
-            let mut known = of_peer.map(|(id, place)| (*id, *place));
-            let (old, place) =
-                known.find(|(id, place)| *id == name || place.continues == Some(name))?;
+            let of_peer = state.infos.iter().filter(|(_, info)| info.peer == peer);
+            let mut known = of_peer.map(|(id, info)| (*id, *info));
+            let (old, info) =
+                known.find(|(id, info)| *id == name || info.continues == Some(name))?;
             // A consumer that uses an earlier id has received nothing under this one.
             let received = if old == name { resume.received } else { 0 };
-            let told = place.missed.at_least();
-            let items = received.saturating_sub(told);
-            let (id, line) = state.fanout.resume(old, items, &mut wake)?;
+            let announced = info.missed.at_least();
+            let items = received.saturating_sub(announced);
+            let (id, writer_state) = state.fanout.resume(old, items, &mut wake)?;
             // The loss announcement precedes the first item, so it may have arrived already.
-            let missed = if received > 0 && received >= told {
+            let missed = if received > 0 && received >= announced {
                 Missed::Counted(0)
             } else {
-                place.missed
+                info.missed
             };
-            state.places.remove(&old);
-            let continued = Place {
+            state.infos.remove(&old);
+            let continued = SubscriptionInfo {
                 missed,
                 continues: Some(name),
-                ..place
+                ..info
             };
-            state.places.insert(id, continued);
-            if let Some(one) = state.selecting.iter_mut().find(|one| one.id == old) {
+            state.infos.insert(id, continued);
+            if let Some(one) = state.filtered.iter_mut().find(|one| one.id == old) {
                 one.id = id;
                 one.missed = missed;
             }
-            (id, line, missed)
+            (id, writer_state, missed)
         };
         // Wake the old writer, if any, so that it exits.
         wake.into_iter().for_each(Waker::wake);
@@ -461,7 +461,7 @@ impl Shared {
             shared: Arc::clone(self),
             id,
             peer,
-            line,
+            writer_state,
             start: match missed.at_least() {
                 0 => resume.position(),
                 _ => resume.subscribed.start,
@@ -481,13 +481,13 @@ impl Shared {
         let mut state = self.state.lock();
         let State {
             fanout,
-            selecting,
-            places,
+            filtered,
+            infos,
             ..
         } = &mut *state;
         let id = subscription.id;
-        let one = selecting.iter_mut().find(|one| one.id == id);
-        let selects = one.is_some();
+        let one = filtered.iter_mut().find(|one| one.id == id);
+        let is_filtered = one.is_some();
         let mut none = Selector::new(Criteria::default());
         let selector = match one {
             Some(one) => {
@@ -501,16 +501,16 @@ impl Shared {
         if fanout.begin_at_first(id, |framed| (self.matches)(selector, framed)) {
             return;
         }
-        subscription.missed = if selects && before > 0 {
+        subscription.missed = if is_filtered && before > 0 {
             Missed::Uncounted
         } else {
             Missed::Counted(before)
         };
-        if let Some(one) = selecting.iter_mut().find(|one| one.id == id) {
+        if let Some(one) = filtered.iter_mut().find(|one| one.id == id) {
             one.missed = subscription.missed;
         }
-        let place = Place::new(subscription.peer, subscription.missed, Lack::default());
-        places.insert(id, place);
+        let info = SubscriptionInfo::new(subscription.peer, subscription.missed, Loss::default());
+        infos.insert(id, info);
     }
 
     /// Detaches a disconnected subscription, and returns whether it is retained for resuming.
@@ -529,37 +529,37 @@ impl Shared {
         }
     }
 
-    /// Removes a subscription, remembering it where its consumer may come back for it.
+    /// Removes a subscription, and keeps its loss count if the consumer may reconnect.
     fn unsubscribe(&self, id: SubscriptionId, ended: Ended) {
         let mut wake = Vec::new();
         let given_up = {
             let mut state = self.state.lock();
-            let lacks = state.fanout.lacks(id);
+            let outstanding = state.fanout.outstanding(id);
             let offered = state.fanout.unsubscribe(id);
-            let at = state.selecting.iter().position(|one| one.id == id);
-            let selecting = at.map(|at| state.selecting.swap_remove(at));
+            let at = state.filtered.iter().position(|one| one.id == id);
+            let filtered = at.map(|at| state.filtered.swap_remove(at));
             let may_return = ended.may_return() && !state.fanout.is_closed();
-            if let (Some(offered), Some(one), true) = (offered, selecting, may_return) {
+            if let (Some(offered), Some(one), true) = (offered, filtered, may_return) {
                 state.absences.remember(one, offered, Instant::now());
             }
-            let place = state.places.remove(&id);
+            let info = state.infos.remove(&id);
             let mut given_up = None;
-            if let Some(Place { peer, lack, .. }) = place {
-                let all = lack.and(lacks);
+            if let Some(SubscriptionInfo { peer, loss, .. }) = info {
+                let all = loss.and(outstanding);
                 match ended {
                     Ended::Replaced => {}
                     Ended::Left if !state.fanout.is_closed() || !all.is_nothing() => {
                         state.tally.left();
                     }
-                    _ if may_return => state.tally.absent(id, lack, lacks),
+                    _ if may_return => state.tally.absent(id, loss, outstanding),
                     _ => {
                         state.tally.ended(all);
-                        given_up = (lacks > 0).then_some(peer);
+                        given_up = (outstanding > 0).then_some(peer);
                     }
                 }
             }
             state.release(&mut wake);
-            given_up.map(|peer| (peer, lacks))
+            given_up.map(|peer| (peer, outstanding))
         };
         wake.into_iter().for_each(Waker::wake);
         self.ended.notify_waiters();
@@ -583,8 +583,8 @@ impl Shared {
     }
 
     /// Items that a subscription's consumer has not confirmed.
-    pub(super) fn lacks(&self, id: SubscriptionId) -> u64 {
-        self.state.lock().fanout.lacks(id)
+    pub(super) fn outstanding(&self, id: SubscriptionId) -> u64 {
+        self.state.lock().fanout.outstanding(id)
     }
 
     /// Returns a subscription's final item count, or `None` while the producer is open.
@@ -674,16 +674,16 @@ impl Shared {
     }
 
     /// Signals network shutdown, after which stalled consumers time out.
-    pub(in crate::streams) fn hurry(&self) {
-        self.hurries.send_replace(true);
+    pub(in crate::streams) fn begin_shutdown(&self) {
+        self.shutting_down.send_replace(true);
     }
 
     /// Allows the first items to be released as soon as the queue is full.
-    pub(super) fn let_first_give_way(&self) {
+    pub(super) fn allow_first_release(&self) {
         let mut wake = Vec::new();
         {
             let mut state = self.state.lock();
-            state.fanout.let_first_give_way();
+            state.fanout.allow_first_release();
             wake.append(&mut state.senders);
         }
         wake.into_iter().for_each(Waker::wake);
@@ -706,11 +706,11 @@ impl Shared {
     /// Resolves when the producer no longer waits for expected consumers.
     pub(in crate::streams) async fn opened(&self) {
         loop {
-            let news = self.confirmed.notified();
-            if !self.state.lock().is_missed() {
+            let changed = self.confirmed.notified();
+            if !self.state.lock().awaits_consumers() {
                 return;
             }
-            news.await;
+            changed.await;
         }
     }
 
@@ -719,7 +719,7 @@ impl Shared {
         self.state.lock().is_over()
     }
 
-    /// Whether a consumer may subscribe to it, or continue a subscription of this session.
+    /// Returns whether this producer accepts a new or resumed subscription.
     pub(in crate::streams) fn serves(&self, resume: Option<&Resume>) -> bool {
         let state = self.state.lock();
         if !state.fanout.is_closed() {
@@ -729,8 +729,8 @@ impl Shared {
             // A consumer that has seen this producer end needs its successor.
             Some(resume) => {
                 let name = resume.subscribed.subscription;
-                let mut places = state.places.iter();
-                places.any(|(id, place)| *id == name || place.continues == Some(name))
+                let mut infos = state.infos.iter();
+                infos.any(|(id, info)| *id == name || info.continues == Some(name))
             }
             None => state.fanout.holds_first() && state.fanout.head() > 0,
         }
@@ -744,13 +744,13 @@ impl Shared {
     /// Returns the number of consumers with unconfirmed items, and the total of those items.
     pub(in crate::streams) fn backlog(&self) -> (usize, u64) {
         let state = self.state.lock();
-        let lacks = state.places.keys().map(|id| state.fanout.lacks(*id));
-        let (consumers, items) = lacks
+        let outstanding = state.infos.keys().map(|id| state.fanout.outstanding(*id));
+        let (consumers, items) = outstanding
             .filter(|items| *items > 0)
             .fold((0, 0), |(consumers, sum), items| {
                 (consumers + 1, sum + items)
             });
-        if state.is_missed() {
+        if state.awaits_consumers() {
             return (consumers + 1, items + state.fanout.head());
         }
         (consumers, items)
@@ -804,7 +804,7 @@ impl State {
     }
 
     /// Returns whether any items are retained for expected consumers.
-    fn is_missed(&self) -> bool {
+    fn awaits_consumers(&self) -> bool {
         self.fanout.awaits_first() && self.fanout.head() > 0
     }
 
@@ -820,7 +820,7 @@ impl State {
 
     /// Moves the wakers of senders that can proceed into `wake`.
     fn release(&mut self, wake: &mut Vec<Waker>) {
-        if !self.senders.is_empty() && self.fanout.room() {
+        if !self.senders.is_empty() && self.fanout.has_capacity() {
             wake.append(&mut self.senders);
         }
     }
@@ -830,10 +830,10 @@ impl State {
         if let Some(missed) = self.absences.take(peer, resume, Instant::now()) {
             return missed;
         }
-        // A consumer may notice first that its connection is lost.
+        // The consumer may reconnect before this side notices the lost connection.
         let id = resume.subscribed.subscription;
         let open = self
-            .selecting
+            .filtered
             .iter()
             .find(|one| one.id == id && one.peer == peer);
         let missed = open.and_then(|one| {

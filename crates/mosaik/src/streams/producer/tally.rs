@@ -50,13 +50,13 @@ impl Error for Undelivered {}
 
 /// The items that one consumer is missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Lack {
+pub(super) struct Loss {
     pub(super) items: u64,
     /// Whether an unknown number of further items is missing.
     pub(super) uncounted: bool,
 }
 
-impl Lack {
+impl Loss {
     pub(super) const fn and(self, items: u64) -> Self {
         Self {
             items: self.items + items,
@@ -76,38 +76,38 @@ pub(super) struct Tally {
     lacking: usize,
     items: u64,
     /// Resumable subscriptions, each with its announced loss and number of unconfirmed items.
-    absent: HashMap<SubscriptionId, (Lack, u64)>,
+    absent: HashMap<SubscriptionId, (Loss, u64)>,
 }
 
 impl Tally {
-    /// A consumer ended its subscription.
+    /// Records that a consumer unsubscribed.
     pub(super) const fn left(&mut self) {
         self.delivered.left += 1;
     }
 
-    /// A subscription ended for good.
-    pub(super) const fn ended(&mut self, lack: Lack) {
-        if lack.is_nothing() {
+    /// Records a subscription that ended and cannot be resumed.
+    pub(super) const fn ended(&mut self, loss: Loss) {
+        if loss.is_nothing() {
             self.delivered.consumers += 1;
         } else {
             self.lacking += 1;
-            self.items += lack.items;
+            self.items += loss.items;
         }
     }
 
-    /// A subscription ended, and its consumer may come back.
-    pub(super) fn absent(&mut self, id: SubscriptionId, told: Lack, items: u64) {
+    /// Records a subscription that ended but may be resumed.
+    pub(super) fn absent(&mut self, id: SubscriptionId, announced: Loss, items: u64) {
         if self.absent.len() < ABSENT_MAX {
-            self.absent.insert(id, (told, items));
+            self.absent.insert(id, (announced, items));
         } else {
-            self.ended(told.and(items));
+            self.ended(announced.and(items));
         }
     }
 
     /// Removes a resumed subscription and returns its announced loss. The new subscription accounts
     /// for the unconfirmed items.
-    pub(super) fn returned(&mut self, id: SubscriptionId) -> Option<Lack> {
-        self.absent.remove(&id).map(|(told, _)| told)
+    pub(super) fn returned(&mut self, id: SubscriptionId) -> Option<Loss> {
+        self.absent.remove(&id).map(|(announced, _)| announced)
     }
 
     /// Returns the outcome, assuming that no consumer reconnects.
@@ -116,8 +116,8 @@ impl Tally {
             absent: HashMap::new(),
             ..*self
         };
-        for (told, items) in self.absent.values() {
-            all.ended(told.and(*items));
+        for (announced, items) in self.absent.values() {
+            all.ended(announced.and(*items));
         }
         if all.lacking == 0 {
             return Ok(all.delivered);
@@ -136,16 +136,16 @@ mod tests {
 
     #[test]
     fn who_comes_back_is_counted_once_and_who_does_not_lacks_what_it_lacked() {
-        let lack = |items| Lack {
+        let loss = |items| Loss {
             items,
             uncounted: false,
         };
         let mut tally = Tally::default();
-        tally.absent(1, lack(1), 10);
-        tally.absent(2, lack(0), 0);
-        tally.absent(3, lack(3), 4);
-        assert_eq!(tally.returned(1), Some(lack(1)));
-        tally.ended(lack(0));
+        tally.absent(1, loss(1), 10);
+        tally.absent(2, loss(0), 0);
+        tally.absent(3, loss(3), 4);
+        assert_eq!(tally.returned(1), Some(loss(1)));
+        tally.ended(loss(0));
         tally.left();
         let delivered = Delivered {
             consumers: 2,

@@ -1,11 +1,11 @@
-//! One subscription's writer: from the queue to the transport, in large writes.
+//! Writes one subscription's items from the queue to its QUIC stream, in batches.
 
 use {
     super::{
         absence::Missed,
         admission::Admission,
-        server::Peers,
-        shared::{Next, STUCK, Subscription},
+        server::Substream,
+        shared::{Next, STALL_TIMEOUT, Subscription},
     },
     crate::{
         streams::{
@@ -24,19 +24,19 @@ use {
     std::time::Instant,
 };
 
-/// How much one write takes from the queue at most; a single larger item goes whole.
+/// Approximate maximum size of one write. Items are never split.
 const WRITE_BYTES: usize = 256 << 10;
 /// Timeout for a consumer's final report after it stops the sub-stream.
-const LAST_REPORT: Duration = Duration::from_secs(1);
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a subscription ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
     /// The producer closed, and the consumer has everything.
     Drained,
-    /// The producer's side ended it.
+    /// The producer disconnected the consumer.
     Cut(Reason),
-    /// The consumer ended it.
+    /// The consumer unsubscribed.
     Left,
     /// The connection was lost.
     Lost,
@@ -45,7 +45,7 @@ pub(super) enum Ended {
 }
 
 impl Ended {
-    /// Whether the consumer may come back and ask what it missed.
+    /// Returns whether the consumer may reconnect and resume.
     pub(super) const fn may_return(self) -> bool {
         matches!(self, Self::Cut(_) | Self::Lost)
     }
@@ -56,20 +56,20 @@ pub(super) async fn run(
     subscription: &Subscription,
     stats: &Stats,
     mut admission: Admission,
-    peers: Peers,
+    substream: Substream,
 ) -> Ended {
-    let Peers {
+    let Substream {
         mut send,
         mut recv,
         link,
-    } = peers;
+    } = substream;
     let reported = Reported::default();
     let listening = async {
-        let heard = |items| {
-            subscription.line.heard();
+        let on_report = |items| {
+            subscription.writer_state.on_report();
             subscription.shared.confirm(subscription.id, items);
         };
-        reported.listen(&mut recv, heard).await;
+        reported.listen(&mut recv, on_report).await;
         // The write side detects the end of the sub-stream.
         core::future::pending::<Ended>().await
     };
@@ -78,12 +78,12 @@ pub(super) async fn run(
         match stopped.await {
             // The final report shows whether the consumer got everything or left early.
             Ok(_) => {
-                let mut reports = reported.news();
+                let mut reports = reported.updates();
                 let last = reports.wait_for(|ended| *ended);
                 // Without a final report, the remaining items stay unconfirmed.
-                let _ = tokio::time::timeout(LAST_REPORT, last).await;
+                let _ = tokio::time::timeout(FINAL_REPORT_TIMEOUT, last).await;
                 let Subscription { shared, id, .. } = subscription;
-                if shared.is_closed() && shared.lacks(*id) == 0 {
+                if shared.is_closed() && shared.outstanding(*id) == 0 {
                     Ended::Drained
                 } else {
                     Ended::Left
@@ -115,9 +115,9 @@ pub(super) async fn run(
 
 /// Classifies an ended connection. A deliberate close by the peer counts as leaving.
 fn lost(link: &LinkUse) -> Ended {
-    let farewell = |close: &ApplicationClose| UnexpectedClose != *close;
+    let is_deliberate = |close: &ApplicationClose| UnexpectedClose != *close;
     match link.connection().close_reason() {
-        Some(ConnectionError::ApplicationClosed(close)) if farewell(&close) => Ended::Left,
+        Some(ConnectionError::ApplicationClosed(close)) if is_deliberate(&close) => Ended::Left,
         _ => Ended::Lost,
     }
 }
@@ -125,7 +125,7 @@ fn lost(link: &LinkUse) -> Ended {
 /// Resolves when the producer ends the subscription, even during a write.
 async fn cut(subscription: &Subscription) -> Ended {
     loop {
-        subscription.line.interrupt.notified().await;
+        subscription.writer_state.interrupt.notified().await;
         if let Some(ended) = subscription.shared.cut_off(subscription.id) {
             return ended;
         }
@@ -136,22 +136,22 @@ async fn cut(subscription: &Subscription) -> Ended {
 /// applies only during network shutdown.
 async fn stuck(subscription: &Subscription) -> Ended {
     const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-    let Subscription { shared, line, .. } = subscription;
+    let Subscription { shared, writer_state, .. } = subscription;
     shared.closed().await;
     if !shared.config.disconnect_lagging {
         // Cannot fail: `shared` owns the sender.
         let _ = shared
-            .hurries
+            .shutting_down
             .subscribe()
-            .wait_for(|hurries| *hurries)
+            .wait_for(|shutting_down| *shutting_down)
             .await;
     }
-    let mut last = (line.moves(), Instant::now());
-    while last.1.elapsed() < STUCK {
+    let mut last = (writer_state.activity(), Instant::now());
+    while last.1.elapsed() < STALL_TIMEOUT {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let moves = line.moves();
-        if moves != last.0 {
-            last = (moves, Instant::now());
+        let activity = writer_state.activity();
+        if activity != last.0 {
+            last = (activity, Instant::now());
         }
     }
     Ended::Cut(TooSlow::REASON)
@@ -180,10 +180,10 @@ async fn serve(
     };
     let end = Control::End(reason.code).encode().freeze();
     if send.write_chunk(end).await.is_ok() && send.finish().is_ok() {
-        let mut reports = reported.news();
+        let mut reports = reported.updates();
         // The consumer ends its reports once it has received everything.
         if reports.wait_for(|ended| *ended).await.is_ok()
-            && subscription.shared.lacks(subscription.id) == 0
+            && subscription.shared.outstanding(subscription.id) == 0
         {
             return match link.connection().close_reason() {
                 Some(_) if lost(link) == Ended::Lost => Ended::Lost,
@@ -226,7 +226,7 @@ async fn write(
     }
     let mut chunks: Vec<Bytes> = Vec::new();
     let mut small = SmallWrites::default();
-    let mut reports = reported.news();
+    let mut reports = reported.updates();
     loop {
         let waits = small.are_too_many(reported);
         let min_bytes = if waits { FULL_WRITE_BYTES } else { 1 };
@@ -244,7 +244,7 @@ async fn write(
         let mut rest = chunks.as_mut_slice();
         while !rest.is_empty() {
             let bytes = send.write_many_chunks(&mut rest).await.ok()?;
-            subscription.line.wrote(bytes);
+            subscription.writer_state.wrote(bytes);
         }
         chunks.clear();
         small.wrote(batch.items(), batch.bytes);

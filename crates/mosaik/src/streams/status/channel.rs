@@ -18,7 +18,7 @@ use {
 pub enum State {
     /// The consumer has asked the producer for a subscription.
     Connecting,
-    /// Items flow.
+    /// The subscription is active.
     Connected,
     /// The channel has ended; another may take its place.
     Terminated,
@@ -46,7 +46,7 @@ impl ChannelInfo {
         &self.stream_id
     }
 
-    /// What the consumer selects.
+    /// Returns the consumer's criteria.
     pub fn criteria(&self) -> &Criteria {
         &self.criteria
     }
@@ -81,7 +81,7 @@ impl ChannelInfo {
         &self.stats
     }
 
-    /// Whether items flow.
+    /// Returns whether the subscription is active.
     pub fn is_connected(&self) -> bool {
         self.state() == State::Connected
     }
@@ -90,7 +90,7 @@ impl ChannelInfo {
     pub fn disconnected(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut state = self.state.clone();
         async move {
-            // A channel whose owner is gone is over as well.
+            // A dropped sender also means that the channel has ended.
             let _ = state.wait_for(|state| *state == State::Terminated).await;
         }
     }
@@ -119,7 +119,7 @@ impl ChannelsSender {
         });
     }
 
-    /// Removes the channel with these counts, unless another one has taken its place.
+    /// Removes the channel that `stats` identifies, unless it has been replaced.
     pub(crate) fn remove(&self, key: &Digest, stats: &Arc<Stats>) {
         self.0.send_if_modified(|channels| {
             let same = channels

@@ -20,7 +20,7 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Counts that start at zero, with the labels of the metrics they belong to.
+    /// Creates zeroed counters with the given metric labels.
     pub const fn new(network_label: [(&'static str, String); 2]) -> Self {
         Self {
             datums: AtomicUsize::new(0),
@@ -31,7 +31,7 @@ impl Stats {
         }
     }
 
-    /// How many items passed.
+    /// Returns the number of items transferred.
     pub fn datums(&self) -> usize {
         self.datums.load(Ordering::Relaxed)
     }
@@ -46,7 +46,7 @@ impl Stats {
         self.missed.load(Ordering::Relaxed)
     }
 
-    /// How long there has been a connection without interruption; `None` while there is none.
+    /// Returns the duration of the current connection, or `None` while disconnected.
     pub fn uptime(&self) -> Option<Duration> {
         self.connected_at.lock().map(|since| since.elapsed())
     }

@@ -1,7 +1,6 @@
-//! Images of guests that run one program, with their measurements.
+//! Builds guest images that run one program, and computes their measurements.
 //!
-//! A build script that needs nothing else of mosaik depends on the package `mosaik-image` instead, which
-//! builds in a fraction of the time.
+//! Build scripts can depend on `mosaik-image` instead, which compiles much faster.
 
 #[cfg(feature = "tdx-builder-alpine")]
 pub use mosaik_image::{AlpineBuilder, alpine};

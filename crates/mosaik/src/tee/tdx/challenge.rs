@@ -45,24 +45,24 @@ const WARN_INTERVAL: Duration = Duration::from_mins(1);
 /// Number of quotes cached for repeated challenges on the same connection.
 const CACHED_QUOTES: usize = 256;
 /// Table size above which disconnected peers are evicted.
-const PEERS: usize = 1024;
+const EVICTION_THRESHOLD: usize = 1024;
 
-const ASKED: Denial = Denial::fixed(
+const PENDING: Denial = Denial::fixed(
     "unproven",
-    "it was asked to prove what it runs on this connection",
+    "the peer's attestation of this connection is pending",
 );
 const UNPROVEN: Denial = Denial::fixed(
     "unproven",
-    "it has not proven what it runs on this connection",
+    "the peer has not attested this connection",
 );
 const OTHER_PROCESSOR: Denial = Denial::fixed(
     "other_processor",
-    "its ticket comes from another processor than the one at the other end of this connection",
+    "the peer's ticket and this connection were attested by different processors",
 );
 
 type Secret = [u8; 32];
 
-/// The secret of a connection.
+/// Exports a secret from the connection's TLS session.
 fn secret(link: &LinkUse) -> Secret {
     let mut secret = Secret::default();
     link.connection()
@@ -80,7 +80,7 @@ pub struct Challenged(Arc<Inner>);
 struct Inner {
     policy: Tdx,
     links: Links,
-    /// Locked before the links' own table.
+    /// Lock order: take this lock before the connection table in `links`.
     peers: Mutex<Peers>,
     changes: Changes,
     /// Notified of new connections.
@@ -89,24 +89,24 @@ struct Inner {
 
 #[derive(Default)]
 struct Peers {
-    known: HashMap<PeerId, Known>,
+    known: HashMap<PeerId, PeerState>,
     /// Whether a possibly admitted peer has been evicted.
-    has_forgotten: bool,
+    evicted_admitted: bool,
 }
 
 #[derive(Default)]
-struct Known {
+struct PeerState {
     /// Whether the peer may have been admitted since its latest connection opened.
     may_be_admitted: bool,
     /// When the last stolen-key warning was logged.
-    told: Option<Instant>,
+    warned_at: Option<Instant>,
     connections: HashMap<Secret, Proof>,
 }
 
 #[derive(Clone)]
 enum Proof {
-    Asked,
-    Given(Evidence),
+    Pending,
+    Received(Evidence),
     /// The challenge went unanswered at this time.
     Missing(Instant),
 }
@@ -144,17 +144,17 @@ impl Challenged {
         });
         links.watch(&inner.watcher);
         let followed = Arc::downgrade(&inner);
-        links.tasks().spawn(follow(followed));
+        links.tasks().spawn(watch_collateral(followed));
         Self(inner)
     }
 }
 
 /// Triggers revalidation whenever the collateral changes, until the policy is dropped.
-async fn follow(inner: Weak<Inner>) {
-    let mut judged_by = None;
+async fn watch_collateral(inner: Weak<Inner>) {
+    let mut last_version = None;
     while let Some(inner) = inner.upgrade() {
         let version = inner.policy.collateral().version();
-        if judged_by
+        if last_version
             .replace(version)
             .is_some_and(|last| last != version)
         {
@@ -177,13 +177,13 @@ impl Inner {
             if let Some(hold) = hold
                 && let Some(signer) = self.links.each(peer).into_iter().find_map(signer)
             {
-                let waits = Arc::clone(self).let_go(hold.clone(), signer.to_owned());
+                let waits = Arc::clone(self).attest_held(hold.clone(), signer.to_owned());
                 self.links.tasks().spawn(waits);
                 return;
             }
             mem::take(&mut known.may_be_admitted)
         } else {
-            mem::take(&mut peers.has_forgotten)
+            mem::take(&mut peers.evicted_admitted)
         };
         drop(peers);
         if was_admitted {
@@ -192,10 +192,10 @@ impl Inner {
     }
 
     /// Releases a held connection if the same processor, `signer`, attests it. Closes it otherwise.
-    async fn let_go(self: Arc<Self>, hold: Hold, signer: String) {
+    async fn attest_held(self: Arc<Self>, hold: Hold, signer: String) {
         let link = hold.link();
         let (peer, secret) = (link.peer(), secret(&link));
-        let quote = self.ask(link.clone()).await;
+        let quote = self.request_quote(link.clone()).await;
         let inner = Arc::clone(&self);
         let check = move || {
             let quote = quote?;
@@ -209,7 +209,7 @@ impl Inner {
         };
         let mut peers = self.peers.lock();
         let known = peers.known.entry(peer).or_default();
-        known.connections.insert(secret, Proof::Given(evidence));
+        known.connections.insert(secret, Proof::Received(evidence));
         // The proof is stored before the connection becomes visible.
         drop(hold);
         drop(peers);
@@ -226,14 +226,14 @@ impl Inner {
     /// Returns the peer's usable connections, each with its proof.
     fn connections(&self, peer: &PeerId) -> Vec<(Secret, LinkUse, Option<Proof>)> {
         let mut peers = self.peers.lock();
-        if peers.known.len() >= PEERS {
+        if peers.known.len() >= EVICTION_THRESHOLD {
             let Peers {
                 known,
-                has_forgotten,
+                evicted_admitted,
             } = &mut *peers;
             known.retain(|peer, known| {
                 let is_kept = !self.links.each(peer).is_empty();
-                *has_forgotten |= !is_kept && known.may_be_admitted;
+                *evicted_admitted |= !is_kept && known.may_be_admitted;
                 is_kept
             });
         }
@@ -246,8 +246,8 @@ impl Inner {
         let links: Vec<_> = links
             .map(|(secret, link)| (secret, link, known.connections.get(&secret).cloned()))
             .collect();
-        let is_there = |secret: &Secret| links.iter().any(|(one, ..)| one == secret);
-        known.connections.retain(|secret, _| is_there(secret));
+        let is_open = |secret: &Secret| links.iter().any(|(one, ..)| one == secret);
+        known.connections.retain(|secret, _| is_open(secret));
         links
     }
 
@@ -255,14 +255,14 @@ impl Inner {
     fn judge(self: &Arc<Self>, peer: &PeerId, mut machine: Machine) -> Result<Machine, Denial> {
         let (mut is_proven, mut refused, mut open) = (false, Vec::new(), Vec::new());
         for (secret, link, proof) in self.connections(peer) {
-            let Some(Proof::Given(evidence)) = proof else {
+            let Some(Proof::Received(evidence)) = proof else {
                 open.push((secret, link, proof));
                 continue;
             };
             let checked = self.check(&evidence.quote, peer, secret);
             let signer = checked.as_ref().ok().map(|claims| &claims.processor);
             if signer != evidence.signer.as_ref() {
-                self.note(peer, secret, signer.cloned());
+                self.set_signer(peer, secret, signer.cloned());
             }
             match checked {
                 Ok(claims) if claims.processor == machine.processor => {
@@ -280,10 +280,10 @@ impl Inner {
                 Some(Proof::Missing(since)) if since.elapsed() < RETRY_DELAY => {
                     denial = Some(UNPROVEN);
                 }
-                Some(Proof::Asked) => denial = Some(ASKED),
+                Some(Proof::Pending) => denial = Some(PENDING),
                 _ => {
-                    self.begin(peer, secret, link);
-                    denial = Some(ASKED);
+                    self.start_challenge(peer, secret, link);
+                    denial = Some(PENDING);
                 }
             }
         }
@@ -303,42 +303,41 @@ impl Inner {
         link.cut(NotAllowed);
         let peer = link.peer();
         let mut peers = self.peers.lock();
-        let told = &mut peers.known.entry(peer).or_default().told;
+        let warned_at = &mut peers.known.entry(peer).or_default().warned_at;
         // Rate-limit the warning, since the key holder can reconnect immediately.
-        if told.is_some_and(|since| since.elapsed() < WARN_INTERVAL) {
+        if warned_at.is_some_and(|since| since.elapsed() < WARN_INTERVAL) {
             return;
         }
-        *told = Some(Instant::now());
+        *warned_at = Some(Instant::now());
         drop(peers);
         tracing::warn!(
             peer = %peer.fmt_short(),
-            "a connection was cut that has not proven what it leads to, as others of this peer have; \
-             somebody else may have its key"
+            "closed an unattested connection of an attested peer; its key may be stolen"
         );
     }
 
-    fn note(&self, peer: &PeerId, secret: Secret, signer: Option<String>) {
+    fn set_signer(&self, peer: &PeerId, secret: Secret, signer: Option<String>) {
         let mut peers = self.peers.lock();
         let known = peers.known.get_mut(peer);
         let proof = known.and_then(|known| known.connections.get_mut(&secret));
-        if let Some(Proof::Given(evidence)) = proof {
+        if let Some(Proof::Received(evidence)) = proof {
             evidence.signer = signer;
         }
     }
 
     /// Starts a challenge on a connection, unless one has already been started.
-    fn begin(self: &Arc<Self>, peer: &PeerId, secret: Secret, link: LinkUse) {
+    fn start_challenge(self: &Arc<Self>, peer: &PeerId, secret: Secret, link: LinkUse) {
         let mut peers = self.peers.lock();
         let known = &mut peers.known.entry(*peer).or_default().connections;
-        if let Some(Proof::Asked | Proof::Given(_)) = known.get(&secret) {
+        if let Some(Proof::Pending | Proof::Received(_)) = known.get(&secret) {
             return;
         }
-        known.insert(secret, Proof::Asked);
+        known.insert(secret, Proof::Pending);
         drop(peers);
         let (inner, peer) = (Arc::clone(self), *peer);
         self.links.tasks().spawn(async move {
-            let proof = match inner.ask(link).await {
-                Some(quote) => Proof::Given(Evidence {
+            let proof = match inner.request_quote(link).await {
+                Some(quote) => Proof::Received(Evidence {
                     quote,
                     signer: None,
                 }),
@@ -352,7 +351,7 @@ impl Inner {
     }
 
     /// Sends a challenge and returns the peer's quote.
-    async fn ask(&self, link: LinkUse) -> Option<Bytes> {
+    async fn request_quote(&self, link: LinkUse) -> Option<Bytes> {
         let peer = link.peer();
         let answer = self
             .links
@@ -360,7 +359,7 @@ impl Inner {
         match answer.await {
             Ok(opened) => Some(opened.reply),
             Err(why) => {
-                tracing::debug!(peer = %peer.fmt_short(), %why, "no evidence for a connection");
+                tracing::debug!(peer = %peer.fmt_short(), %why, "attestation challenge failed");
                 None
             }
         }
@@ -370,8 +369,8 @@ impl Inner {
 impl Proof {
     fn signer(&self) -> Option<&str> {
         match self {
-            Self::Given(evidence) => evidence.signer.as_deref(),
-            Self::Asked | Self::Missing(_) => None,
+            Self::Received(evidence) => evidence.signer.as_deref(),
+            Self::Pending | Self::Missing(_) => None,
         }
     }
 }
@@ -420,13 +419,13 @@ pub(super) fn answer(links: &Links, source: Arc<dyn Source>) {
         me: links.local_id(),
         network: *links.network_id(),
         source,
-        given: tokio::sync::Mutex::default(),
+        cache: tokio::sync::Mutex::default(),
     });
     links.serve(Protocol::Attestation, move |incoming| {
         let quotes = Arc::clone(&quotes);
         async move {
             match quotes.of(&incoming).await {
-                // The peer may have gone.
+                // Ignore the error: the peer may have disconnected.
                 Some(quote) => drop(incoming.accept(quote).await),
                 None => incoming.refuse(Cancelled).await,
             }
@@ -439,15 +438,15 @@ struct Quotes {
     network: NetworkId,
     source: Arc<dyn Source>,
     /// Cached quotes. The lock serializes quote generation, which can take a second.
-    given: tokio::sync::Mutex<VecDeque<(Secret, Bytes)>>,
+    cache: tokio::sync::Mutex<VecDeque<(Secret, Bytes)>>,
 }
 
 impl Quotes {
     /// Returns the quote for the connection on which the challenge arrived.
     async fn of(&self, incoming: &Incoming) -> Option<Bytes> {
         let secret = secret(incoming.link());
-        let mut given = self.given.lock().await;
-        if let Some((_, quote)) = given.iter().find(|(known, _)| *known == secret) {
+        let mut cache = self.cache.lock().await;
+        if let Some((_, quote)) = cache.iter().find(|(known, _)| *known == secret) {
             return Some(quote.clone());
         }
         let channel = channel(self.network, self.me, incoming.peer, secret);
@@ -458,16 +457,16 @@ impl Quotes {
         let quote: Bytes = match made.await {
             Ok(Ok(quote)) => quote.into(),
             Ok(Err(why)) => {
-                tracing::warn!(%why, "the processor gave no evidence for a connection");
+                tracing::warn!(%why, "failed to generate a quote for a connection");
                 return None;
             }
             Err(why) => {
-                tracing::warn!(%why, "no evidence was made for a connection");
+                tracing::warn!(%why, "the quote generation task failed");
                 return None;
             }
         };
-        given.truncate(CACHED_QUOTES - 1);
-        given.push_front((secret, quote.clone()));
+        cache.truncate(CACHED_QUOTES - 1);
+        cache.push_front((secret, quote.clone()));
         Some(quote)
     }
 }

@@ -15,7 +15,7 @@ use {
     },
 };
 
-/// The class under which a peer publishes collateral. It is in JSON, as Intel's tools write it.
+/// The ticket class under which peers publish collateral, in Intel's JSON format.
 pub(super) const OFFER_CLASS: TicketClass = Digest::from_bytes([
     0x4c, 0x82, 0x5c, 0xd9, 0x3b, 0x62, 0x7d, 0xcd, 0x6e, 0x83, 0x7f, 0x3b, 0xda, 0xa0, 0xc9, 0x11,
     0x74, 0x9a, 0xc0, 0x9b, 0x1b, 0x7a, 0x13, 0x27, 0x1b, 0x6d, 0x2d, 0xa6, 0x96, 0x07, 0xba, 0xad,
@@ -67,7 +67,7 @@ pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
                     tracing::warn!(file = %file.display(), %why, "collateral was not saved");
                     tokio::time::sleep(60 * POLL_INTERVAL).await;
                 }
-                // The runtime is ending.
+                // The runtime is shutting down.
                 Err(_) => return,
             }
         }
@@ -75,7 +75,7 @@ pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
     }
 }
 
-/// Replaces the file as a whole: after a crash, it has the old content or the new one.
+/// Replaces the file atomically.
 fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = fs::File::create(&new)?;

@@ -28,13 +28,13 @@ pub enum NetworkTdxError {
     /// The program does not run in a TDX guest.
     #[error("TDX is not supported on this platform")]
     TdxUnsupported,
-    /// The processor gave no quote.
+    /// Quote generation failed.
     #[error("Failed to generate TDX quote: {0}")]
     QuoteGenerationError(#[from] QuoteGenerationError),
     /// The processor's quote cannot be read.
     #[error("Failed to parse TDX quote: {0}")]
     QuoteParseError(#[from] QuoteParseError),
-    /// The processor's quote does not fit the ticket.
+    /// The quote does not match the ticket.
     #[error("Invalid TDX ticket: {0}")]
     TicketError(#[from] TdxTicketError),
     /// The requested expiry is in the past.

@@ -18,9 +18,9 @@
 //! # }
 //! ```
 //!
-//! Whoever admits peers needs Intel's collateral for their processors. It is never fetched: the program
-//! gives it to the [`CollateralStore`], or [takes](CollateralStore::take_offers) what peers
-//! [share](NetworkTdxOps::share_collateral).
+//! The admitting node needs Intel's collateral for its peers' processors. Mosaik never downloads
+//! collateral: add it to the [`CollateralStore`], or [accept](CollateralStore::take_offers) the
+//! collateral that peers [share](NetworkTdxOps::share_collateral).
 
 #[cfg(feature = "tdx-builder")]
 pub mod build;

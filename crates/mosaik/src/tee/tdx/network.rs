@@ -38,7 +38,7 @@ impl NetworkTdxExt for Network {
     fn tdx(&self) -> NetworkTdxOps<'_> {
         NetworkTdxOps {
             network: self,
-            own: Own {
+            issuer: Issuer {
                 source: Arc::new(Reader::system()),
                 key_origin: KeyOrigin::Provided,
                 lifetime: LIFETIME,
@@ -50,12 +50,12 @@ impl NetworkTdxExt for Network {
 /// A node's TDX attestation operations. See [`NetworkTdxExt::tdx`].
 pub struct NetworkTdxOps<'n> {
     network: &'n Network,
-    own: Own,
+    issuer: Issuer,
 }
 
-/// How this node's tickets are made.
+/// Settings for issuing this node's tickets.
 #[derive(Clone)]
-struct Own {
+struct Issuer {
     source: Arc<dyn Source>,
     key_origin: KeyOrigin,
     lifetime: TimeDelta,
@@ -73,7 +73,7 @@ impl NetworkTdxOps<'_> {
     /// Overrides the quote source, with another directory ([`Reader::at`]) or a software device.
     #[must_use]
     pub fn with_source(mut self, source: impl Source) -> Self {
-        self.own.source = Arc::new(source);
+        self.issuer.source = Arc::new(source);
         self
     }
 
@@ -81,20 +81,20 @@ impl NetworkTdxOps<'_> {
     /// default, tickets state that others may have the key.
     #[must_use]
     pub const fn key_was_generated(mut self) -> Self {
-        self.own.key_origin = KeyOrigin::Generated;
+        self.issuer.key_origin = KeyOrigin::Generated;
         self
     }
 
     /// Sets the ticket lifetime. Defaults to 24 hours.
     #[must_use]
     pub const fn with_lifetime(mut self, lifetime: TimeDelta) -> Self {
-        self.own.lifetime = lifetime;
+        self.issuer.lifetime = lifetime;
         self
     }
 
     /// Returns whether this is a TDX guest that can generate quotes, without generating one.
     pub fn available(&self) -> bool {
-        self.own
+        self.issuer
             .source
             .platform()
             .is_ok_and(|platform| platform == Platform::Tdx)
@@ -102,7 +102,7 @@ impl NetworkTdxOps<'_> {
 
     /// Creates a ticket for this node, valid for 24 hours by default. Blocks to generate the quote.
     pub fn ticket(&self) -> Result<Ticket, NetworkTdxError> {
-        let ticket = self.own.ticket(self.network.discovery(), None)?;
+        let ticket = self.issuer.ticket(self.network.discovery(), None)?;
         Ok(ticket.0)
     }
 
@@ -116,28 +116,27 @@ impl NetworkTdxOps<'_> {
             Expiration::At(end) => end,
             Expiration::Never => Utc::now() + MAX_LIFETIME,
         };
-        let ticket = self.own.ticket(self.network.discovery(), Some(end))?;
+        let ticket = self.issuer.ticket(self.network.discovery(), Some(end))?;
         Ok(ticket.0)
     }
 
-    /// Publishes a ticket for this node, and renews it in time until the network closes. If a renewal
-    /// fails, the log says so, and it is tried again. From now on, the node also answers peers that
-    /// [ask](Self::challenge) for evidence about their connections.
+    /// Publishes a ticket for this node and renews it until the network closes. Failed renewals are
+    /// logged and retried. The node also starts responding to [challenges](Self::challenge).
     pub fn install_own_ticket(&self) -> Result<(), NetworkTdxError> {
         let discovery = self.network.discovery().clone();
         let tasks = discovery.tasks().clone();
-        let first = self.own.ticket(&discovery, None)?;
+        let first = self.issuer.ticket(&discovery, None)?;
         discovery.replace_ticket(first.0.clone());
-        challenge::answer(discovery.links(), Arc::clone(&self.own.source));
-        let (own, mut first) = (self.own.clone(), Some(first));
+        challenge::answer(discovery.links(), Arc::clone(&self.issuer.source));
+        let (issuer, mut first) = (self.issuer.clone(), Some(first));
         let renewal = Renewal::start(self.network, move || {
-            let (own, discovery, first) = (own.clone(), discovery.clone(), first.take());
+            let (issuer, discovery, first) = (issuer.clone(), discovery.clone(), first.take());
             async move {
                 if let Some(first) = first {
                     return Ok(first);
                 }
-                // The processor may take a second to answer.
-                let next = tokio::task::spawn_blocking(move || own.ticket(&discovery, None));
+                // Generating a quote can block for a second.
+                let next = tokio::task::spawn_blocking(move || issuer.ticket(&discovery, None));
                 let next = next.await.map_err(|error| error.to_string())?;
                 next.map_err(|why| why.to_string())
             }
@@ -162,16 +161,16 @@ impl NetworkTdxOps<'_> {
         Challenged::new(policy, self.network.discovery().links())
     }
 
-    /// Publishes all collateral that a store has, now and when it changes, for peers whose stores
-    /// [take it](CollateralStore::take_offers). It is some 20 kB for each family of processors.
+    /// Publishes a store's collateral and later updates, for peers that [accept
+    /// offers](CollateralStore::take_offers). This takes about 20 kB per processor family.
     pub fn share_collateral(&self, store: &CollateralStore) {
         let discovery = self.network.discovery();
         let task = collateral::share(store.clone(), discovery.clone());
         discovery.tasks().spawn(task);
     }
 
-    /// Keeps a store's content in a file as long as the network is open, so that a restart does not make
-    /// it accept older collateral than before. First takes what the file has, if there is one.
+    /// Loads `file` into the store if it exists, then saves every change until the network closes.
+    /// This prevents a rollback to older collateral after a restart.
     pub fn keep_collateral(
         &self,
         store: &CollateralStore,
@@ -186,7 +185,7 @@ impl NetworkTdxOps<'_> {
 
     /// Returns this guest's measurements.
     pub fn measurements(&self) -> Result<Measurements, NetworkTdxError> {
-        Ok(self.own.quote(&[0; 64])?.into())
+        Ok(self.issuer.quote(&[0; 64])?.into())
     }
 
     /// Returns MRTD, which measures the firmware.
@@ -215,7 +214,7 @@ impl NetworkTdxOps<'_> {
     }
 }
 
-impl Own {
+impl Issuer {
     fn quote(&self, report_data: &[u8; 64]) -> Result<Quote, NetworkTdxError> {
         match self.source.platform() {
             Ok(Platform::Tdx) => {}

@@ -87,7 +87,7 @@ impl TdxTicket {
         let evidence = self.quote.as_bytes().to_vec();
         let ticket = mosaik_attest::Ticket::new(Platform::Tdx, self.statement.clone(), evidence);
         ticket
-            .expect("a quote that was read has not grown")
+            .expect("a parsed quote fits in a ticket")
             .encode()
     }
 }
@@ -117,7 +117,7 @@ impl TryFrom<Ticket> for TdxTicket {
     }
 }
 
-/// Always succeeds. It is not `From` because programs name the error.
+/// Always succeeds. This is `TryFrom` rather than `From` for API compatibility.
 impl TryFrom<TdxTicket> for Ticket {
     type Error = TdxTicketError;
 

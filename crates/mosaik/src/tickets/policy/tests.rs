@@ -19,7 +19,7 @@ type Code = Box<dyn Fn(&[u8]) -> Verdict + Send + Sync>;
 #[derive(Clone)]
 struct Validator {
     code: Arc<Code>,
-    asked: Arc<AtomicUsize>,
+    calls: Arc<AtomicUsize>,
     changes: Option<Changes>,
 }
 
@@ -27,13 +27,13 @@ impl Validator {
     fn new(code: impl Fn(&[u8]) -> Verdict + Send + Sync + 'static) -> Self {
         Self {
             code: Arc::new(Box::new(code)),
-            asked: Arc::default(),
+            calls: Arc::default(),
             changes: Some(Changes::new()),
         }
     }
 
-    fn asked(&self) -> usize {
-        self.asked.load(Ordering::Acquire)
+    fn calls(&self) -> usize {
+        self.calls.load(Ordering::Acquire)
     }
 
     fn policy(&self) -> Policy {
@@ -52,11 +52,11 @@ impl TicketValidator for Validator {
     }
 
     fn validate(&self, _: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        panic!("the one that gives reasons is asked")
+        panic!("the policy must call `judge`")
     }
 
     fn judge(&self, ticket: &[u8], _: &PeerEntry) -> Verdict {
-        self.asked.fetch_add(1, Ordering::AcqRel);
+        self.calls.fetch_add(1, Ordering::AcqRel);
         (self.code)(ticket)
     }
 
@@ -102,7 +102,7 @@ async fn a_peer_needs_what_is_required_and_a_ticket_for_each_validator_and_else_
     );
     let one = entry().add_ticket(ticket(b"one"));
     let both = one.clone().add_ticket(ticket(b"two"));
-    let crowded = (0..=validator::TICKETS as u64)
+    let crowded = (0..=validator::MAX_TICKETS as u64)
         .map(|n| Ticket::new(CLASS, n.to_le_bytes().to_vec().into()))
         .fold(entry(), PeerEntry::add_ticket);
     for (peer, expected) in [
@@ -135,22 +135,22 @@ async fn an_answer_is_kept_until_the_entry_or_the_validator_changes_or_the_ticke
     for _ in 0..3 {
         assert!(policy.admit(&info(&peer)).await.is_ok());
     }
-    assert_eq!(validator.asked(), 1);
+    assert_eq!(validator.calls(), 1);
     let peer = peer.add_tags("new");
-    assert_eq!(policy.known(&info(&peer)), None, "it is another entry");
+    assert_eq!(policy.known(&info(&peer)), None, "the entry has changed");
     assert!(policy.admit(&info(&peer)).await.is_ok());
-    assert_eq!(validator.asked(), 2);
-    // A thief of the ticket is another peer.
+    assert_eq!(validator.calls(), 2);
+    // The cached verdict does not apply to another peer with the same ticket.
     let thief = entry().add_ticket(ticket(b"one"));
     assert_eq!(policy.known(&info(&thief)), None);
 
-    let mut news = policy.news();
+    let mut updates = policy.updates();
     *until.lock() = Expiration::after(chrono::Duration::milliseconds(50));
     validator.changes.as_ref().expect("it has them").tell();
-    assert!(news.has_changed().expect("the policy is there"));
-    news.mark_unchanged();
-    assert_eq!(policy.known(&info(&peer)), None, "it has to be asked again");
-    news.changed().await.expect("the policy is there");
+    assert!(updates.has_changed().expect("the policy is alive"));
+    updates.mark_unchanged();
+    assert_eq!(policy.known(&info(&peer)), None, "the verdict is invalidated");
+    updates.changed().await.expect("the policy is alive");
     assert!(policy.admit(&info(&peer)).await.is_ok());
     while policy
         .known(&info(&peer))
@@ -185,8 +185,8 @@ async fn a_validator_that_does_not_say_when_it_changes_is_asked_again() {
     while policy.admit(&info(&peer)).await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let asked = validator.asked();
-    assert!(asked < 10, "not each time: {asked}");
+    let calls = validator.calls();
+    assert!(calls < 10, "not each time: {calls}");
 }
 
 // Guarantees: T1
@@ -198,7 +198,7 @@ async fn a_stalled_validator_refuses_its_own_peers_and_keeps_nobody_else_waiting
             let released = Mutex::new(released);
             let mut validator = Validator::new(move |ticket| {
                 if ticket != b"known" {
-                    // Until the other end is dropped.
+                    // Block until the test sends on or drops `release`.
                     let _ = released.lock().recv();
                 }
                 Ok(Expiration::Never)
@@ -219,7 +219,7 @@ async fn a_stalled_validator_refuses_its_own_peers_and_keeps_nobody_else_waiting
         stalled
             .iter()
             .all(|(policy, _)| policy.known(&peer).is_none()),
-        "that did not take as long as the patience with the others"
+        "admitted before the stalled validators timed out"
     );
     let (policy, release) = &stalled[0];
     assert_eq!(label(policy.admit(&peer).await), "stalled");
@@ -227,11 +227,11 @@ async fn a_stalled_validator_refuses_its_own_peers_and_keeps_nobody_else_waiting
     let newcomer = info(&entry().add_ticket(ticket(b"two")));
     assert_eq!(policy.known(&newcomer).map(label), Some("stalled"));
     let stays = policy.known(&known).map(label);
-    assert_eq!(stays, Some("admitted"), "it was admitted for longer");
-    // It recovers when the program's code does.
-    let mut news = policy.news();
+    assert_eq!(stays, Some("admitted"), "the admission has not expired");
+    // The policy recovers once the validator returns.
+    let mut updates = policy.updates();
     let _ = release.send(());
-    news.changed().await.expect("the policy is there");
+    updates.changed().await.expect("the policy is alive");
     assert!(policy.admit(&peer).await.is_ok());
 }
 
@@ -253,10 +253,10 @@ async fn many_peers_are_judged_one_after_the_other_and_each_gets_its_answer() {
     });
     let right = futures::future::join_all(peers).await;
     assert!(right.into_iter().all(|right| right));
-    assert_eq!(validator.asked(), 200);
+    assert_eq!(validator.calls(), 200);
 }
 
-/// As many as a busy producer has, whose tickets were issued together.
+/// Models a busy producer whose consumers' tickets were issued together.
 // Guarantees: T1
 #[tokio::test]
 async fn timed_a_thousand_tickets_that_expire_at_once_are_rejected_within_5_s() {
@@ -277,7 +277,7 @@ async fn timed_a_thousand_tickets_that_expire_at_once_are_rejected_within_5_s() 
             info(&peer.add_ticket(ticket))
         })
         .collect();
-    let mut news = policy.news();
+    let mut updates = policy.updates();
     let are_all = |expected: &str| {
         let known = peers.iter().map(|peer| policy.known(peer).map(label));
         // Collect first, so that every peer is queued for validation.
@@ -286,15 +286,15 @@ async fn timed_a_thousand_tickets_that_expire_at_once_are_rejected_within_5_s() 
     };
     let left = || (end - chrono::Utc::now()).to_std().unwrap_or_default();
     while !are_all("admitted") {
-        let changed = tokio::time::timeout(left(), news.changed()).await;
+        let changed = tokio::time::timeout(left(), updates.changed()).await;
         changed
             .expect("all are admitted before they expire")
-            .expect("the policy is there");
+            .expect("the policy is alive");
     }
     tokio::time::sleep(left()).await;
     let all_are_out = async {
         while !are_all("expired") {
-            news.changed().await.expect("the policy is there");
+            updates.changed().await.expect("the policy is alive");
         }
     };
     let late = tokio::time::timeout(testkit::seconds(5), all_are_out).await;

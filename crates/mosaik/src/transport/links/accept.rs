@@ -44,7 +44,7 @@ pub(crate) struct Incoming {
     /// Timeout for delivering the answer.
     max_wait: Duration,
     /// Counts against the peer's quota of unanswered sub-streams.
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Incoming {
@@ -57,8 +57,8 @@ impl Incoming {
         &self.link
     }
 
-    /// Accepts with a reply of at most `Limits::reply_bytes`; `None` when the peer has gone, or
-    /// does not take the reply in time.
+    /// Accepts with a reply of at most `Limits::reply_bytes`. Returns `None` if the write fails or
+    /// times out.
     pub(crate) async fn accept(
         mut self,
         reply: Bytes,
@@ -94,20 +94,20 @@ impl Incoming {
             recv,
             link,
             max_wait,
-            _place: place,
+            _permit: permit,
             ..
         } = self;
-        // What the peer has sent and goes on sending is thrown away.
-        drop((greeting, place, recv));
+        // Release the permit and discard incoming data before waiting.
+        drop((greeting, permit, recv));
         refuse(send, reason.into(), max_wait).await;
         drop(link);
     }
 }
 
 /// Idle timeout between requests on a sub-stream. Clients use a shorter one.
-const UNUSED: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A sub-stream that is worked on before it is answered.
+/// An incoming sub-stream whose request is processed before the answer is sent.
 #[derive(Debug)]
 pub(crate) struct Begun {
     pub(crate) send: SendStream,
@@ -126,12 +126,12 @@ impl Begun {
 
     /// Reads the next request's greeting (at most `max` bytes). Returns `None` on close or timeout.
     pub(crate) async fn next(mut self, max: usize) -> Option<(Self, Bytes)> {
-        let len = match timeout(UNUSED, self.recv.take(4)).await {
+        let len = match timeout(IDLE_TIMEOUT, self.recv.take(4)).await {
             Ok(Ok(len)) => len.as_ref().get_u32() as usize,
             // The peer closed the sub-stream.
             Ok(Err(_)) => return None,
             Err(_) => {
-                self.let_go();
+                self.reset_idle();
                 return None;
             }
         };
@@ -141,7 +141,7 @@ impl Begun {
         }
         let greeting = timeout(self.max_wait, self.recv.take(len)).await;
         let Ok(Ok(greeting)) = greeting else {
-            self.let_go();
+            self.reset_idle();
             return None;
         };
         self.requests = self.requests.saturating_add(1);
@@ -149,9 +149,9 @@ impl Begun {
     }
 
     /// Resets the sub-stream with the request count, so the peer knows which requests started.
-    fn let_go(mut self) {
+    fn reset_idle(mut self) {
         let unused = Ended::new(Success::REASON, self.requests);
-        // Fails only where the stream has ended already.
+        // Fails only if the stream has already ended.
         let _ = self.send.reset(unused.to_code());
     }
 
@@ -167,9 +167,9 @@ pub(crate) fn accepted(reply: Bytes) -> Bytes {
     Answer::Accepted(reply).encode()
 }
 
-/// Answers with a reason, and holds nothing else meanwhile.
+/// Sends a refusal and waits up to `max_wait` for the peer to receive it.
 async fn refuse(mut send: SendStream, reason: Reason, max_wait: Duration) {
-    let told = async {
+    let delivered = async {
         if send
             .write_chunk(Answer::Refused(reason).encode())
             .await
@@ -180,21 +180,21 @@ async fn refuse(mut send: SendStream, reason: Reason, max_wait: Duration) {
             let _ = send.stopped().await;
         }
     };
-    if timeout(max_wait, told).await.is_err() {
+    if timeout(max_wait, delivered).await.is_err() {
         give_up(&mut send);
     }
 }
 
 /// Resets a sub-stream whose peer does not read the answer.
 fn give_up(send: &mut SendStream) {
-    // Fails only where the stream has ended already.
+    // Fails only if the stream has already ended.
     let _ = send.reset(VarInt::from_u32(HandshakeTimeout::REASON.code));
 }
 
-/// Why a sub-stream does not get as far as its protocol.
+/// Why a sub-stream was not passed to its protocol's server.
 enum Unserved {
     Refused(Reason),
-    /// The peer ended it, or is gone.
+    /// The peer closed the sub-stream or disconnected.
     Ended,
 }
 
@@ -308,7 +308,7 @@ impl Links {
                 () = &mut silence, if !conn.is_greeted() => {
                     // A header may have arrived meanwhile. A connection may also stay silent if the
                     // peer is active on another one.
-                    if conn.is_greeted() || self.speaks_elsewhere(&conn) {
+                    if conn.is_greeted() || self.is_active_elsewhere(&conn) {
                         conn.set_greeted();
                     } else {
                         self.0.meter.refused("silent");
@@ -348,7 +348,7 @@ impl Links {
         let header = timeout(max_wait, self.header(&link, &mut recv)).await;
         let late = Err(Unserved::Refused(HandshakeTimeout::REASON));
         match header.unwrap_or(late) {
-            Ok((header, place)) => {
+            Ok((header, permit)) => {
                 let Some(server) = self.server(header.protocol) else {
                     return;
                 };
@@ -360,7 +360,7 @@ impl Links {
                     recv,
                     link,
                     max_wait,
-                    _place: place,
+                    _permit: permit,
                 })
                 .await;
             }
@@ -385,11 +385,11 @@ impl Links {
             return Err(Unserved::Refused(DifferentNetwork::REASON));
         }
         link.conn().set_greeted();
-        if header.protocol != Protocol::Attestation && !link.conn().is_let_go().await {
+        if header.protocol != Protocol::Attestation && !link.conn().wait_released().await {
             return Err(Unserved::Ended);
         }
-        let place = link.conn().share().unanswered(header.protocol).await;
+        let permit = link.conn().share().unanswered(header.protocol).await;
         header.greeting = read_exact(recv, greeting).await?;
-        Ok((header, place))
+        Ok((header, permit))
     }
 }

@@ -5,7 +5,7 @@
 //! can distinguish the three failures in [`Unanswered`].
 //!
 //! A sub-stream carries one request at a time. When it has been answered, the sub-stream can be kept as
-//! a [`Line`] for the next one, which spares opening another.
+//! a [`RequestStream`] for the next one, which spares opening another.
 //!
 //! ```text
 //! first request     header, see `header`                      │ body
@@ -41,7 +41,7 @@ use {
 };
 
 /// Number of requests between checks that a sub-stream's link is still the preferred one.
-const LOOK_EVERY: u32 = 64;
+const REQUESTS_PER_CHECK: u32 = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Request<'c> {
@@ -55,21 +55,21 @@ pub(crate) struct Request<'c> {
     pub(crate) is_sent: &'c AtomicBool,
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Unanswered {
-    /// The peer has not got all of the request, and has not begun.
+    /// The peer has certainly not started the request.
     #[error("not sent: {0}")]
     NotSent(LinkError),
     /// The peer refused the request without starting it.
     #[error("refused: {0:?}")]
     Refused(Reason),
-    /// The peer may have begun, or even have done everything.
+    /// The peer may have started or even completed the request.
     #[error("no answer: {0}")]
     Unknown(LinkError),
 }
 
-/// How a peer ends a sub-stream: the application's error code, of 62 bits.
+/// The reason and request count that a peer packs into a 62-bit stream reset code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ended {
     code: u32,
@@ -109,9 +109,9 @@ impl Ended {
     }
 }
 
-/// A sub-stream on which requests follow each other.
+/// A sub-stream that is reused for consecutive requests.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct RequestStream {
     send: SendStream,
     recv: Reader,
     link: LinkUse,
@@ -119,12 +119,12 @@ pub(crate) struct Line {
     requests: u32,
 }
 
-/// A request that the peer answers.
+/// A response whose first part has arrived.
 #[derive(Debug)]
 pub(crate) struct Answering {
     /// The first part of the response.
     pub(crate) reply: Bytes,
-    line: Line,
+    line: RequestStream,
 }
 
 impl Answering {
@@ -139,7 +139,7 @@ impl Answering {
     }
 
     /// Returns the sub-stream for reuse. The whole response must have been read.
-    pub(crate) fn into_line(self) -> Line {
+    pub(crate) fn into_line(self) -> RequestStream {
         self.line
     }
 }
@@ -147,8 +147,7 @@ impl Answering {
 impl Links {
     /// Sends a request, and resolves when the peer begins to answer it.
     ///
-    /// Where there is no link, one is made, which may take `connect_within`. The answer may take as
-    /// long as the caller waits.
+    /// Dials if there is no link, for at most `connect_within`. The response has no timeout.
     pub(crate) async fn ask(
         &self,
         addr: &EndpointAddr,
@@ -157,7 +156,7 @@ impl Links {
     ) -> Result<Answering, Unanswered> {
         if let Some(link) = self.hold(&addr.id) {
             match self.ask_on(link, request).await {
-                // The link was closed as unused while we wanted it.
+                // The request raced with an idle close, so retry on a new link.
                 Err(Unanswered::NotSent(_)) => {}
                 other => return other,
             }
@@ -184,7 +183,7 @@ impl Links {
         };
         let opened = link.connection().open_bi().await;
         let (send, recv) = opened.map_err(|error| Unanswered::NotSent(error.into()))?;
-        let line = Line {
+        let line = RequestStream {
             send,
             recv: Reader::new(recv),
             link,
@@ -194,10 +193,10 @@ impl Links {
             .await
     }
 
-    /// Sends another request on a sub-stream that has answered the last.
+    /// Sends another request on a sub-stream whose last response is complete.
     pub(crate) async fn ask_again(
         &self,
-        line: Line,
+        line: RequestStream,
         request: &Request<'_>,
     ) -> Result<Answering, Unanswered> {
         let mut greeting = BytesMut::with_capacity(4 + request.greeting.len());
@@ -208,8 +207,8 @@ impl Links {
     }
 
     /// Returns whether `line` uses the preferred link. Checks only periodically.
-    pub(crate) fn is_current(&self, line: &Line) -> bool {
-        if !line.requests.is_multiple_of(LOOK_EVERY) {
+    pub(crate) fn is_current(&self, line: &RequestStream) -> bool {
+        if !line.requests.is_multiple_of(REQUESTS_PER_CHECK) {
             return true;
         }
         let best = self.best(&line.link.peer());
@@ -217,8 +216,8 @@ impl Links {
     }
 }
 
-impl Line {
-    /// Sends a request whose front is encoded, and waits for the beginning of the answer.
+impl RequestStream {
+    /// Sends `front` and the request body, and waits for the start of the response.
     async fn exchange(
         mut self,
         front: Bytes,

@@ -16,7 +16,7 @@ use {
     tokio::{sync::watch, time::Instant},
 };
 
-/// Set in the count of users of a connection that is being closed because it had none.
+/// A flag bit in `Conn::users` that marks an idle connection as closing.
 const RETIRED: usize = 1 << (usize::BITS - 1);
 
 /// One connection to a peer.
@@ -58,7 +58,7 @@ impl Conn {
             windows: Mutex::new(Windows {
                 each: window_bytes,
                 used: 0,
-                most: 0,
+                peak: 0,
             }),
             users: AtomicUsize::new(0),
             idle_since: Mutex::new(Instant::now()),
@@ -107,7 +107,7 @@ impl Conn {
         *self.idle_since.lock()
     }
 
-    /// Bytes sent and received since this was last asked.
+    /// Returns the bytes sent and received since the last call.
     pub(super) fn take_bytes(&self) -> (u64, u64) {
         let stats = self.connection.stats();
         let now = (stats.udp_tx.bytes, stats.udp_rx.bytes);
@@ -153,10 +153,10 @@ struct Windows {
     each: u32,
     used: u32,
     /// Peak number of concurrent sub-streams.
-    most: u32,
+    peak: u32,
 }
 
-/// A sub-stream's room within its connection's receive window.
+/// A sub-stream's reservation in its connection's receive window.
 #[derive(Debug)]
 struct Window(Arc<Conn>);
 
@@ -164,9 +164,9 @@ impl Window {
     fn open(conn: Arc<Conn>) -> Self {
         let mut windows = conn.windows.lock();
         windows.used += 1;
-        if windows.used > windows.most {
-            windows.most = windows.used;
-            let bytes = UNREAD_BYTES + u64::from(windows.most) * u64::from(windows.each);
+        if windows.used > windows.peak {
+            windows.peak = windows.used;
+            let bytes = UNREAD_BYTES + u64::from(windows.peak) * u64::from(windows.each);
             let window = VarInt::from_u64(bytes).unwrap_or(VarInt::MAX);
             conn.connection.set_receive_window(window);
         }
@@ -181,7 +181,7 @@ impl Drop for Window {
     }
 }
 
-/// Keeps a connection from being closed as unused, and watched for a silent peer.
+/// A guard that keeps a connection open and enables its liveness checks.
 #[derive(Debug)]
 pub(crate) struct LinkUse {
     conn: Arc<Conn>,
@@ -205,12 +205,11 @@ impl LinkUse {
         &self.conn
     }
 
-    /// The peer at the other end.
     pub(crate) fn peer(&self) -> PeerId {
         self.conn.peer()
     }
 
-    /// The transport's connection, for its statistics and keying material.
+    /// Returns the iroh connection, for its statistics and keying material.
     pub(crate) fn connection(&self) -> &Connection {
         &self.conn.connection
     }

@@ -21,12 +21,12 @@ use {
     tokio::{sync::oneshot, time::Instant},
 };
 
-/// Handshakes begun for one dial at most.
-const HANDSHAKES: usize = 3;
+/// Maximum number of parallel handshakes per dial.
+const MAX_HANDSHAKES: usize = 3;
 /// The delay before a parallel handshake: a minimum, and a multiple of the current handshake time.
 /// Scaling the delay avoids adding load to a busy machine.
-const AGAIN: Duration = Duration::from_secs(2);
-const AGAIN_AFTER: u32 = 4;
+const STAGGER_MIN: Duration = Duration::from_secs(2);
+const STAGGER_FACTOR: u32 = 4;
 /// The delay is slept in steps, so that it grows when timers fire late.
 const STEP: Duration = Duration::from_millis(50);
 
@@ -36,25 +36,25 @@ type Outcome = Result<Arc<Conn>, LinkError>;
 #[derive(Default)]
 pub(super) struct Dials {
     to: Mutex<HashMap<PeerId, Shared<oneshot::Receiver<Outcome>>>>,
-    /// How long handshakes take at present.
-    pace: Mutex<Duration>,
+    /// The current estimate of a handshake's duration.
+    handshake_time: Mutex<Duration>,
 }
 
 impl Dials {
     /// Records the duration of a successful handshake.
     fn took(&self, time: Duration) {
-        let mut pace = self.pace.lock();
+        let mut handshake_time = self.handshake_time.lock();
         // Limit the effect of outliers caused by packet loss, such as after system sleep.
-        *pace = if pace.is_zero() {
+        *handshake_time = if handshake_time.is_zero() {
             time
         } else {
-            time.min(*pace * 2)
+            time.min(*handshake_time * 2)
         };
     }
 
-    /// Waits for as long as a handshake may take before another one is begun.
+    /// Sleeps until the next parallel handshake is due.
     async fn stagger(&self) {
-        let stagger = AGAIN.max(*self.pace.lock() * AGAIN_AFTER);
+        let stagger = STAGGER_MIN.max(*self.handshake_time.lock() * STAGGER_FACTOR);
         for _ in 0..stagger.as_millis() / STEP.as_millis() {
             tokio::time::sleep(STEP).await;
         }
@@ -89,7 +89,7 @@ impl Links {
                         outcome = links.attempt(addr) => outcome,
                     };
                     links.0.dials.to.lock().remove(&peer);
-                    // Nobody may be waiting any more.
+                    // All callers may have stopped waiting.
                     let _ = done.send(outcome);
                 });
                 dial
@@ -138,7 +138,7 @@ async fn connect(
         Ok(connection)
     };
     let mut attempts = FuturesUnordered::from_iter([begin()]);
-    for _ in 1..HANDSHAKES {
+    for _ in 1..MAX_HANDSHAKES {
         tokio::select! {
             Some(outcome) = attempts.next() => return outcome,
             () = dials.stagger() => attempts.push(begin()),

@@ -12,7 +12,7 @@ use {
         conn::LinkUse,
         error::LinkError,
         header::{Header, Protocol},
-        table::{Links, OpenOn, Opened, close},
+        table::{Links, OpenError, Opened, close},
     },
     crate::transport::close::Reason,
     bytes::Bytes,
@@ -59,13 +59,13 @@ impl Conn {
     }
 
     /// Waits until all holds are released, and returns whether the connection is still open.
-    pub(super) async fn is_let_go(&self) -> bool {
+    pub(super) async fn wait_released(&self) -> bool {
         if !self.is_held() {
             return true;
         }
         let mut holds = self.holds.subscribe();
-        let let_go = holds.wait_for(|holds| *holds == 0).await.is_ok();
-        let_go && self.is_open()
+        let released = holds.wait_for(|holds| *holds == 0).await.is_ok();
+        released && self.is_open()
     }
 }
 
@@ -74,7 +74,7 @@ impl Conn {
 pub(super) struct Watchers(Mutex<Vec<Weak<Watcher>>>);
 
 impl Watchers {
-    pub(super) fn tell(&self, peer: &PeerId, hold: Option<&Hold>) {
+    pub(super) fn notify(&self, peer: &PeerId, hold: Option<&Hold>) {
         // Called without the lock: a watcher may take locks of its own.
         let all = self.0.lock().clone();
         for watcher in all.iter().filter_map(Weak::upgrade) {
@@ -128,7 +128,7 @@ impl Links {
         };
         let opened = self.open_on(link, header.encode()).await;
         opened.map_err(|error| match error {
-            OpenOn::ConnectionEnded(error) | OpenOn::Failed(error) => error,
+            OpenError::ConnectionEnded(error) | OpenError::Failed(error) => error,
         })
     }
 }

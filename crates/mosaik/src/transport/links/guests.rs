@@ -19,7 +19,7 @@ use {
 };
 
 pub(crate) struct AlpnServer {
-    /// Takes a connection over.
+    /// Takes ownership of an incoming connection.
     pub(crate) take: Box<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
     /// Returns whether the protocol talks to this peer on any connection. After simultaneous dials,
     /// one of the two connections may stay silent.
@@ -61,7 +61,7 @@ impl EndpointHooks for Others {
     }
 }
 
-/// How many guests there are, by peer.
+/// The number of guest connections per peer.
 #[derive(Debug, Default)]
 pub(super) struct Guests(HashMap<PeerId, usize>);
 
@@ -72,12 +72,12 @@ impl Guests {
 }
 
 /// A guest connection's permit, released on drop.
-struct Place {
+struct GuestPermit {
     links: Links,
     peer: PeerId,
 }
 
-impl Drop for Place {
+impl Drop for GuestPermit {
     fn drop(&mut self) {
         let mut table = self.links.0.table.lock();
         let Some(held) = table.guests.0.get_mut(&self.peer) else {
@@ -91,11 +91,10 @@ impl Drop for Place {
 }
 
 impl Links {
-    /// Hands a connection to its protocol, and counts it until it is closed. One for which the
-    /// limits leave no room is closed instead.
+    /// Passes a connection to its protocol and counts it while open. Closes it if over a limit.
     pub(super) async fn host(&self, connection: Connection, server: &AlpnServer) {
         let peer = connection.remote_id();
-        let Some(_place) = self.place(peer) else {
+        let Some(_permit) = self.guest_permit(peer) else {
             self.0.meter.refused("too-many-connections");
             close(&connection, TooManyConnections::REASON);
             return;
@@ -115,7 +114,7 @@ impl Links {
         }
     }
 
-    fn place(&self, peer: PeerId) -> Option<Place> {
+    fn guest_permit(&self, peer: PeerId) -> Option<GuestPermit> {
         let limits = &self.0.limits;
         let mut table = self.0.table.lock();
         let held = table.guests.0.get(&peer).copied().unwrap_or(0);
@@ -124,13 +123,13 @@ impl Links {
         }
         table.guests.0.insert(peer, held + 1);
         drop(table);
-        Some(Place {
+        Some(GuestPermit {
             links: self.clone(),
             peer,
         })
     }
 
-    /// Closes a guest that has said nothing.
+    /// Closes a guest connection that has sent no stream data.
     fn close_if_silent(&self, guest: &WeakConnectionHandle) {
         if let Some(connection) = guest.upgrade()
             && connection.stats().frame_rx.stream == 0

@@ -6,7 +6,7 @@
 //!          length u32 BE │ 1 │ code u32 BE           refused, see `transport::close`
 //! ```
 //!
-//! The length counts what follows it. Both are bounded before anything is allocated.
+//! A length counts the bytes after it, and is checked against a limit before allocating.
 
 use {
     crate::transport::close::{self, Reason},
@@ -20,7 +20,7 @@ pub(crate) const VERSION: u8 = 1;
 const MAGIC: [u8; 2] = *b"mk";
 const FIXED_LEN: usize = 2 + 1 + 1 + 32 + 32;
 
-/// What runs on a sub-stream.
+/// The protocol that a sub-stream carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(crate) enum Protocol {
@@ -30,7 +30,7 @@ pub(crate) enum Protocol {
     Stream = 2,
     /// One direction of the traffic of all groups that two nodes share.
     Groups = 3,
-    /// One call of a function.
+    /// Consecutive calls of one function.
     Function = 4,
     /// Attestation evidence bound to the connection.
     Attestation = 5,

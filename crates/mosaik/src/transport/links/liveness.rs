@@ -1,9 +1,8 @@
 //! Finds silent peers and unused connections.
 //!
-//! A killed process sends no reset over UDP. A connection in use is therefore pinged with a
-//! one-byte datagram after [`PING_AFTER`] without traffic, and is lost after [`SILENCE`]. Local
-//! pauses do not count and scheduling delays extend the timeout, so a starved process keeps its
-//! peers.
+//! A killed process sends no reset over UDP. A connection in use is therefore pinged after
+//! [`PING_AFTER`] without traffic, and is lost after [`SILENCE_TIMEOUT`]. Local pauses do not count
+//! and scheduling delays extend the timeout, so a starved process keeps its peers.
 
 use {
     super::{
@@ -29,15 +28,15 @@ const TICK: Duration = Duration::from_millis(250);
 /// Silence after which the peer is pinged.
 const PING_AFTER: Duration = Duration::from_millis(450);
 /// Silence after which the peer is lost.
-pub(super) const SILENCE: Duration = Duration::from_millis(1_700);
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(1_700);
 /// Polling interval of [`Links::silence`].
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Consecutive polls without traffic after which [`Links::silence`] resolves.
 const SILENT_POLLS: u32 = 4;
 /// A connection that nothing uses is closed after this long.
-const IDLE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The connection that lost a dial race is closed when unused for this long.
-const SECOND_IDLE: Duration = Duration::from_secs(2);
+const DUPLICATE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Watched {
     received: u64,
@@ -59,7 +58,7 @@ pub(super) async fn watch(links: Links) {
         let ran = now.saturating_duration_since(last).min(TICK);
         let on_clock = |at: Instant| clock::Instant::ZERO + at.duration_since(start);
         lag.woke(on_clock(last + TICK), on_clock(now));
-        let max_wait = SILENCE + lag.grace(on_clock(now));
+        let max_wait = SILENCE_TIMEOUT + lag.grace(on_clock(now));
         last = now;
         let conns = links.connections();
         let mut next = HashMap::with_capacity(watched.len());
@@ -67,7 +66,7 @@ pub(super) async fn watch(links: Links) {
             links.0.meter.bytes(conn);
             if conn.in_use() {
                 let id = conn.connection.stable_id();
-                if let Some(state) = look(conn, watched.remove(&id), ran, max_wait) {
+                if let Some(state) = check(conn, watched.remove(&id), ran, max_wait) {
                     next.insert(id, state);
                 } else {
                     links.0.meter.lost.increment(1);
@@ -92,7 +91,7 @@ impl Links {
             .map(|conn| (received(&conn), conn))
             .collect();
         for (_, conn) in &before {
-            ask(conn);
+            send_ping(conn);
         }
         tokio::time::sleep(max_wait).await;
         for (before, conn) in before {
@@ -110,8 +109,8 @@ impl Links {
     pub(crate) fn end_astray(&self, peer: &PeerId, is_dead: impl Fn(&PeerPath) -> bool) {
         let mut conns = self.connections();
         conns.retain(|conn| conn.peer() == *peer && !conn.is_lost());
-        let mut ways = conns.iter().map(|conn| conn.path().0);
-        if ways.all(|way| way == PeerPath::Unknown || is_dead(&way)) {
+        let mut paths = conns.iter().map(|conn| conn.path().0);
+        if paths.all(|way| way == PeerPath::Unknown || is_dead(&way)) {
             for conn in &conns {
                 conn.set_lost();
                 close(&conn.connection, UnexpectedClose::REASON);
@@ -121,7 +120,7 @@ impl Links {
     }
 
     /// Resolves when a peer has ignored pings for nearly half a second. The link may still recover
-    /// until [`SILENCE`] has passed.
+    /// until [`SILENCE_TIMEOUT`] has passed.
     pub(crate) async fn silence(&self, peer: &PeerId) {
         let (mut heard, mut silent) = (None, 0);
         loop {
@@ -147,7 +146,7 @@ impl Links {
 }
 
 /// Checks a connection in use. Returns `None` if it is lost.
-fn look(
+fn check(
     conn: &Arc<Conn>,
     before: Option<Watched>,
     ran: Duration,
@@ -165,15 +164,15 @@ fn look(
         return None;
     }
     if silent >= PING_AFTER {
-        ask(conn);
+        send_ping(conn);
     }
     Some(Watched { received, silent })
 }
 
 /// Pings the peer.
-pub(super) fn ask(conn: &Conn) {
+pub(super) fn send_ping(conn: &Conn) {
     let ping = Bytes::from_static(&[DatagramKind::Ping as u8]);
-    // A full datagram buffer means that packets are under way, which serves as well.
+    // Best effort: if the buffer is full, queued packets elicit an acknowledgement too.
     let _ = conn.connection.send_datagram(ping);
 }
 
@@ -182,7 +181,7 @@ fn close_if_unused(links: &Links, conn: &Arc<Conn>, now: Instant) {
         && links
             .best(&conn.peer())
             .is_some_and(|best| !Arc::ptr_eq(&best, conn));
-    let max_wait = if second { SECOND_IDLE } else { IDLE };
+    let max_wait = if second { DUPLICATE_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
     if now.saturating_duration_since(conn.idle_since()) >= max_wait && conn.retire() {
         close(&conn.connection, Success::REASON);
     }

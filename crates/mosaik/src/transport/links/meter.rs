@@ -62,7 +62,7 @@ pub(crate) const COUNTERS: &[(&str, Unit, &str)] = &[
     (
         "mosaik.network.connections.refused",
         Unit::Count,
-        "Connections refused or closed for what they cost, by reason",
+        "Connections refused, or closed for exceeding a limit, by reason",
     ),
     (
         "mosaik.network.connections.lost",

@@ -8,7 +8,7 @@
 //! sub-streams go to the one that the lower id dialled, and the other closes once it is unused.
 //! No sub-stream is ever cut by that.
 //!
-//! A link in use is closed if its peer ignores pings for [`liveness::SILENCE`].
+//! A link in use is closed if its peer ignores pings for [`liveness::SILENCE_TIMEOUT`].
 //!
 //! Unread data is limited to 4 MiB per connection, plus [`Limits::substream_window_bytes`] times
 //! the peak number of sub-streams that this side has accepted or opened. A peer may open
@@ -18,8 +18,7 @@
 //! [`Limits::substream_window_bytes`]: mosaik_primitives::Limits::substream_window_bytes
 //! [`Limits::substreams_per_peer`]: mosaik_primitives::Limits::substreams_per_peer
 //!
-//! Protocols that keep connections of their own (gossip) get them whole, counted within the same
-//! limits: see [`guests`].
+//! Gossip uses its own connections, which count towards the same limits: see [`guests`].
 //!
 //! Discovery and retries are left to the callers.
 
@@ -44,7 +43,7 @@ pub(crate) use each::{Hold, Watcher};
 pub use error::LinkError;
 pub(crate) use {
     accept::{Begun, Incoming, accepted},
-    ask::{Answering, Line, Request, Unanswered},
+    ask::{Answering, RequestStream, Request, Unanswered},
     conn::LinkUse,
     guests::{AlpnServer, Others},
     header::Protocol,

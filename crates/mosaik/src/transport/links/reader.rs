@@ -1,4 +1,4 @@
-//! [`Reader`]: takes a sub-stream in pieces of known lengths.
+//! [`Reader`]: reads values of known length from a sub-stream.
 
 use {
     bytes::{Bytes, BytesMut},
@@ -6,18 +6,18 @@ use {
 };
 
 /// Maximum size of one read. iroh returns at most one packet's payload.
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// Chunks fetched per read for large values.
-const PIECES: usize = 64;
+const MAX_CHUNKS: usize = 64;
 /// Maximum preallocation, regardless of the declared length.
-const AHEAD_BYTES: usize = 64 << 10;
+const MAX_PREALLOCATION: usize = 64 << 10;
 
 /// Reads one sub-stream, without copying values that lie within a single chunk.
 #[derive(Debug)]
 pub(crate) struct Reader {
     recv: RecvStream,
     /// Unconsumed chunks, in reverse order.
-    pieces: Vec<Bytes>,
+    chunks: Vec<Bytes>,
     /// The received prefix of a value that spans chunks.
     partial: BytesMut,
 }
@@ -26,14 +26,14 @@ impl Reader {
     pub(crate) fn new(recv: RecvStream) -> Self {
         Self {
             recv,
-            pieces: Vec::new(),
+            chunks: Vec::new(),
             partial: BytesMut::new(),
         }
     }
 
-    /// The next `len` bytes, which the caller has bounded.
+    /// Reads the next `len` bytes. The caller must bound `len`.
     ///
-    /// Dropping the future loses nothing, if the same length is asked for next.
+    /// Cancel safe if the next call passes the same length.
     pub(crate) async fn take(&mut self, len: usize) -> Result<Bytes, ReadExactError> {
         loop {
             if let Some(taken) = self.taken(len) {
@@ -50,18 +50,18 @@ impl Reader {
         if len == 0 {
             return Some(Bytes::new());
         }
-        while let Some(mut piece) = self.pieces.pop() {
+        while let Some(mut chunk) = self.chunks.pop() {
             let missing = len - self.partial.len();
-            let part = piece.split_to(missing.min(piece.len()));
-            if !piece.is_empty() {
-                self.pieces.push(piece);
+            let part = chunk.split_to(missing.min(chunk.len()));
+            if !chunk.is_empty() {
+                self.chunks.push(chunk);
             }
             if part.len() == len {
                 return Some(part);
             }
             if self.partial.capacity() < self.partial.len() + part.len() {
                 let arrived = self.partial.len() + part.len();
-                self.partial.reserve(missing.min(arrived.max(AHEAD_BYTES)));
+                self.partial.reserve(missing.min(arrived.max(MAX_PREALLOCATION)));
             }
             self.partial.extend_from_slice(&part);
             if self.partial.len() == len {
@@ -73,19 +73,19 @@ impl Reader {
 
     /// Waits for more data. Returns `false` at the end of the stream.
     async fn fetch(&mut self, missing: usize) -> Result<bool, ReadError> {
-        if missing <= PIECE_BYTES {
-            let piece = self.recv.read_chunk(PIECE_BYTES).await?;
-            let more = piece.is_some();
-            self.pieces.extend(piece);
+        if missing <= CHUNK_BYTES {
+            let chunk = self.recv.read_chunk(CHUNK_BYTES).await?;
+            let more = chunk.is_some();
+            self.chunks.extend(chunk);
             return Ok(more);
         }
-        let mut pieces = vec![Bytes::new(); PIECES];
-        let Some(count) = self.recv.read_many_chunks(&mut pieces).await? else {
+        let mut chunks = vec![Bytes::new(); MAX_CHUNKS];
+        let Some(count) = self.recv.read_many_chunks(&mut chunks).await? else {
             return Ok(false);
         };
-        pieces.truncate(count);
-        pieces.reverse();
-        self.pieces = pieces;
+        chunks.truncate(count);
+        chunks.reverse();
+        self.chunks = chunks;
         Ok(true)
     }
 }

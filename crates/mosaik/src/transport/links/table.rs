@@ -29,20 +29,20 @@ use {
     tokio::sync::{broadcast, watch},
 };
 
-/// Events kept for a listener that lags; one that lags further reads [`Links::connected`] anew.
+/// Capacity of the event channel. A lagging receiver must reread [`Links::connected`].
 const EVENTS_BACKLOG: usize = 1024;
 
-/// What a datagram on a link is about.
+/// The first byte of a datagram, which selects its handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(crate) enum DatagramKind {
-    /// Asks the peer's transport for a sign of life; ignored by the peer's program.
+    /// Elicits a QUIC acknowledgement. The receiver ignores the datagram itself.
     Ping = 0,
     /// Discovery's probes and their answers.
     Discovery = 1,
 }
 
-/// A change in who this node has a link with.
+/// A peer connected or disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
     /// The first connection with the peer was made.
@@ -56,7 +56,7 @@ pub(crate) enum LinkEvent {
 /// A sub-stream that the peer accepted.
 #[derive(Debug)]
 pub(crate) struct Opened {
-    /// What the acceptor said first.
+    /// The payload that the peer sent when accepting.
     pub(crate) reply: Bytes,
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
@@ -71,12 +71,12 @@ pub(super) struct Table {
     pub(super) links: HashMap<PeerId, Vec<Arc<Conn>>>,
     pub(super) guests: Guests,
     shares: Shares,
-    /// Whether there was a link once.
-    has_met: bool,
+    /// Whether this node has ever had a link.
+    was_connected: bool,
 }
 
 impl Table {
-    /// Connections of all peers together.
+    /// Returns the total number of connections, including guests.
     pub(super) fn total(&self) -> usize {
         self.links.values().map(Vec::len).sum::<usize>() + self.guests.total()
     }
@@ -116,7 +116,7 @@ impl core::fmt::Debug for Links {
 }
 
 impl Links {
-    /// Takes over the endpoint: from now on it accepts connections.
+    /// Takes ownership of the endpoint and starts accepting connections.
     pub(crate) fn start(
         endpoint: Endpoint,
         others: Others,
@@ -156,7 +156,7 @@ impl Links {
         &self.0.network_id
     }
 
-    /// The transport's endpoint; `None` once the network has closed. Not to be kept.
+    /// Returns the iroh endpoint, or `None` after closing. Storing it would keep the socket open.
     pub(crate) fn endpoint(&self) -> Option<Endpoint> {
         self.0.endpoint.read().clone()
     }
@@ -186,7 +186,7 @@ impl Links {
         }
     }
 
-    /// Closes every connection and lets go of the endpoint, which is the caller's to close.
+    /// Closes every connection and returns the endpoint, which the caller must close.
     pub(crate) fn close(&self) -> Option<Endpoint> {
         let all = std::mem::take(&mut self.0.table.lock().links);
         for conn in all.values().flatten() {
@@ -275,12 +275,12 @@ impl Links {
         self.0.table.lock().links.keys().copied().collect()
     }
 
-    /// Keeps an existing link from being closed as unused, and watched.
+    /// Returns a guard that keeps an existing link open and monitored.
     pub(crate) fn hold(&self, peer: &PeerId) -> Option<LinkUse> {
         self.best(peer).map(LinkUse::new)
     }
 
-    /// The transport's estimate of the round trip to a linked peer.
+    /// Returns iroh's round-trip time estimate for a connected peer.
     pub(crate) fn rtt(&self, peer: &PeerId) -> Option<Duration> {
         let (path, rtt) = self.path(peer)?;
         (path != PeerPath::Unknown).then_some(rtt)
@@ -294,15 +294,15 @@ impl Links {
     /// Wakes all retry loops and pings all linked peers.
     pub(crate) fn try_again(&self) {
         for conn in self.connections() {
-            liveness::ask(&conn);
+            liveness::send_ping(&conn);
         }
         self.0.chances.send_modify(|count| *count += 1);
     }
 
     /// Opens a sub-stream to `peer`, dialling it if there is no link.
     ///
-    /// Resolves when the peer has accepted, with what it replied. Bounded by
-    /// [`Limits::handshake_timeout`] for each of dialling and the answer.
+    /// Resolves when the peer accepts. [`Limits::handshake_timeout`] applies separately to dialling
+    /// and to waiting for the answer.
     pub(crate) async fn open(
         &self,
         peer: impl Into<EndpointAddr>,
@@ -327,10 +327,9 @@ impl Links {
         .encode();
         if let Some(link) = self.hold(&addr.id) {
             match self.open_on(link, header.clone()).await {
-                // The link was closed as unused while we wanted it: the peer has accepted
-                // nothing, so a new link is safe.
-                Err(OpenOn::ConnectionEnded(_)) => {}
-                Err(OpenOn::Failed(error)) => return Err(error),
+                // The link closed before the answer arrived, perhaps as idle. Retry on a new one.
+                Err(OpenError::ConnectionEnded(_)) => {}
+                Err(OpenError::Failed(error)) => return Err(error),
                 Ok(opened) => return Ok(opened),
             }
         }
@@ -338,11 +337,11 @@ impl Links {
         self.open_on(link, header)
             .await
             .map_err(|error| match error {
-                OpenOn::ConnectionEnded(error) | OpenOn::Failed(error) => error,
+                OpenError::ConnectionEnded(error) | OpenError::Failed(error) => error,
             })
     }
 
-    pub(super) async fn open_on(&self, link: LinkUse, header: Bytes) -> Result<Opened, OpenOn> {
+    pub(super) async fn open_on(&self, link: LinkUse, header: Bytes) -> Result<Opened, OpenError> {
         let link = link.with_window();
         let limits = &self.0.limits;
         let exchange = async {
@@ -352,18 +351,18 @@ impl Links {
                 Ok(()) | Err(WriteError::Stopped(_)) => {}
                 Err(_) => return Err(ended(&link)),
             }
-            // The answer may carry more than a greeting: a whole discovery entry, for one.
+            // Replies have their own size limit, since one may hold a whole discovery entry.
             match read_body(&mut recv, 1 + limits.reply_bytes).await {
                 Ok(body) => Ok((send, recv, body)),
                 Err(error) => Err(error.reset().map_or_else(
                     || ended(&link),
-                    |reason| OpenOn::Failed(LinkError::refused(reason)),
+                    |reason| OpenError::Failed(LinkError::refused(reason)),
                 )),
             }
         };
         let (send, recv, body) = tokio::time::timeout(limits.handshake_timeout, exchange)
             .await
-            .map_err(|_| OpenOn::Failed(LinkError::Timeout))??;
+            .map_err(|_| OpenError::Failed(LinkError::Timeout))??;
         match Answer::decode(&body) {
             Some(Answer::Accepted(reply)) => Ok(Opened {
                 reply,
@@ -371,8 +370,8 @@ impl Links {
                 recv,
                 link,
             }),
-            Some(Answer::Refused(reason)) => Err(OpenOn::Failed(LinkError::refused(reason))),
-            None => Err(OpenOn::Failed(LinkError::Malformed)),
+            Some(Answer::Refused(reason)) => Err(OpenError::Failed(LinkError::refused(reason))),
+            None => Err(OpenError::Failed(LinkError::Malformed)),
         }
     }
 
@@ -390,8 +389,7 @@ impl Links {
         ))
     }
 
-    /// Adds a connection to the table; `None` when the limits leave no room for it, in which
-    /// case it is closed.
+    /// Adds a connection to the table. If a limit is reached, closes it and returns `None`.
     pub(super) fn add(
         &self,
         connection: iroh::endpoint::Connection,
@@ -409,7 +407,7 @@ impl Links {
         }
         let share = table.shares.of(peer, limits.substreams_per_peer);
         let conn = Conn::new(connection, dialled, share, limits.substream_window_bytes);
-        let is_back = table.links.is_empty() && std::mem::replace(&mut table.has_met, true);
+        let is_back = table.links.is_empty() && std::mem::replace(&mut table.was_connected, true);
         // A peer's first connection is served at once.
         let hold = (held > 0).then(|| Hold::new(Arc::clone(&conn)));
         let conns = table.links.entry(conn.peer()).or_default();
@@ -421,7 +419,7 @@ impl Links {
         if is_back {
             self.0.chances.send_modify(|count| *count += 1);
         }
-        self.0.watchers.tell(&conn.peer(), hold.as_ref());
+        self.0.watchers.notify(&conn.peer(), hold.as_ref());
         self.0.meter.opened.increment(1);
         Some(conn)
     }
@@ -450,7 +448,7 @@ impl Links {
 
     /// Sends an event under the table lock, so that events are ordered like the changes.
     fn announce(&self, event: LinkEvent, _changed: &MutexGuard<'_, Table>) {
-        // Nobody listening is fine: listeners read the table when they start.
+        // Fails only without receivers, and new receivers start by reading the table.
         let _ = self.0.events.send(event);
     }
 
@@ -459,8 +457,8 @@ impl Links {
         table.links.values().flatten().cloned().collect()
     }
 
-    /// Whether the peer has spoken on another connection than this one.
-    pub(super) fn speaks_elsewhere(&self, conn: &Arc<Conn>) -> bool {
+    /// Returns whether another connection to the same peer has been dialled or used.
+    pub(super) fn is_active_elsewhere(&self, conn: &Arc<Conn>) -> bool {
         let table = self.0.table.lock();
         let others = table.links.get(&conn.peer()).into_iter().flatten();
         others
@@ -476,23 +474,23 @@ impl Links {
 }
 
 /// Why a sub-stream could not be opened on a given link.
-pub(super) enum OpenOn {
+pub(super) enum OpenError {
     /// The connection ended; the peer has not accepted the sub-stream.
     ConnectionEnded(LinkError),
     Failed(LinkError),
 }
 
-impl From<ConnectionError> for OpenOn {
+impl From<ConnectionError> for OpenError {
     fn from(error: ConnectionError) -> Self {
         Self::ConnectionEnded(error.into())
     }
 }
 
-/// Why a sub-stream ended before its answer: with its connection, or alone.
-fn ended(link: &LinkUse) -> OpenOn {
+/// Classifies a sub-stream that ended unanswered, by whether its connection has closed too.
+fn ended(link: &LinkUse) -> OpenError {
     match link.connection().close_reason() {
-        Some(error) => OpenOn::from(error),
-        None => OpenOn::Failed(LinkError::Malformed),
+        Some(error) => OpenError::from(error),
+        None => OpenError::Failed(LinkError::Malformed),
     }
 }
 

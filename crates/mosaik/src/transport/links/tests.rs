@@ -36,19 +36,19 @@ async fn endpoint() -> Endpoint {
 /// A waker that runs synchronously while an event is being sent.
 struct Listener {
     links: Links,
-    told_under_lock: AtomicUsize,
+    woken_under_lock: AtomicUsize,
 }
 
 impl Wake for Listener {
     fn wake(self: Arc<Self>) {
         let locked = self.links.0.table.try_lock().is_none();
-        self.told_under_lock
+        self.woken_under_lock
             .fetch_add(usize::from(locked), Ordering::Relaxed);
     }
 }
 
 /// Changes the table while a listener waits, and captures the event.
-fn told(
+fn event_of(
     listener: &Arc<Listener>,
     events: &mut broadcast::Receiver<LinkEvent>,
     change: impl FnOnce(),
@@ -60,7 +60,7 @@ fn told(
     change();
     match next.poll(&mut context) {
         Poll::Ready(event) => event.unwrap(),
-        Poll::Pending => panic!("nothing was told"),
+        Poll::Pending => panic!("no event was sent"),
     }
 }
 
@@ -88,18 +88,18 @@ async fn an_end_is_never_told_after_the_beginning_that_followed_it() {
     let mut events = links.events();
     let listener = Arc::new(Listener {
         links: links.clone(),
-        told_under_lock: AtomicUsize::new(0),
+        woken_under_lock: AtomicUsize::new(0),
     });
     let mut held = None;
-    let up = told(&listener, &mut events, || {
+    let up = event_of(&listener, &mut events, || {
         held = links.add(connection, true);
     });
     assert_eq!(up, LinkEvent::Up(peer));
-    let closed = told(&listener, &mut events, || {
+    let closed = event_of(&listener, &mut events, || {
         links.remove(&held.unwrap(), &ConnectionError::LocallyClosed);
     });
     assert_eq!(closed, LinkEvent::Closed(peer));
-    assert_eq!(listener.told_under_lock.load(Ordering::Relaxed), 2);
+    assert_eq!(listener.woken_under_lock.load(Ordering::Relaxed), 2);
     links.close();
     tasks.cancel();
     tasks.wait().await;
@@ -128,7 +128,7 @@ async fn a_link_that_is_closed_as_unused_has_nothing_under_way_and_takes_nothing
     assert!(!conn.retire() && !conn.is_retired());
     drop(used);
     assert!(conn.retire() && conn.is_retired() && !conn.in_use());
-    // Too late: it must not be served, and does not bring the link back.
+    // A guard taken after retirement does not revive the connection.
     let late = links.hold(&there.id()).unwrap();
     assert!(conn.is_retired() && conn.in_use());
     drop(late);

@@ -1,4 +1,4 @@
-//! [`Keys`]: where a network's records are in the DHT.
+//! [`Keys`]: derives the DHT keys of a network's records.
 
 use {
     crate::util::NetworkId,
@@ -6,7 +6,7 @@ use {
     mosaik_primitives::{Digest, time::UnixMillis},
 };
 
-/// Separates these keys from all other uses of the same input.
+/// The domain separation string for key derivation.
 const CONTEXT: &str = "mosaik discovery dht v1";
 
 /// The rotation period of all DHT keys. Rotation makes slots taken by an attacker useless.
@@ -23,9 +23,9 @@ impl Epoch {
 
 /// The key under which addresses are announced: an `info_hash` of BEP 5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(pub(super) [u8; 20]);
+pub(super) struct InfoHash(pub(super) [u8; 20]);
 
-/// One of an epoch's slots, by its number.
+/// Identifies a slot: a mutable DHT item (BEP 44) that holds one node's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SlotId {
     pub(super) epoch: Epoch,
@@ -48,9 +48,8 @@ impl fmt::Debug for Slot {
     }
 }
 
-/// The secret from which all of a network's places are derived.
-///
-/// Whoever stores records or sees requests learns neither the network's id nor its name from them.
+/// The secret from which a network's DHT keys are derived. The keys do not reveal the network's id
+/// or name.
 #[derive(Clone)]
 pub(super) struct Keys(Digest);
 
@@ -64,14 +63,14 @@ impl Keys {
         Self(Digest::from_hasher(&hasher))
     }
 
-    /// Where the network's nodes announce their slots.
-    pub(super) fn place(&self, epoch: Epoch) -> Place {
+    /// Returns the key under which the network's nodes announce their slots.
+    pub(super) fn info_hash(&self, epoch: Epoch) -> InfoHash {
         let digest = self.derive(b'p', epoch, 0);
-        let (place, _) = digest
+        let (info_hash, _) = digest
             .as_bytes()
             .split_first_chunk()
             .expect("a digest has more than 20 bytes");
-        Place(*place)
+        InfoHash(*info_hash)
     }
 
     pub(super) fn slot(&self, id: SlotId) -> Slot {
@@ -99,9 +98,9 @@ mod tests {
         let hours = |hours: u64| Epoch::at(UnixMillis(hours * 3_600_000));
         let network = NetworkId::from("weather");
         let keys = Keys::new(&network, None);
-        let place = keys.place(hours(0));
-        assert_eq!(place, Keys::new(&network, None).place(hours(1)));
-        assert_ne!(place, keys.place(hours(2)), "the time");
+        let info_hash = keys.info_hash(hours(0));
+        assert_eq!(info_hash, Keys::new(&network, None).info_hash(hours(1)));
+        assert_ne!(info_hash, keys.info_hash(hours(2)), "the time");
         let secret = Digest::from("secret");
         let others = [
             Keys::new(&NetworkId::from("Weather"), None),
@@ -109,7 +108,7 @@ mod tests {
             Keys::new(&network, Some(&secret.hashed())),
         ];
         for other in &others {
-            assert_ne!(place, other.place(hours(0)), "the name and the secret");
+            assert_ne!(info_hash, other.info_hash(hours(0)), "the name and the secret");
         }
         let slot = |number| {
             let epoch = hours(0);

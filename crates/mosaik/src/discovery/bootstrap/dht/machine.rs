@@ -5,7 +5,7 @@
 
 use {
     super::{
-        keys::{Epoch, Keys, Place, Slot, SlotId},
+        keys::{Epoch, Keys, InfoHash, Slot, SlotId},
         record::{self, Record},
     },
     crate::util::{Backoff, NetworkId, PeerId},
@@ -23,52 +23,50 @@ use {
 };
 
 /// Bounds of the lookup interval.
-const LOOK_MIN: Duration = Duration::from_secs(1);
-const LOOK_MAX: Duration = Duration::from_mins(5);
+const LOOKUP_MIN: Duration = Duration::from_secs(1);
+const LOOKUP_MAX: Duration = Duration::from_mins(5);
 /// Initial lookups that run even if peers are known, since those may be only one partition.
-const FIRST_LOOKS: u32 = 5;
-/// In a network of so many nodes each looks every [`LOOK_MAX`], in a larger one accordingly less often.
-const LOOKERS: usize = 8;
+const INITIAL_LOOKUPS: u32 = 5;
+/// Approximate number of lookups per [`LOOKUP_MAX`] in a whole network, however large it is.
+const LOOKUP_NODES: usize = 8;
 /// Slots read per lookup when few peers are known, and (below) when many are.
 const READS: usize = 6;
 const READS_LATER: usize = 3;
-/// Between two publications, on average. Nodes of BitTorrent's DHT forget announced addresses after 30 min
-/// and more.
-const PUBLISH: Duration = Duration::from_mins(23);
+/// Mean interval between publications. BitTorrent nodes keep announcements for at least 30 minutes.
+const PUBLISH_INTERVAL: Duration = Duration::from_mins(23);
 const PUBLISH_JITTER: f64 = 0.2;
 /// Maximum interval between publications.
 const PUBLISH_MAX: Duration = Duration::from_mins(30);
-/// The shortest time between two publications, whatever changes meanwhile.
+/// Minimum interval between publications, even if the address changes.
 const PUBLISH_MIN: Duration = Duration::from_secs(30);
 /// Backoff bounds after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_mins(5);
-/// Of a larger network, only about so many nodes publish.
+/// Approximate number of nodes that publish in a large network.
 const PUBLISHERS: usize = 32;
 /// Tolerated clock skew between nodes.
-const CLOCKS: Duration = Duration::from_mins(1);
-/// Slots that are remembered.
-const SEEN: usize = 1_024;
+const MAX_CLOCK_SKEW: Duration = Duration::from_mins(1);
+/// Maximum number of slots whose read history is kept.
+const MAX_SEEN_SLOTS: usize = 1_024;
 /// A wall clock gain of this much over the monotonic clock indicates a suspend.
-const SLEPT: Duration = Duration::from_mins(1);
+const SUSPEND_THRESHOLD: Duration = Duration::from_mins(1);
 /// The lowest number of a slot: see [`SlotId::number`].
 const FIRST_SLOT: u16 = 1_025;
 
 #[derive(Debug)]
 pub(super) enum Input {
-    /// Time has passed.
     Tick,
-    /// Where this node can be reached now.
+    /// This node's address changed.
     Address(EndpointAddr),
-    /// How many peers are known now.
+    /// The number of known peers changed.
     Known(usize),
-    /// The answer to [`Question::Look`].
+    /// The answer to [`Request::Lookup`].
     Announced(Epoch, Vec<SocketAddrV4>),
-    /// The answer to [`Question::Read`]: all that was found in the slot.
+    /// The response to [`Request::Read`]: all values found in the slot.
     Read(SlotId, Vec<Vec<u8>>),
-    /// The answer to [`Question::Publish`]: whether any node of the DHT took it.
+    /// The response to [`Request::Publish`]: whether any DHT node stored the record.
     Published(bool),
-    /// Of the peers that [`Output::Meet`] named, these are known, or an attempt to meet them has begun.
+    /// The peers from [`Output::Meet`] that are already known or are now being contacted.
     Met(Vec<PeerId>),
     /// The DHT is unreachable, so pending requests will get no response.
     Unreachable,
@@ -79,64 +77,64 @@ pub(super) enum Output {
     /// Contact some of these peers that are still unknown, in order of preference.
     Meet(Vec<Record>),
     /// Send a request to the DHT and report the result as an input.
-    Ask(Question),
+    Ask(Request),
 }
 
-/// What is asked of the DHT.
+/// A request to the DHT.
 #[derive(Debug)]
-pub(super) enum Question {
+pub(super) enum Request {
     /// Ask which addresses were announced.
-    Look(Epoch, Place),
+    Lookup(Epoch, InfoHash),
     /// Ask what is in a slot.
     Read(SlotId, Slot),
     /// Write to a slot, then announce its number.
     Publish {
         slot: Slot,
         value: Vec<u8>,
-        place: Place,
+        info_hash: InfoHash,
         number: u16,
     },
 }
 
-/// Who this node is, and what it may say and believe.
+/// This node's keys and DHT settings.
 pub(super) struct Identity {
     pub(super) network: NetworkId,
     pub(super) secret: SecretKey,
     pub(super) keys: Keys,
     /// Whether others may find this node in the DHT.
     pub(super) publishes: bool,
-    /// Whether the DHT is one's own, and its users share a private network.
+    /// Whether the DHT is private, in which case private addresses are published and dialled.
     pub(super) private: bool,
 }
 
 pub(super) struct Machine {
     identity: Identity,
     prng: Prng,
-    /// When it was told the time last, by both clocks.
-    told: Option<(Instant, UnixMillis)>,
-    /// This node as others outside see it, if they can.
+    /// The monotonic and wall clock time of the last input.
+    last_input_at: Option<(Instant, UnixMillis)>,
+    /// This node's external address, if it has one.
     address: Option<EndpointAddr>,
     known: usize,
-    looks: u32,
-    look_at: Instant,
-    look_delay: Backoff,
-    look: Option<Look>,
-    /// Whether another look is due as soon as the current one ends.
-    owes_look: bool,
+    lookups: u32,
+    lookup_at: Instant,
+    lookup_delay: Backoff,
+    lookup: Option<Lookup>,
+    /// Whether another lookup is due as soon as the current one ends.
+    owes_lookup: bool,
     publish_at: Instant,
     published: Option<Instant>,
     publishing: bool,
     retry: Backoff,
     seen: BTreeMap<SlotId, Seen>,
-    /// Addresses that the last look found.
+    /// The number of addresses that the last lookup found.
     announced: usize,
 }
 
-/// A look that is under way.
+/// A lookup in progress.
 #[derive(Debug, Default)]
-struct Look {
-    /// Questions that were not answered yet.
-    questions: usize,
+struct Lookup {
+    /// The number of outstanding requests.
+    requests: usize,
     announced: Vec<(SlotId, Ipv4Addr)>,
     has_found: bool,
 }
@@ -148,7 +146,7 @@ struct Seen {
     reads: u32,
     record: Option<Record>,
     /// Number of attempts to contact the record's peer.
-    meetings: u32,
+    contact_attempts: u32,
 }
 
 impl Seen {
@@ -163,14 +161,14 @@ impl Machine {
         Self {
             identity,
             prng: Prng::new(seed),
-            told: None,
+            last_input_at: None,
             address: None,
             known: 0,
-            looks: 0,
-            look_at: now,
-            look_delay: Backoff::new(LOOK_MIN, LOOK_MAX),
-            look: None,
-            owes_look: false,
+            lookups: 0,
+            lookup_at: now,
+            lookup_delay: Backoff::new(LOOKUP_MIN, LOOKUP_MAX),
+            lookup: None,
+            owes_lookup: false,
             publish_at: now,
             published: None,
             publishing: false,
@@ -180,20 +178,20 @@ impl Machine {
         }
     }
 
-    /// Whether this node can be reached from outside, as far as it knows.
+    /// Returns whether this node has an external address to publish.
     pub(super) const fn has_address(&self) -> bool {
         self.address.is_some()
     }
 
-    /// How many addresses were announced for this network, as of the last look.
+    /// Returns the number of addresses that the last lookup found.
     pub(super) const fn announced_count(&self) -> usize {
         self.announced
     }
 
     /// Returns when the next tick is due.
     pub(super) fn next_deadline(&self) -> Instant {
-        let look = if self.look.is_none() {
-            self.look_at
+        let lookup = if self.lookup.is_none() {
+            self.lookup_at
         } else {
             Instant::FAR_FUTURE
         };
@@ -202,7 +200,7 @@ impl Machine {
         } else {
             Instant::FAR_FUTURE
         };
-        look.min(publish)
+        lookup.min(publish)
     }
 
     pub(super) fn handle(
@@ -212,11 +210,11 @@ impl Machine {
         input: Input,
         out: &mut VecDeque<Output>,
     ) {
-        self.look_at_clocks(now, wall);
+        self.detect_suspend(now, wall);
         match input {
             Input::Tick => {}
             Input::Address(address) => {
-                let address = record::outside(&address, self.identity.private);
+                let address = record::external_address(&address, self.identity.private);
                 if address != self.address {
                     self.address = address;
                     self.publish_soon(now);
@@ -224,7 +222,7 @@ impl Machine {
             }
             Input::Known(known) => {
                 if known == 0 && self.known > 0 {
-                    self.start_anew(now);
+                    self.restart(now);
                 }
                 self.known = known;
             }
@@ -234,21 +232,21 @@ impl Machine {
             Input::Met(peers) => {
                 for seen in self.seen.values_mut() {
                     if seen.is_of(&peers) {
-                        seen.meetings += 1;
+                        seen.contact_attempts += 1;
                     }
                 }
             }
             Input::Unreachable => {
-                if self.look.take().is_some() {
-                    self.look_again(now);
+                if self.lookup.take().is_some() {
+                    self.schedule_lookup(now);
                 }
                 if self.publishing {
                     self.was_published(now, false);
                 }
             }
         }
-        if self.look.is_none() && self.look_at <= now {
-            self.start_look(wall, out);
+        if self.lookup.is_none() && self.lookup_at <= now {
+            self.start_lookup(wall, out);
         }
         if self.may_publish() && self.publish_at <= now {
             self.publish(now, wall, out);
@@ -256,24 +254,23 @@ impl Machine {
     }
 
     /// Detects a suspend, after which the state may be stale although no timer has fired.
-    fn look_at_clocks(&mut self, now: Instant, wall: UnixMillis) {
-        if let Some((then, wall_then)) = self.told.replace((now, wall)) {
+    fn detect_suspend(&mut self, now: Instant, wall: UnixMillis) {
+        if let Some((then, wall_then)) = self.last_input_at.replace((now, wall)) {
             let passed = u128::from(wall.0.saturating_sub(wall_then.0));
-            if passed > (now.since(then) + SLEPT).as_millis() {
-                self.start_anew(now);
+            if passed > (now.since(then) + SUSPEND_THRESHOLD).as_millis() {
+                self.restart(now);
             }
         }
     }
 
-    fn start_anew(&mut self, now: Instant) {
-        self.looks = 0;
-        self.look_delay.reset();
-        // Others may have lost the same peer at the same moment.
-        self.look_at = now + self.prng.upto(LOOK_MIN);
+    fn restart(&mut self, now: Instant) {
+        self.lookups = 0;
+        self.lookup_delay.reset();
+        // Add jitter, since other nodes may have lost the same peer at the same moment.
+        self.lookup_at = now + self.prng.upto(LOOKUP_MIN);
         self.publish_soon(now);
     }
 
-    // Publishing.
 
     const fn may_publish(&self) -> bool {
         self.identity.publishes && self.address.is_some() && !self.publishing
@@ -285,9 +282,9 @@ impl Machine {
     }
 
     fn publish(&mut self, now: Instant, wall: UnixMillis, out: &mut VecDeque<Output>) {
-        // Where this node knows many others, some of them publish.
+        // Skip at random, so that only about `PUBLISHERS` nodes of a large network publish.
         if self.prng.below(self.known.max(1)) >= PUBLISHERS {
-            self.publish_at = now + self.prng.jittered(PUBLISH, PUBLISH_JITTER);
+            self.publish_at = now + self.prng.jittered(PUBLISH_INTERVAL, PUBLISH_JITTER);
             return;
         }
         let Some(address) = self.address.clone() else {
@@ -306,10 +303,10 @@ impl Machine {
         };
         let issued = wall;
         let value = Record { address, issued }.seal(keys, slot, network, secret);
-        out.push_back(Output::Ask(Question::Publish {
+        out.push_back(Output::Ask(Request::Publish {
             slot: keys.slot(slot),
             value,
-            place: keys.place(slot.epoch),
+            info_hash: keys.info_hash(slot.epoch),
             number: slot.number,
         }));
         self.publishing = true;
@@ -324,30 +321,29 @@ impl Machine {
         }
         self.retry.reset();
         self.published = Some(now);
-        let usual = self.prng.jittered(PUBLISH, PUBLISH_JITTER);
+        let usual = self.prng.jittered(PUBLISH_INTERVAL, PUBLISH_JITTER);
         // Look up after publishing, so that the later of any two publishers finds the other.
-        self.look_at = self.look_at.min(now);
-        self.owes_look = self.look.is_some();
+        self.lookup_at = self.lookup_at.min(now);
+        self.owes_lookup = self.lookup.is_some();
         // Republish sooner while alone: the slot may have been hijacked or lost.
-        let alone = (self.look_delay.delay() * 8).max(PUBLISH_MIN).min(usual);
+        let alone = (self.lookup_delay.delay() * 8).max(PUBLISH_MIN).min(usual);
         self.publish_at = now + if self.known == 0 { alone } else { usual };
     }
 
-    // Looking.
 
-    fn start_look(&mut self, wall: UnixMillis, out: &mut VecDeque<Output>) {
+    fn start_lookup(&mut self, wall: UnixMillis, out: &mut VecDeque<Output>) {
         let before = UnixMillis(wall.0.saturating_sub(PUBLISH_MAX.as_millis() as u64));
-        let ahead = UnixMillis(wall.0.saturating_add(CLOCKS.as_millis() as u64));
+        let ahead = UnixMillis(wall.0.saturating_add(MAX_CLOCK_SKEW.as_millis() as u64));
         let mut epochs = [before, wall, ahead].map(Epoch::at).to_vec();
         epochs.dedup();
-        self.look = Some(Look {
-            questions: epochs.len(),
-            ..Look::default()
+        self.lookup = Some(Lookup {
+            requests: epochs.len(),
+            ..Lookup::default()
         });
         self.seen.retain(|slot, _| epochs.contains(&slot.epoch));
         for epoch in epochs {
-            let look = Question::Look(epoch, self.identity.keys.place(epoch));
-            out.push_back(Output::Ask(look));
+            let lookup = Request::Lookup(epoch, self.identity.keys.info_hash(epoch));
+            out.push_back(Output::Ask(lookup));
         }
     }
 
@@ -358,33 +354,33 @@ impl Machine {
         addresses: &[SocketAddrV4],
         out: &mut VecDeque<Output>,
     ) {
-        let Some(look) = &mut self.look else { return };
+        let Some(lookup) = &mut self.lookup else { return };
         let slots = addresses.iter().map(|address| {
             let number = address.port();
             (SlotId { epoch, number }, *address.ip())
         });
         let slots = slots.filter(|(slot, _)| slot.number >= FIRST_SLOT);
-        look.announced.extend(slots);
-        look.questions = look.questions.saturating_sub(1);
-        if look.questions > 0 {
+        lookup.announced.extend(slots);
+        lookup.requests = lookup.requests.saturating_sub(1);
+        if lookup.requests > 0 {
             return;
         }
-        let announced = std::mem::take(&mut look.announced);
+        let announced = std::mem::take(&mut lookup.announced);
         self.announced = announced.len();
-        let mut questions = 0;
+        let mut requests = 0;
         for slot in self.choose(announced) {
-            if !self.seen.contains_key(&slot) && self.seen.len() >= SEEN {
+            if !self.seen.contains_key(&slot) && self.seen.len() >= MAX_SEEN_SLOTS {
                 // Only a flood fills the table. Live peers are found again after clearing it.
                 self.seen.clear();
             }
             self.seen.entry(slot).or_default().reads += 1;
-            questions += 1;
-            let read = Question::Read(slot, self.identity.keys.slot(slot));
+            requests += 1;
+            let read = Request::Read(slot, self.identity.keys.slot(slot));
             out.push_back(Output::Ask(read));
         }
-        match &mut self.look {
-            Some(look) if questions > 0 => look.questions = questions,
-            _ => self.end_look(now, out),
+        match &mut self.lookup {
+            Some(lookup) if requests > 0 => lookup.requests = requests,
+            _ => self.end_lookup(now, out),
         }
     }
 
@@ -410,18 +406,18 @@ impl Machine {
         });
         let mut ranked: Vec<_> = ranked.collect();
         ranked.sort_by_key(|(rank, _)| *rank);
-        let most = if self.known < LOOKERS {
+        let limit = if self.known < LOOKUP_NODES {
             READS
         } else {
             READS_LATER
         };
         // Contact peers already found first, since an attacker can invent any number of new ones.
-        let is_waiting = |seen: &&Seen| seen.record.is_some() && seen.meetings == 0;
+        let is_waiting = |seen: &&Seen| seen.record.is_some() && seen.contact_attempts == 0;
         let waiting = self.seen.values().filter(is_waiting).count();
-        let most = most.saturating_sub(waiting);
-        let mut chosen: Vec<SlotId> = Vec::with_capacity(most);
+        let limit = limit.saturating_sub(waiting);
+        let mut chosen: Vec<SlotId> = Vec::with_capacity(limit);
         for (_, slot) in ranked {
-            if chosen.len() == most {
+            if chosen.len() == limit {
                 break;
             }
             if !chosen.contains(&slot) {
@@ -439,9 +435,9 @@ impl Machine {
         values: &[Vec<u8>],
         out: &mut VecDeque<Output>,
     ) {
-        let Some(look) = &mut self.look else { return };
-        look.questions = look.questions.saturating_sub(1);
-        let is_over = look.questions == 0;
+        let Some(lookup) = &mut self.lookup else { return };
+        lookup.requests = lookup.requests.saturating_sub(1);
+        let is_over = lookup.requests == 0;
         let Identity {
             network,
             secret,
@@ -453,7 +449,7 @@ impl Machine {
             match Record::open(value, keys, slot, network, wall, *private) {
                 Ok(record) if record.address.id == secret.public() => {}
                 Ok(record) => {
-                    if !std::mem::replace(&mut look.has_found, true) {
+                    if !std::mem::replace(&mut lookup.has_found, true) {
                         // Do not wait for the remaining reads.
                         out.push_back(Output::Meet(vec![record.clone()]));
                     }
@@ -465,17 +461,17 @@ impl Machine {
             }
         }
         if is_over {
-            self.end_look(now, out);
+            self.end_lookup(now, out);
         }
     }
 
     /// Finishes a lookup and contacts the peers found so far.
-    fn end_look(&mut self, now: Instant, out: &mut VecDeque<Output>) {
+    fn end_lookup(&mut self, now: Instant, out: &mut VecDeque<Output>) {
         let found = self.seen.values();
-        let found = found.filter_map(|seen| Some((seen.meetings, seen.record.as_ref()?)));
+        let found = found.filter_map(|seen| Some((seen.contact_attempts, seen.record.as_ref()?)));
         let mut found: Vec<_> = found.collect();
         // Recent publishers are the most likely to be alive.
-        found.sort_by_key(|(meetings, record)| (*meetings, core::cmp::Reverse(record.issued)));
+        found.sort_by_key(|(contact_attempts, record)| (*contact_attempts, core::cmp::Reverse(record.issued)));
         let records: Vec<Record> = found
             .into_iter()
             .map(|(_, record)| record.clone())
@@ -483,26 +479,26 @@ impl Machine {
         if !records.is_empty() {
             out.push_back(Output::Meet(records));
         }
-        self.look_again(now);
+        self.schedule_lookup(now);
     }
 
-    fn look_again(&mut self, now: Instant) {
-        if std::mem::take(&mut self.owes_look) {
-            self.look = None;
-            self.look_at = now;
+    fn schedule_lookup(&mut self, now: Instant) {
+        if std::mem::take(&mut self.owes_lookup) {
+            self.lookup = None;
+            self.lookup_at = now;
             return;
         }
-        self.look = None;
-        self.looks = self.looks.saturating_add(1);
-        let delay = if self.known >= LOOKERS && self.looks >= FIRST_LOOKS {
+        self.lookup = None;
+        self.lookups = self.lookups.saturating_add(1);
+        let delay = if self.known >= LOOKUP_NODES && self.lookups >= INITIAL_LOOKUPS {
             // Assume that the known peers share the lookups equally.
-            let share = u32::try_from(self.known / LOOKERS).unwrap_or(u32::MAX);
-            LOOK_MAX.saturating_mul(share)
+            let share = u32::try_from(self.known / LOOKUP_NODES).unwrap_or(u32::MAX);
+            LOOKUP_MAX.saturating_mul(share)
         } else {
-            self.look_delay.delay()
+            self.lookup_delay.delay()
         };
-        self.look_delay.double();
-        self.look_at = now + self.prng.jittered(delay, 0.3);
+        self.lookup_delay.double();
+        self.lookup_at = now + self.prng.jittered(delay, 0.3);
     }
 }
 

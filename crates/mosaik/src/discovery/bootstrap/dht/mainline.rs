@@ -1,8 +1,8 @@
-//! [`Mainline`]: BitTorrent's DHT, or one of one's own that speaks its protocol.
+//! [`Mainline`]: a client for BitTorrent's DHT, or for a private DHT with the same protocol.
 
 use {
     super::{
-        keys::{Place, Slot},
+        keys::{InfoHash, Slot},
         nodes,
         settings::Access,
         table::{Dht, Table, Unreachable},
@@ -26,15 +26,15 @@ const PUBLIC_NODES: [&str; 4] = [
     "relay.pkarr.org:6881",
 ];
 /// Timeouts for name resolution and DHT operations.
-const NAMES_WITHIN: Duration = Duration::from_secs(5);
-const START_WITHIN: Duration = Duration::from_secs(15);
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const DNS_TIMEOUT: Duration = Duration::from_secs(5);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of distinct values read from a slot.
-const VALUES: usize = 16;
+const MAX_VALUES: usize = 16;
 /// Maximum number of addresses read per lookup.
-const ADDRESSES: usize = 4_096;
+const MAX_ADDRESSES: usize = 4_096;
 /// The highest sequence number, which prevents anyone from overwriting the slot.
-const LAST: i64 = i64::MAX;
+const MAX_SEQUENCE: i64 = i64::MAX;
 
 /// A client of the DHT, with a thread of its own.
 pub(super) struct Mainline {
@@ -61,7 +61,7 @@ impl Dht for Access {
             return Err(Unreachable::NoNames(names.join(", ")));
         }
         let (dht, running) = start(addresses).await?;
-        match timeout(START_WITHIN, dht.bootstrapped()).await {
+        match timeout(BOOTSTRAP_TIMEOUT, dht.bootstrapped()).await {
             Ok(Ok(true)) => Ok(Mainline {
                 dht,
                 data_dir,
@@ -75,8 +75,8 @@ impl Dht for Access {
 impl Table for Mainline {
     async fn put(&self, slot: &Slot, value: &[u8]) -> bool {
         let key = SigningKey::from_bytes(slot.signing.as_bytes());
-        let item = MutableItem::new(&key, value, LAST, None);
-        let put = timeout(ANSWER_WITHIN, self.dht.put_mutable(item, None)).await;
+        let item = MutableItem::new(&key, value, MAX_SEQUENCE, None);
+        let put = timeout(REQUEST_TIMEOUT, self.dht.put_mutable(item, None)).await;
         match put {
             Ok(Ok(_)) => return true,
             Ok(Err(error)) => tracing::debug!(%error, "not stored in the DHT"),
@@ -91,12 +91,12 @@ impl Table for Mainline {
             return Vec::new();
         };
         let values = items.map(|item| vec![item.value().to_vec()]);
-        collect(values, VALUES).await
+        collect(values, MAX_VALUES).await
     }
 
-    async fn announce(&self, place: Place, port: u16) -> bool {
-        let announce = self.dht.announce_peer(Id::from(place.0), Some(port));
-        match timeout(ANSWER_WITHIN, announce).await {
+    async fn announce(&self, info_hash: InfoHash, port: u16) -> bool {
+        let announce = self.dht.announce_peer(Id::from(info_hash.0), Some(port));
+        match timeout(REQUEST_TIMEOUT, announce).await {
             Ok(Ok(_)) => return true,
             Ok(Err(error)) => tracing::debug!(%error, "not announced in the DHT"),
             Err(_) => tracing::debug!("not announced in the DHT in time"),
@@ -104,16 +104,16 @@ impl Table for Mainline {
         false
     }
 
-    async fn peers(&self, place: Place) -> Vec<SocketAddrV4> {
-        match self.dht.get_peers(Id::from(place.0)).await {
-            Ok(peers) => collect(peers, ADDRESSES).await,
+    async fn peers(&self, info_hash: InfoHash) -> Vec<SocketAddrV4> {
+        match self.dht.get_peers(Id::from(info_hash.0)).await {
+            Ok(peers) => collect(peers, MAX_ADDRESSES).await,
             Err(_) => Vec::new(),
         }
     }
 
     async fn close(&self) {
         if self.data_dir.is_some()
-            && let Ok(Ok(known)) = timeout(NAMES_WITHIN, self.dht.to_bootstrap()).await
+            && let Ok(Ok(known)) = timeout(DNS_TIMEOUT, self.dht.to_bootstrap()).await
         {
             let save = move |data_dir: &_| nodes::save(data_dir, &known);
             nodes::blocking(self.data_dir.clone(), save).await;
@@ -121,22 +121,22 @@ impl Table for Mainline {
     }
 }
 
-/// Collects up to `most` distinct items, until the stream ends or times out.
-async fn collect<T: Ord>(answers: impl Stream<Item = Vec<T>>, most: usize) -> Vec<T> {
+/// Collects up to `max_items` distinct items, until the stream ends or times out.
+async fn collect<T: Ord>(answers: impl Stream<Item = Vec<T>>, max_items: usize) -> Vec<T> {
     let mut items = Vec::new();
     let mut answers = core::pin::pin!(answers);
     let read = async {
         while let Some(answer) = answers.next().await {
             items.extend(answer);
-            if items.len() >= most {
+            if items.len() >= max_items {
                 items.sort_unstable();
                 items.dedup();
-                items.truncate(most);
+                items.truncate(max_items);
             }
         }
     };
     // On timeout, use the partial results.
-    let _ = timeout(ANSWER_WITHIN, read).await;
+    let _ = timeout(REQUEST_TIMEOUT, read).await;
     items.sort_unstable();
     items.dedup();
     items
@@ -145,7 +145,7 @@ async fn collect<T: Ord>(answers: impl Stream<Item = Vec<T>>, most: usize) -> Ve
 /// Resolves host names to IPv4 addresses, the only kind that the protocol supports.
 async fn resolve(names: &[&str]) -> Vec<SocketAddrV4> {
     let resolved = names.iter().map(|name| async move {
-        let addresses = timeout(NAMES_WITHIN, tokio::net::lookup_host(*name)).await;
+        let addresses = timeout(DNS_TIMEOUT, tokio::net::lookup_host(*name)).await;
         let addresses = addresses.into_iter().flatten().flatten();
         let addresses = addresses.filter_map(|address| match address {
             SocketAddr::V4(address) => Some(address),
@@ -156,7 +156,7 @@ async fn resolve(names: &[&str]) -> Vec<SocketAddrV4> {
     join_all(resolved).await.concat()
 }
 
-/// Starts a client that knows these nodes.
+/// Starts a client that bootstraps from `nodes`.
 ///
 /// The client runs on its own thread with logging disabled, because it logs an error every second
 /// while offline. Failures appear in [`DhtStatus`](super::DhtStatus).
@@ -166,7 +166,7 @@ async fn start(
     let (running, ended) = oneshot::channel::<()>();
     let (started, client) = oneshot::channel();
     let run = move || {
-        let _unheard = tracing::subscriber::set_default(NoSubscriber::default());
+        let _logging_disabled = tracing::subscriber::set_default(NoSubscriber::default());
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
@@ -234,38 +234,38 @@ mod tests {
         });
         assert_eq!(other.get(&slot).await, Vec::<Vec<u8>>::new());
         assert!(one.put(&slot, &[7; 996]).await);
-        assert!(one.announce(keys.place(epoch), 2_000).await);
+        assert!(one.announce(keys.info_hash(epoch), 2_000).await);
         assert_eq!(other.get(&slot).await, [vec![7; 996]]);
-        let peers = other.peers(keys.place(epoch)).await;
+        let peers = other.peers(keys.info_hash(epoch)).await;
         let ports: Vec<u16> = peers.iter().map(SocketAddrV4::port).collect();
         assert_eq!(ports, [2_000]);
     }
 
-    /// The stranger takes the slots of those who were there before, and floods the place with others.
+    /// An attacker writes to the first node's slot and announces many bogus slots.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn nodes_find_each_other_though_a_stranger_has_taken_slots() {
         let dht = Testnet::new(20).await.unwrap();
         let network = NetworkId::from(Digest::random());
         let keys = Keys::new(&network, None);
-        let place = || keys.place(Epoch::at(UnixMillis(unix_micros() / 1_000)));
+        let info_hash = || keys.info_hash(Epoch::at(UnixMillis(unix_micros() / 1_000)));
         let start = async || {
             let nodes = dht.bootstrap.iter().cloned();
             let discovery = Config::builder().with_private_dht(nodes);
             let builder = Network::builder(network).with_preset(Preset::Isolated);
             builder.with_discovery(discovery).build().await.unwrap()
         };
-        let stranger = access(&dht).connect().await.unwrap();
+        let attacker = access(&dht).connect().await.unwrap();
         let mut nodes = vec![start().await];
-        while stranger.peers(place()).await.is_empty() {
+        while attacker.peers(info_hash()).await.is_empty() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let epoch = Epoch::at(UnixMillis(unix_micros() / 1_000));
-        let taken = stranger.peers(place()).await;
+        let taken = attacker.peers(info_hash()).await;
         let numbers = taken.iter().map(SocketAddrV4::port).chain(3_000..3_040);
         for number in numbers {
             let slot = keys.slot(SlotId { epoch, number });
-            assert!(stranger.put(&slot, b"mine").await);
-            assert!(stranger.announce(place(), number).await);
+            assert!(attacker.put(&slot, b"mine").await);
+            assert!(attacker.announce(info_hash(), number).await);
         }
         for _ in 0..9 {
             nodes.push(start().await);
@@ -283,8 +283,8 @@ mod tests {
         };
         let factor = std::env::var("TIME_FACTOR").ok();
         let factor = factor.and_then(|factor| factor.parse::<f64>().ok());
-        let patience = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0));
-        timeout(patience, met).await.expect("they meet");
+        let time_limit = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0));
+        timeout(time_limit, met).await.expect("they meet");
         for node in nodes {
             node.close().await;
         }

@@ -1,28 +1,26 @@
-//! Finding first peers through a distributed hash table (DHT): by default that of BitTorrent, to which
-//! millions of machines belong.
+//! Finds the first peers through a distributed hash table (DHT), by default BitTorrent's.
 //!
 //! ```text
-//! machine   when to publish and to look, what to read next, and whom to meet: pure decisions
-//! keys      where records are, which follows from the network's name, an optional secret and the time
-//! record    what a node publishes: its id and where it can be reached, signed and encrypted
-//! table     what is asked of a DHT
-//! run       carries out what the machine wants, and tells it what came of it
-//! start     connects all this with a node
-//! mainline  BitTorrent's DHT; nodes keeps known nodes of it on disk
+//! machine   schedules lookups and publications, without I/O
+//! keys      derives DHT keys from the network id, an optional secret and the time
+//! record    a node's id and addresses, signed and encrypted
+//! table     the DHT operations, as a trait
+//! run       performs the machine's I/O
+//! start     starts the driver for a node
+//! mainline  the BitTorrent client; `nodes` saves its known nodes to disk
 //! ```
 //!
-//! A DHT offers two things, and each has a weakness. Under a *meeting place* anybody can announce an address
-//! (BEP 5). Strangers can flood it, but displace nobody; yet an address is no peer id, without which the transport
-//! cannot dial. A *slot* holds up to 1,000 bytes (BEP 44), but whoever knows its key can write to it, and with
-//! the highest sequence number nobody can after that.
+//! The DHT has two mechanisms, and neither is enough alone. Anyone can announce an address under an
+//! *info hash* (BEP 5) without overwriting others, but iroh also needs a peer id to dial. A *slot*
+//! (BEP 44) holds up to 1,000 bytes, but anyone who knows its key can write to it, and lock it by
+//! using the highest sequence number.
 //!
-//! So a node first writes its record to a slot that it draws at random, with the highest sequence number, and
-//! then announces the slot's number at the meeting place, as the port of its address. Strangers learn of the slot
-//! when it is taken. They can still delay members: by floods of numbers that lead to nothing, or by running the nodes
-//! of the DHT that hold a record. Only a secret keeps them out, because it is needed to find the places.
+//! A node therefore writes its record to a random slot, locking it, and only then announces the
+//! slot's number as the port of its address. Attackers can still delay discovery by announcing
+//! bogus slots, or by running the DHT nodes that store a record. Only a shared secret prevents
+//! that, by hiding the keys.
 //!
-//! The DHT is asked as a client only, by nodes that look for others or are due to publish. What a network asks of
-//! it in all does not grow with its number of nodes.
+//! Nodes use the DHT as clients only. A network's total request rate does not grow with its size.
 
 mod keys;
 mod machine;

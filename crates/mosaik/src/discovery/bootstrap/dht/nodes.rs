@@ -10,7 +10,7 @@ use std::{
 /// The file's name. Each line is an address.
 const FILE: &str = "dht-nodes";
 /// Number of nodes saved, enough that some are still online at the next start.
-pub(super) const MOST: usize = 32;
+pub(super) const MAX_NODES: usize = 32;
 const MAX_BYTES: u64 = 4 << 10;
 
 /// Loads the saved nodes. The file is only a cache, so invalid lines are skipped.
@@ -25,12 +25,12 @@ pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
     let text = String::from_utf8_lossy(&text);
     let lines = text.trim_start_matches('\u{feff}').lines();
     let addresses = lines.filter_map(|line| line.trim().parse().ok());
-    addresses.take(MOST).collect()
+    addresses.take(MAX_NODES).collect()
 }
 
 /// Replaces the saved nodes.
 pub(super) fn save(data_dir: &Path, nodes: &[String]) {
-    let lines = nodes.iter().take(MOST).map(|node| format!("{node}\n"));
+    let lines = nodes.iter().take(MAX_NODES).map(|node| format!("{node}\n"));
     let new = data_dir.join(format!("{FILE}.new"));
     let written = fs::write(&new, lines.collect::<String>());
     if let Err(error) = written.and_then(|()| fs::rename(&new, data_dir.join(FILE))) {
@@ -46,7 +46,7 @@ pub(super) async fn blocking<T: Send + Default + 'static>(
     let Some(data_dir) = data_dir else {
         return T::default();
     };
-    // Fails where the runtime ends.
+    // Fails if the runtime is shutting down.
     let done = tokio::task::spawn_blocking(move || work(&data_dir)).await;
     done.unwrap_or_default()
 }
@@ -62,7 +62,7 @@ mod tests {
         fs::create_dir(&directory).unwrap();
         let nodes: Vec<String> = (1..100).map(|port| format!("10.0.0.1:{port}")).collect();
         save(&directory, &nodes);
-        assert_eq!(load(&directory).len(), MOST);
+        assert_eq!(load(&directory).len(), MAX_NODES);
         let edited = "\u{feff}10.0.0.1:1\r\n\r\n  10.0.0.2:2 \r\nnonsense\r\n10.0.0.3:3";
         fs::write(directory.join(FILE), edited).unwrap();
         let loaded: Vec<String> = load(&directory).iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! [`Record`]: what a node publishes of itself.
+//! [`Record`]: the id and addresses that a node publishes in the DHT.
 
 use {
     super::keys::{Keys, SlotId},
@@ -20,10 +20,10 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Addresses of one record. More than a few are ports of the same machine.
-const ADDRESSES: usize = 8;
-/// The longest URL of a relay, bytes.
-const URL_BYTES: usize = 200;
+/// Maximum number of IP addresses in a record.
+const MAX_ADDRESSES: usize = 8;
+/// Maximum length of a relay URL.
+const MAX_URL_BYTES: usize = 200;
 /// The nonce gives each record a distinct keystream.
 const NONCE_BYTES: usize = 16;
 
@@ -55,7 +55,7 @@ pub(super) enum RecordError {
     #[error("too old, or dated ahead")]
     Date,
     #[error("no address that can be used from here")]
-    Nowhere,
+    NoAddress,
 }
 
 impl Record {
@@ -112,7 +112,7 @@ impl Record {
         if u128::from(now.0.abs_diff(record.issued.0)) > Self::LIFETIME.as_millis() {
             return Err(RecordError::Date);
         }
-        let address = outside(&record.address, private).ok_or(RecordError::Nowhere)?;
+        let address = external_address(&record.address, private).ok_or(RecordError::NoAddress)?;
         Ok(Self { address, ..record })
     }
 }
@@ -135,7 +135,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     };
     record.address.id = secret.public();
     record.issued = now;
-    let Some(address) = outside(&record.address, false) else {
+    let Some(address) = external_address(&record.address, false) else {
         return true;
     };
     let sealed = record.seal(&keys, slot, &network, &secret);
@@ -164,20 +164,20 @@ fn crypt(keys: &Keys, slot: SlotId, bytes: &mut [u8]) {
     }
 }
 
-/// A node's address as others see it from outside of its own network; `None` where it has none.
-pub(super) fn outside(address: &EndpointAddr, private: bool) -> Option<EndpointAddr> {
+/// Keeps the addresses that a record may contain, which must be public unless `private` is set.
+pub(super) fn external_address(address: &EndpointAddr, private: bool) -> Option<EndpointAddr> {
     let usable = |address: &&SocketAddr| private || is_public(address.ip());
-    let addresses = address.ip_addrs().filter(usable).take(ADDRESSES);
+    let addresses = address.ip_addrs().filter(usable).take(MAX_ADDRESSES);
     let relay =
-        |url: &&RelayUrl| url.as_str().len() <= URL_BYTES && (private || is_public_relay(url));
+        |url: &&RelayUrl| url.as_str().len() <= MAX_URL_BYTES && (private || is_public_relay(url));
     let relay = address.relay_urls().find(relay);
     let addresses = addresses.copied().map(TransportAddr::Ip);
     let relay = relay.cloned().map(TransportAddr::Relay);
-    let outside = EndpointAddr::from_parts(address.id, addresses.chain(relay));
-    (!outside.is_empty()).then_some(outside)
+    let external_address = EndpointAddr::from_parts(address.id, addresses.chain(relay));
+    (!external_address.is_empty()).then_some(external_address)
 }
 
-/// Whether a relay is said to be somewhere else than in a private network.
+/// Returns whether a relay URL looks public, without resolving its host name.
 fn is_public_relay(url: &RelayUrl) -> bool {
     let Some(host) = url.host_str() else {
         return false;
@@ -282,20 +282,20 @@ mod tests {
             Err(RecordError::Signature)
         ));
         let peer = secret(1).public();
-        let is_told = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
-        assert!(!is_told(peer.as_bytes()) && !is_told(b"relay.example.org"));
+        let leaks = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
+        assert!(!leaks(peer.as_bytes()) && !leaks(b"relay.example.org"));
     }
 
     #[test]
     fn the_largest_record_fits_a_slot() {
-        let long = format!("https://{}.org/", "a".repeat(URL_BYTES - 13));
+        let long = format!("https://{}.org/", "a".repeat(MAX_URL_BYTES - 13));
         let addresses: Vec<String> = (0..20)
             .map(|n| format!("[2a00:ffff:ffff:ffff:ffff:ffff:ffff:{n}]:65535"))
             .chain([long])
             .collect();
         let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
-        let address = outside(&address(&addresses), false).unwrap();
-        assert_eq!(address.ip_addrs().count(), ADDRESSES);
+        let address = external_address(&address(&addresses), false).unwrap();
+        assert_eq!(address.ip_addrs().count(), MAX_ADDRESSES);
         assert_eq!(address.relay_urls().count(), 1);
         let network = NetworkId::from("net");
         let keys = Keys::new(&network, None);
@@ -331,15 +331,15 @@ mod tests {
             "https://localhost/",
         ] {
             let address = address(&[private]);
-            assert_eq!(outside(&address, false), None, "{private}");
-            assert_eq!(outside(&address, true), Some(address), "{private}");
+            assert_eq!(external_address(&address, false), None, "{private}");
+            assert_eq!(external_address(&address, true), Some(address), "{private}");
         }
         for public in [
             "8.8.8.8:1",
             "[2a00:1450::1]:1",
             "https://relay.example.org/",
         ] {
-            assert!(outside(&address(&[public]), false).is_some(), "{public}");
+            assert!(external_address(&address(&[public]), false).is_some(), "{public}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        machine::{Input, Machine, Output, Question},
+        machine::{Input, Machine, Output, Request},
         record::Record,
         status::DhtStatus,
         table::{Dht, Table},
@@ -20,21 +20,21 @@ use {
 };
 
 /// A client is stopped if it would idle longer than this, to avoid its background traffic.
-const IDLE: Duration = Duration::from_secs(40);
+const MAX_IDLE: Duration = Duration::from_secs(40);
 /// Maximum client age. An older client may switch to server mode.
-const AGE: Duration = Duration::from_mins(10);
+const MAX_CLIENT_AGE: Duration = Duration::from_mins(10);
 /// Peers contacted at once. Catalog sync finds the rest.
-const MEETS: usize = 3;
+const MAX_CONTACTS: usize = 3;
 /// Interval for comparing the clocks to detect a suspend.
-const CLOCKS: Duration = Duration::from_secs(20);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
-/// What connects the machine with this node.
+/// Runs a [`Machine`] against a DHT.
 pub(super) struct Driver<D> {
     pub(super) machine: Machine,
     pub(super) dht: D,
-    /// Where the node can be reached, now and whenever that changes.
+    /// Yields this node's address, initially and on every change.
     pub(super) addresses: BoxStream<'static, EndpointAddr>,
-    /// How many others it knows, now and whenever that changes.
+    /// Yields the number of known peers, initially and on every change.
     pub(super) known: BoxStream<'static, usize>,
     /// Contacts a peer in the background. Returns whether an attempt was needed.
     pub(super) meet: Box<dyn Fn(EndpointAddr) -> bool + Send>,
@@ -56,30 +56,30 @@ impl<D: Dht> Driver<D> {
     pub(super) async fn run(mut self) {
         let mut client: Option<Client<D::Table>> = None;
         let mut work = Work::new();
-        let mut wanted = VecDeque::new();
+        let mut outputs = VecDeque::new();
         let mut next = Input::Tick;
         loop {
-            self.tell(next, &mut wanted);
-            while let Some(output) = wanted.pop_front() {
-                let question = match output {
+            self.feed(next, &mut outputs);
+            while let Some(output) = outputs.pop_front() {
+                let request = match output {
                     Output::Meet(records) => {
                         let met = self.meet_some(records);
-                        self.tell(Input::Met(met), &mut wanted);
+                        self.feed(Input::Met(met), &mut outputs);
                         continue;
                     }
-                    Output::Ask(question) => question,
+                    Output::Ask(request) => request,
                 };
                 let table = connected(&self.dht, &self.status, &mut client).await;
                 if let Some(table) = table {
-                    work.push(ask(table, question).boxed());
+                    work.push(execute(table, request).boxed());
                 } else {
-                    wanted.clear();
+                    outputs.clear();
                     work.clear();
-                    self.tell(Input::Unreachable, &mut wanted);
+                    self.feed(Input::Unreachable, &mut outputs);
                 }
             }
             let due = self.origin + Duration::from_nanos(self.machine.next_deadline().as_nanos());
-            if work.is_empty() && due > time::Instant::now() + IDLE {
+            if work.is_empty() && due > time::Instant::now() + MAX_IDLE {
                 disconnect(&mut client).await;
             }
             next = tokio::select! {
@@ -92,7 +92,7 @@ impl<D: Dht> Driver<D> {
                     Some(known) => Input::Known(known),
                     None => break,
                 },
-                () = time::sleep_until(due.min(time::Instant::now() + CLOCKS)) => Input::Tick,
+                () = time::sleep_until(due.min(time::Instant::now() + CLOCK_CHECK_INTERVAL)) => Input::Tick,
             };
         }
     }
@@ -108,22 +108,22 @@ impl<D: Dht> Driver<D> {
         for Record { address, .. } in records {
             met.push(address.id);
             begun += usize::from((self.meet)(address));
-            if begun == MEETS {
+            if begun == MAX_CONTACTS {
                 break;
             }
         }
         met
     }
 
-    fn tell(&mut self, input: Input, wanted: &mut VecDeque<Output>) {
+    fn feed(&mut self, input: Input, outputs: &mut VecDeque<Output>) {
         let now = Instant::ZERO + self.origin.elapsed();
         let wall = (self.wall)();
         let has_looked = matches!(input, Input::Announced(..));
         let has_published = matches!(input, Input::Published(true));
-        self.machine.handle(now, wall, input, wanted);
+        self.machine.handle(now, wall, input, outputs);
         let machine = &self.machine;
         self.status.send_if_modified(|status| {
-            let is_news =
+            let changed =
                 has_looked || has_published || status.has_address != machine.has_address();
             status.has_address = machine.has_address();
             if has_looked {
@@ -133,7 +133,7 @@ impl<D: Dht> Driver<D> {
             if has_published {
                 status.published_at = Some(date(wall.0));
             }
-            is_news
+            changed
         });
     }
 }
@@ -146,7 +146,7 @@ async fn connected<D: Dht>(
 ) -> Option<Arc<D::Table>> {
     if client
         .as_ref()
-        .is_some_and(|client| client.1.elapsed() > AGE)
+        .is_some_and(|client| client.1.elapsed() > MAX_CLIENT_AGE)
     {
         disconnect(client).await;
     }
@@ -159,9 +159,9 @@ async fn connected<D: Dht>(
         tracing::debug!(%problem, "the DHT cannot be used");
     }
     status.send_if_modified(|status| {
-        let is_news = status.problem != problem;
+        let changed = status.problem != problem;
         status.problem = problem;
-        is_news
+        changed
     });
     let table = Arc::new(opened.ok()?);
     *client = Some(Client(Arc::clone(&table), time::Instant::now()));
@@ -174,18 +174,18 @@ async fn disconnect<T: Table>(client: &mut Option<Client<T>>) {
     }
 }
 
-async fn ask(table: Arc<impl Table>, question: Question) -> Input {
-    match question {
-        Question::Look(epoch, place) => Input::Announced(epoch, table.peers(place).await),
-        Question::Read(id, slot) => Input::Read(id, table.get(&slot).await),
-        Question::Publish {
+async fn execute(table: Arc<impl Table>, request: Request) -> Input {
+    match request {
+        Request::Lookup(epoch, info_hash) => Input::Announced(epoch, table.peers(info_hash).await),
+        Request::Read(id, slot) => Input::Read(id, table.get(&slot).await),
+        Request::Publish {
             slot,
             value,
-            place,
+            info_hash,
             number,
         } => {
             // Write before announcing, so that an attacker cannot claim the slot first.
-            let published = table.put(&slot, &value).await && table.announce(place, number).await;
+            let published = table.put(&slot, &value).await && table.announce(info_hash, number).await;
             Input::Published(published)
         }
     }

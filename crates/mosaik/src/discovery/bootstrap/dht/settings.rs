@@ -10,11 +10,11 @@ use {
 
 #[derive(Clone, Default)]
 pub(in crate::discovery) struct Settings {
-    /// Known to the network's nodes only, if there is one.
+    /// An optional shared secret that hides the network's DHT keys.
     pub(in crate::discovery) secret: Option<Digest>,
-    /// The nodes of a DHT of one's own, `host:port`. Where there are none, BitTorrent's DHT is used.
+    /// The nodes of a private DHT, as `host:port`. If empty, BitTorrent's DHT is used.
     pub(in crate::discovery) private_nodes: Vec<String>,
-    /// Whether this node looks for others without being found itself.
+    /// Whether this node only looks up peers, without publishing its own record.
     pub(in crate::discovery) is_silent: bool,
 }
 
@@ -47,7 +47,7 @@ impl fmt::Debug for Settings {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
     pub(super) settings: Settings,
-    /// Where nodes of the DHT are remembered.
+    /// The directory in which known DHT nodes are saved.
     pub(super) data_dir: Option<PathBuf>,
 }
 
@@ -56,7 +56,7 @@ impl Access {
         Self { settings, data_dir }
     }
 
-    /// Whether a network with this preset looks for peers in a DHT: a public one only if it reaches that far.
+    /// Returns whether to use a DHT. A private DHT is used with any preset.
     pub(in crate::discovery) const fn is_used(&self, preset: Preset) -> bool {
         preset.has_dht() || self.is_private()
     }

@@ -19,7 +19,7 @@ use {
     tokio::{sync::watch, time},
 };
 
-/// Looks for others and lets them find this node, in the background. Nothing waits for it.
+/// Spawns the task that looks up peers and publishes this node's record.
 pub(in crate::discovery) fn start(
     links: &Links,
     introducer: &Introducer,
@@ -52,12 +52,12 @@ pub(in crate::discovery) fn start(
     links.tasks().spawn(driver.run());
 }
 
-/// How many others are in the catalog: now, and whenever that changes.
+/// Yields the number of peers in the catalog, initially and on every change.
 fn known(mut catalog: watch::Receiver<Catalog>) -> impl Stream<Item = usize> {
     catalog.mark_changed();
     stream::unfold((catalog, None), |(mut catalog, before)| async move {
         loop {
-            // Ends with the network.
+            // The channel closes when the network shuts down.
             catalog.changed().await.ok()?;
             let now = catalog.borrow_and_update().signed_peers_count();
             if before != Some(now) {

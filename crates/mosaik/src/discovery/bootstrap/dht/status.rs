@@ -8,8 +8,7 @@ use {
     std::collections::VecDeque,
 };
 
-/// Peers that are remembered.
-const PEERS: usize = 256;
+const MAX_PEERS: usize = 256;
 
 /// The status of peer discovery through the DHT. See
 /// [`Discovery::dht`](crate::discovery::Discovery::dht).
@@ -18,19 +17,18 @@ const PEERS: usize = 256;
 pub struct DhtStatus {
     /// Whether this network uses a DHT. If not, everything else is empty.
     pub is_used: bool,
-    /// When this node last finished looking for others.
+    /// When the last lookup finished.
     pub looked_at: Option<DateTime<Utc>>,
-    /// The number of addresses that were announced for this network, as of the last look. Some belong to nodes
-    /// that have ended, and some may be a stranger's.
+    /// The number of announced addresses that the last lookup found. Some may be stale or bogus.
     pub announced: usize,
     /// When this node last published where it can be reached.
     pub published_at: Option<DateTime<Utc>>,
-    /// Whether this node has an address to publish: a relay, or one that is valid outside its own network.
+    /// Whether this node has a relay or a public address to publish.
     pub has_address: bool,
     /// Why the DHT could not be reached the last time that it was needed.
     pub problem: Option<String>,
-    /// The peers that were found, the newest last, up to 256. They have published themselves in the last two
-    /// hours, and may have ended since.
+    /// Up to 256 discovered peers, newest last. Their records were at most two hours old when
+    /// found, so the peers may have stopped.
     pub peers: VecDeque<DhtPeer>,
 }
 
@@ -45,7 +43,7 @@ pub struct DhtPeer {
 }
 
 impl DhtStatus {
-    /// Takes note of a peer that was found, once.
+    /// Records a discovered peer, keeping only its newest record.
     pub(super) fn found(&mut self, record: &Record) {
         let found = DhtPeer {
             address: record.address.clone(),
@@ -57,7 +55,7 @@ impl DhtStatus {
             Some(at) => drop(self.peers.remove(at)),
             None => {}
         }
-        if self.peers.len() == PEERS {
+        if self.peers.len() == MAX_PEERS {
             self.peers.pop_front();
         }
         self.peers.push_back(found);

@@ -1,7 +1,7 @@
 //! [`Table`]: the DHT operations that discovery needs.
 
 use {
-    super::keys::{Place, Slot},
+    super::keys::{InfoHash, Slot},
     core::{future::Future, net::SocketAddrV4},
 };
 
@@ -12,13 +12,13 @@ pub(super) enum Unreachable {
         "none of the names of DHT nodes could be resolved ({0}); is there a connection to the internet?"
     )]
     NoNames(String),
-    #[error("no DHT node answers; UDP may be blocked, or BitTorrent's protocol")]
+    #[error("no DHT node answers; UDP or the BitTorrent protocol may be blocked")]
     Silent,
     #[error("the DHT client could not start: {0}")]
     Client(String),
 }
 
-/// A DHT that one can connect to.
+/// Opens connections to a DHT.
 pub(super) trait Dht: Send + Sync + 'static {
     type Table: Table;
 
@@ -35,10 +35,10 @@ pub(super) trait Table: Send + Sync + 'static {
     fn get(&self, slot: &Slot) -> impl Future<Output = Vec<Vec<u8>>> + Send;
 
     /// Announces this machine's address and `port`. Returns whether any node accepted it.
-    fn announce(&self, place: Place, port: u16) -> impl Future<Output = bool> + Send;
+    fn announce(&self, info_hash: InfoHash, port: u16) -> impl Future<Output = bool> + Send;
 
-    /// Addresses that were announced at a place.
-    fn peers(&self, place: Place) -> impl Future<Output = Vec<SocketAddrV4>> + Send;
+    /// Returns the addresses announced under `info_hash`.
+    fn peers(&self, info_hash: InfoHash) -> impl Future<Output = Vec<SocketAddrV4>> + Send;
 
     /// Called before the connection is dropped.
     fn close(&self) -> impl Future<Output = ()> + Send;

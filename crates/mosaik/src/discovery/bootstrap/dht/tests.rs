@@ -1,8 +1,8 @@
-//! Nodes that look for each other in a simulated DHT, with strangers in it. Time is simulated too.
+//! Tests peer discovery against a simulated DHT, with attackers and a virtual clock.
 
 use {
     super::{
-        keys::{Epoch, Keys, Place, Slot, SlotId},
+        keys::{Epoch, Keys, InfoHash, Slot, SlotId},
         machine::{Identity, Input, Machine},
         record::Record,
         run::Driver,
@@ -32,12 +32,12 @@ const NETWORK: &str = "weather";
 const LATENCY: Duration = Duration::from_millis(700);
 /// Time within which nodes that start together must converge.
 const LIMIT: Duration = Duration::from_secs(10);
-/// Addresses of one place that the simulated nodes remember, and that they answer with.
-const KEPT: usize = 500;
-const TOLD: usize = 100;
+/// How many addresses the simulated DHT stores per info hash, and how many it returns.
+const MAX_STORED: usize = 500;
+const MAX_RETURNED: usize = 100;
 const START: UnixMillis = UnixMillis(1_800_003_600_000);
 
-/// A DHT, and who of its users has met whom.
+/// A simulated DHT and the nodes that use it.
 struct World {
     state: Mutex<State>,
     origin: time::Instant,
@@ -46,10 +46,10 @@ struct World {
 struct State {
     prng: Prng,
     is_down: bool,
-    /// Nodes keep the first value with the highest sequence number, which is the only one in use here.
+    /// The first write to a slot wins, because all writers use the highest sequence number.
     slots: BTreeMap<Digest, Vec<u8>>,
-    places: BTreeMap<Place, VecDeque<SocketAddrV4>>,
-    questions: usize,
+    announcements: BTreeMap<InfoHash, VecDeque<SocketAddrV4>>,
+    requests: usize,
     /// The running nodes, grouped by partition.
     parts: Vec<BTreeSet<PeerId>>,
     known: BTreeMap<PeerId, watch::Sender<usize>>,
@@ -76,7 +76,7 @@ impl Table for User {
         time::sleep(LATENCY).await;
         assert!(value.len() <= 1_000);
         let mut state = self.0.state.lock();
-        state.questions += 1;
+        state.requests += 1;
         let slot = state.slots.entry(slot.signing);
         slot.or_insert_with(|| value.to_vec());
         true
@@ -85,7 +85,7 @@ impl Table for User {
     async fn get(&self, slot: &Slot) -> Vec<Vec<u8>> {
         time::sleep(LATENCY).await;
         let mut state = self.0.state.lock();
-        state.questions += 1;
+        state.requests += 1;
         state
             .slots
             .get(&slot.signing)
@@ -94,35 +94,35 @@ impl Table for User {
             .collect()
     }
 
-    async fn announce(&self, place: Place, port: u16) -> bool {
+    async fn announce(&self, info_hash: InfoHash, port: u16) -> bool {
         time::sleep(LATENCY).await;
         let mut state = self.0.state.lock();
-        state.questions += 1;
-        let announced = state.places.entry(place).or_default();
+        state.requests += 1;
+        let announced = state.announcements.entry(info_hash).or_default();
         announced.push_back(SocketAddrV4::new(self.1, port));
-        if announced.len() > KEPT {
+        if announced.len() > MAX_STORED {
             announced.pop_front();
         }
         true
     }
 
-    async fn peers(&self, place: Place) -> Vec<SocketAddrV4> {
+    async fn peers(&self, info_hash: InfoHash) -> Vec<SocketAddrV4> {
         time::sleep(LATENCY).await;
         let mut state = self.0.state.lock();
-        state.questions += 1;
-        let all = state.places.get(&place).cloned().unwrap_or_default();
+        state.requests += 1;
+        let all = state.announcements.get(&info_hash).cloned().unwrap_or_default();
         let mut all: Vec<_> = all.into();
-        let mut told = Vec::new();
-        while told.len() < TOLD && !all.is_empty() {
-            told.push(all.swap_remove(state.prng.below(all.len())));
+        let mut returned = Vec::new();
+        while returned.len() < MAX_RETURNED && !all.is_empty() {
+            returned.push(all.swap_remove(state.prng.below(all.len())));
         }
-        told
+        returned
     }
 
     async fn close(&self) {}
 }
 
-/// A node; its program ends when this is dropped.
+/// A simulated node, which stops when dropped.
 struct Node {
     world: Arc<World>,
     id: PeerId,
@@ -135,8 +135,8 @@ impl World {
             prng: Prng::new(1),
             is_down: false,
             slots: BTreeMap::new(),
-            places: BTreeMap::new(),
-            questions: 0,
+            announcements: BTreeMap::new(),
+            requests: 0,
             parts: Vec::new(),
             known: BTreeMap::new(),
         };
@@ -155,14 +155,14 @@ impl World {
         let mut state = self.state.lock();
         let part_of = |state: &State, id| state.parts.iter().position(|part| part.contains(&id));
         let (Some(first), Some(second)) = (part_of(&state, one), part_of(&state, other)) else {
-            // It has ended, which takes a while to notice.
+            // Dialling a stopped node still counts as an attempt.
             return true;
         };
         if first != second {
             let joined = state.parts[first.max(second)].clone();
             state.parts.remove(first.max(second));
             state.parts[first.min(second)].extend(joined);
-            state.tell();
+            state.notify();
         }
         first != second
     }
@@ -215,8 +215,8 @@ impl World {
         }
     }
 
-    /// How long it takes until all nodes know each other.
-    async fn is_one(&self, limit: Duration) -> Duration {
+    /// Waits until all nodes know each other, and returns the elapsed time.
+    async fn converged(&self, limit: Duration) -> Duration {
         let started = time::Instant::now();
         while self.state.lock().parts.len() > 1 {
             let parts = self.state.lock().parts.len();
@@ -229,7 +229,7 @@ impl World {
 
 impl State {
     /// Notifies each node of its peer count.
-    fn tell(&self) {
+    fn notify(&self) {
         for part in &self.parts {
             for id in part {
                 self.known[id].send_replace(part.len() - 1);
@@ -247,7 +247,7 @@ impl Drop for Node {
         }
         state.parts.retain(|part| !part.is_empty());
         state.known.remove(&self.id);
-        state.tell();
+        state.notify();
     }
 }
 
@@ -257,27 +257,27 @@ async fn nodes_that_know_only_the_name_become_one_network_and_do_so_again() {
     for count in [2, 10, 35, 200] {
         let world = World::new();
         let mut nodes: Vec<Node> = (0..count).map(|n| world.start(n)).collect();
-        let first = world.is_one(LIMIT).await;
+        let first = world.converged(LIMIT).await;
         nodes.truncate(1);
         nodes.extend((1..count).map(|n| world.start(1_000 + n)));
-        let again = world.is_one(LIMIT).await;
+        let again = world.converged(LIMIT).await;
         println!("{count} nodes: {first:?}, and after all but one were replaced {again:?}");
     }
 }
 
-/// Knows the network's name, and has many addresses. Fills the place with numbers, and slots with garbage, with
-/// copies of honest records and with records of nobody. It tries to overwrite what others have written.
-async fn stranger(world: Arc<World>) {
+/// An attacker with the network's name and many addresses. Announces slots that hold garbage,
+/// replayed records or fake peers, and tries to overwrite honest slots.
+async fn attacker(world: Arc<World>) {
     let network = NetworkId::from(NETWORK);
     let keys = Keys::new(&network, None);
     let mut prng = Prng::new(99);
     loop {
         let epoch = Epoch::at(world.wall());
-        let place = keys.place(epoch);
+        let info_hash = keys.info_hash(epoch);
         let [a, b, ..] = prng.next().to_le_bytes();
         let me = User(Arc::clone(&world), Ipv4Addr::new(30, 0, a % 8, b));
         let slot = |number| SlotId { epoch, number };
-        let honest = me.peers(place).await;
+        let honest = me.peers(info_hash).await;
         for _ in 0..20 {
             let number = 1_025 + prng.below(60_000) as u16;
             let copied = honest.get(prng.below(honest.len().max(1)));
@@ -299,9 +299,9 @@ async fn stranger(world: Arc<World>) {
                 .slots
                 .entry(keys.slot(slot(number)).signing)
                 .or_insert(value);
-            let announced = state.places.entry(place).or_default();
+            let announced = state.announcements.entry(info_hash).or_default();
             announced.push_back(SocketAddrV4::new(me.1, number));
-            if announced.len() > KEPT {
+            if announced.len() > MAX_STORED {
                 announced.pop_front();
             }
         }
@@ -315,15 +315,15 @@ async fn stranger(world: Arc<World>) {
 #[tokio::test(start_paused = true)]
 async fn a_stranger_who_takes_all_it_can_delays_members_and_does_not_part_them() {
     let world = World::new();
-    let stranger = tokio::spawn(stranger(Arc::clone(&world)));
+    let attacker = tokio::spawn(attacker(Arc::clone(&world)));
     time::sleep(Duration::from_mins(20)).await;
     let mut nodes: Vec<Node> = (0..10).map(|n| world.start(n)).collect();
-    let first = world.is_one(Duration::from_mins(30)).await;
+    let first = world.converged(Duration::from_mins(30)).await;
     nodes.truncate(1);
     nodes.extend((1..10).map(|n| world.start(1_000 + n)));
-    let again = world.is_one(Duration::from_mins(30)).await;
+    let again = world.converged(Duration::from_mins(30)).await;
     println!("after {first:?}, and after all but one were replaced {again:?}");
-    stranger.abort();
+    attacker.abort();
 }
 
 #[tokio::test(start_paused = true)]
@@ -340,14 +340,14 @@ async fn parts_that_formed_without_the_dht_become_one_and_ask_it_little() {
     time::sleep(Duration::from_hours(1)).await;
     assert_eq!(world.state.lock().parts.len(), 2);
     world.state.lock().is_down = false;
-    let joined = world.is_one(Duration::from_mins(30)).await;
+    let joined = world.converged(Duration::from_mins(30)).await;
     time::sleep(Duration::from_hours(1)).await;
-    world.state.lock().questions = 0;
+    world.state.lock().requests = 0;
     time::sleep(Duration::from_hours(10)).await;
-    let questions = world.state.lock().questions / 10;
-    println!("joined after {joined:?}; {questions} questions an hour");
-    // Some 8 nodes look every 5 min and follow up to 12 numbers, and some 32 publish every 23 min.
-    assert!(questions < 12 * 8 * 14 * 2 + 3 * 32 * 2 * 2, "{questions}");
+    let requests = world.state.lock().requests / 10;
+    println!("joined after {joined:?}; {requests} questions an hour");
+    // About 8 nodes read up to 12 slots every 5 min, and about 32 publish every 23 min.
+    assert!(requests < 12 * 8 * 14 * 2 + 3 * 32 * 2 * 2, "{requests}");
 }
 
 #[test]

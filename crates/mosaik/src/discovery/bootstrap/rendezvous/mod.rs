@@ -2,7 +2,7 @@
 //! the network's name alone.
 //!
 //! ```text
-//! <runtime directory>/mosaik/<network id>/<peer id>      one note a node, see [`note`]
+//! <runtime directory>/mosaik/<network id>/<peer id>      one note per node, see [`note`]
 //! ```
 //!
 //! A note is a signed file with a node's address. Each node writes and reads notes under
@@ -62,7 +62,7 @@ pub(in crate::discovery) fn networks() -> std::collections::BTreeMap<
     std::collections::BTreeMap::new()
 }
 
-/// Where there are no owner-only directories, there is no rendezvous.
+/// Does nothing: the rendezvous needs Unix's owner-only directories.
 #[cfg(not(unix))]
 pub(in crate::discovery) struct Rendezvous;
 

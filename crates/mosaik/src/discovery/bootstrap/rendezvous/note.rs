@@ -1,4 +1,4 @@
-//! [`Note`]: what a node leaves in the rendezvous directory.
+//! [`Note`]: the file with which a node advertises itself in the rendezvous directory.
 
 use {
     crate::{
@@ -19,10 +19,10 @@ use {
     std::time::Duration,
 };
 
-/// A note that is older was left by a node that is gone.
+/// The age at which a note is stale. Running nodes refresh their notes sooner.
 pub(super) const EXPIRY: Duration = Duration::from_mins(1);
 
-/// Where a node of a network listens, and which process it is.
+/// A node's address and process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Note {
     pub(super) address: EndpointAddr,
@@ -34,7 +34,7 @@ pub(super) struct Note {
     issued_us: u64,
 }
 
-/// A note and its signature, as they are written.
+/// The file format: a note and its signature.
 #[derive(Serialize, Deserialize)]
 struct Signed {
     note: Bytes,
@@ -45,7 +45,7 @@ impl Versioned for Signed {
     const VERSION: u16 = 2;
 }
 
-/// Why a note was turned away.
+/// Why a note was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoteError {
     #[error("not a note: {0}")]
@@ -55,10 +55,10 @@ pub(super) enum NoteError {
 }
 
 impl Note {
-    /// The longest note, bytes.
+    /// Maximum size of a note file.
     pub(super) const MAX_BYTES: usize = 4 << 10;
 
-    /// A note of this process.
+    /// Creates a note for this process.
     pub(super) fn new(address: EndpointAddr, life: Life) -> Self {
         Self {
             address,
@@ -69,7 +69,7 @@ impl Note {
         }
     }
 
-    /// The note as it is written; `None` when the node has more addresses than fit.
+    /// Signs and encodes the note. Returns `None` if it exceeds the size limit.
     pub(super) fn encode(&self, secret: &SecretKey, network: &NetworkId) -> Option<Bytes> {
         let note = codec::try_serialize(self).expect("a note in memory always encodes");
         let digest = Digest::hash(&note);
@@ -79,7 +79,7 @@ impl Note {
         (bytes.len() <= Self::MAX_BYTES).then_some(bytes)
     }
 
-    /// Reads a note that was found under the name of `peer`.
+    /// Decodes a note and verifies that `peer` signed it.
     pub(super) fn decode(
         bytes: &[u8],
         network: &NetworkId,
@@ -139,7 +139,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
 /// A note has no versions: the newest replaces the one before.
 const VERSION: PeerEntryVersion = PeerEntryVersion::NONE;
 
-/// Tells containers apart that share the directory but not their process numbers.
+/// Identifies the PID namespace, since containers may share the directory but not their PIDs.
 fn pid_namespace() -> u64 {
     use std::os::unix::fs::MetadataExt;
     std::fs::metadata("/proc/self/ns/pid").map_or(0, |metadata| metadata.ino())

@@ -17,10 +17,10 @@ use {
 };
 
 /// How long the file of an ended node is kept, counted from when a sweep first finds it unlocked.
-const KEPT: Duration = Duration::from_hours(24);
-/// The same, in a directory with more than [`CROWDED`] files.
-const KEPT_IF_CROWDED: Duration = Duration::from_mins(10);
-const CROWDED: usize = 1_024;
+const RETENTION: Duration = Duration::from_hours(24);
+/// The retention period in a directory with more than [`MANY_FILES`] files.
+const SHORT_RETENTION: Duration = Duration::from_mins(10);
+const MANY_FILES: usize = 1_024;
 
 /// Locks held for a running node.
 #[derive(Debug)]
@@ -86,26 +86,26 @@ impl Presence {
     pub(crate) fn sweep() {
         for directory in directories() {
             let names = directory.names().unwrap_or_default();
-            let kept = if names.len() > CROWDED {
-                KEPT_IF_CROWDED
+            let retention = if names.len() > MANY_FILES {
+                SHORT_RETENTION
             } else {
-                KEPT
+                RETENTION
             };
             for name in names {
-                // The node still runs, or another sweep was faster.
-                let _ = sweep_file(&directory, &name, kept);
+                // Fails if the node is still running, or another sweep has removed the file.
+                let _ = sweep_file(&directory, &name, retention);
             }
         }
     }
 }
 
-fn sweep_file(directory: &Directory, name: &str, kept: Duration) -> io::Result<()> {
+fn sweep_file(directory: &Directory, name: &str, retention: Duration) -> io::Result<()> {
     let mut file = open(directory, name, OFlags::empty())?;
     file.try_lock_shared()?;
     let metadata = file.metadata()?;
     if metadata.len() == 0 {
         file.write_all(b"ended\n")?;
-    } else if metadata.modified()?.elapsed().is_ok_and(|age| age > kept) {
+    } else if metadata.modified()?.elapsed().is_ok_and(|age| age > retention) {
         fs::unlinkat(&directory.0, name, AtFlags::empty())?;
     }
     Ok(())

@@ -29,21 +29,21 @@ use {
 };
 
 /// Bounds of the directory poll interval.
-const LOOK_MIN: Duration = Duration::from_millis(100);
-const LOOK_MAX: Duration = Duration::from_secs(5);
+const POLL_MIN: Duration = Duration::from_millis(100);
+const POLL_MAX: Duration = Duration::from_secs(5);
 /// Duration of fast polling after startup.
-const EAGER: Duration = Duration::from_secs(3);
-/// Time between two refreshes of the own note.
-const REFRESH: Duration = Duration::from_secs(15);
-/// Peers contacted per poll if more than [`FEW`] are unknown. Catalog sync finds the rest.
-const MEET: usize = 4;
+const FAST_POLL_PERIOD: Duration = Duration::from_secs(3);
+/// Interval at which this node rewrites its note.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
+/// Peers contacted per poll if more than [`FEW_PEERS`] are unknown. Catalog sync finds the rest.
+const CONTACTS_PER_POLL: usize = 4;
 /// Up to this many unknown peers are all contacted, since they may not know each other yet.
-const FEW: usize = 16;
+const FEW_PEERS: usize = 16;
 
-/// This node's part in the rendezvous directory.
-pub(in crate::discovery) struct Rendezvous(Arc<Desk>);
+/// A handle for removing this node's note on shutdown.
+pub(in crate::discovery) struct Rendezvous(Arc<NoteFiles>);
 
-/// Leaves a note and starts looking for those of others.
+/// Spawns the task that writes this node's note and polls for other notes.
 pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) -> Option<Rendezvous> {
     let mut locations = Location::all(links.network_id());
     locations.retain(|location| match location.open() {
@@ -57,57 +57,57 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) -> Opt
         return None;
     }
     let endpoint = links.endpoint()?;
-    let desk = Arc::new(Desk {
+    let files = Arc::new(NoteFiles {
         network: *links.network_id(),
         secret: endpoint.secret_key().clone(),
         life: introducer.state.me().life(),
         state: Arc::clone(&introducer.state),
-        own: Mutex::new(Own {
+        own: Mutex::new(OwnNotes {
             left: false,
             notes: locations.iter().map(|_| None).collect(),
         }),
         locations,
     });
     let watcher = Watcher {
-        desk: Arc::clone(&desk),
+        files: Arc::clone(&files),
         endpoint,
         introducer: introducer.clone(),
     };
-    let first_look = introducer.settling.begin();
-    links.tasks().spawn(watcher.run(first_look));
-    Some(Rendezvous(desk))
+    let first_scan = introducer.settling.begin();
+    links.tasks().spawn(watcher.run(first_scan));
+    Some(Rendezvous(files))
 }
 
 impl Rendezvous {
     /// Permanently removes this node's note.
     pub(in crate::discovery) async fn leave(&self) {
-        let desk = Arc::clone(&self.0);
-        blocking(move || desk.leave()).await;
+        let files = Arc::clone(&self.0);
+        blocking(move || files.leave()).await;
     }
 }
 
 struct Watcher {
-    desk: Arc<Desk>,
+    files: Arc<NoteFiles>,
     endpoint: Endpoint,
     introducer: Introducer,
 }
 
 /// File system operations, run on blocking threads.
-struct Desk {
+struct NoteFiles {
     locations: Vec<Location>,
     network: NetworkId,
     secret: SecretKey,
     life: Life,
     state: Arc<State>,
     /// Held while the directories are written to.
-    own: Mutex<Own>,
+    own: Mutex<OwnNotes>,
 }
 
 /// This node's notes.
-struct Own {
+struct OwnNotes {
     /// Set once the notes have been removed.
     left: bool,
-    /// What was written last, in each location.
+    /// The last note written to each location.
     notes: Vec<Option<Bytes>>,
 }
 
@@ -115,25 +115,25 @@ struct Own {
 type Seen = HashMap<PeerId, (Vec<u8>, Option<Note>)>;
 
 impl Watcher {
-    async fn run(self, first_look: Step) {
-        let mut first_look = Some(first_look);
+    async fn run(self, first_scan: Step) {
+        let mut first_scan = Some(first_scan);
         let started = Instant::now();
-        let mut delay = LOOK_MIN;
+        let mut delay = POLL_MIN;
         let mut written: Option<(EndpointAddr, Instant)> = None;
         let mut seen = Seen::new();
         loop {
             let address = with_loopback(&self.endpoint);
             let due = written
                 .as_ref()
-                .is_none_or(|(before, at)| *before != address || at.elapsed() >= REFRESH);
-            let note = due.then(|| Note::new(address.clone(), self.desk.life));
-            let desk = Arc::clone(&self.desk);
-            let looked = blocking(move || {
-                let unknown = desk.look(note.as_ref(), &mut seen);
+                .is_none_or(|(before, at)| *before != address || at.elapsed() >= REFRESH_INTERVAL);
+            let note = due.then(|| Note::new(address.clone(), self.files.life));
+            let files = Arc::clone(&self.files);
+            let scanned = blocking(move || {
+                let unknown = files.scan(note.as_ref(), &mut seen);
                 (unknown, seen)
             })
             .await;
-            let Some((unknown, now_seen)) = looked else {
+            let Some((unknown, now_seen)) = scanned else {
                 return;
             };
             seen = now_seen;
@@ -149,16 +149,16 @@ impl Watcher {
                     written = None;
                 }
             }
-            drop(first_look.take());
-            if started.elapsed() > EAGER {
-                delay = (delay * 3 / 2).min(LOOK_MAX);
+            drop(first_scan.take());
+            if started.elapsed() > FAST_POLL_PERIOD {
+                delay = (delay * 3 / 2).min(POLL_MAX);
             }
             tokio::time::sleep(delay).await;
         }
     }
 
     fn meet(&self, mut unknown: Vec<EndpointAddr>) {
-        let meet = if unknown.len() <= FEW { FEW } else { MEET };
+        let meet = if unknown.len() <= FEW_PEERS { FEW_PEERS } else { CONTACTS_PER_POLL };
         for _ in 0..meet {
             if unknown.is_empty() {
                 return;
@@ -180,9 +180,9 @@ fn with_loopback(endpoint: &Endpoint) -> EndpointAddr {
     loopback.fold(endpoint.addr(), EndpointAddr::with_ip_addr)
 }
 
-impl Desk {
+impl NoteFiles {
     /// Writes `note`, removes stale notes, and returns the addresses of unknown peers.
-    fn look(&self, note: Option<&Note>, seen: &mut Seen) -> Result<Vec<EndpointAddr>, String> {
+    fn scan(&self, note: Option<&Note>, seen: &mut Seen) -> Result<Vec<EndpointAddr>, String> {
         let mut own = self.own.lock();
         if own.left {
             return Ok(Vec::new());
@@ -194,17 +194,17 @@ impl Desk {
         let note = note.transpose()?;
         let me = self.secret.public();
         let mut unknown = BTreeMap::new();
-        let mut there = HashSet::new();
+        let mut present = HashSet::new();
         let mut failed = Ok(());
         for (location, ours) in self.locations.iter().zip(&mut own.notes) {
-            let mut look = || -> Result<(), String> {
+            let mut scan = || -> Result<(), String> {
                 let directory = location.open().map_err(|error| error.to_string())?;
                 self.keep_note(&directory, ours, note.as_ref())?;
                 for peer in directory.peers().map_err(|error| error.to_string())? {
                     if peer == me {
                         continue;
                     }
-                    there.insert(peer);
+                    present.insert(peer);
                     if let Some(address) = self.examine(&directory, &peer, seen)
                         && !self.state.knows(&peer)
                     {
@@ -213,9 +213,9 @@ impl Desk {
                 }
                 Ok(())
             };
-            failed = look().and(failed);
+            failed = scan().and(failed);
         }
-        seen.retain(|peer, _| there.contains(peer));
+        seen.retain(|peer, _| present.contains(peer));
         if unknown.is_empty() {
             failed?;
         }
@@ -250,7 +250,7 @@ impl Desk {
                 return Ok(());
             }
         }
-        let note = new.or(ours.as_ref()).ok_or("the own note is gone")?.clone();
+        let note = new.or(ours.as_ref()).ok_or("this node's note is missing")?.clone();
         let written = directory.write(&me, &note);
         written.map_err(|error| error.to_string())?;
         *ours = Some(note);
@@ -287,7 +287,7 @@ impl Desk {
             seen.insert(*peer, (bytes, note.ok()));
         }
         let note = seen.get(peer)?.1.as_ref();
-        // A note that cannot be read was not left by a node of this version; its age is unknown.
+        // Leave an unreadable note in place: another mosaik version may have written it.
         let note = note?;
         if note.is_stale() {
             directory.remove(peer);
