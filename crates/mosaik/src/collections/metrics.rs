@@ -25,7 +25,7 @@ const GAUGES: &[(&str, &str)] = &[
 const COUNTERS: &[(&str, &str)] = &[
     (
         "mosaik.collections.syncs.started",
-        "Times that this node began to get a collection's content from others",
+        "State syncs started by this node",
     ),
     (
         "mosaik.collections.writes.displaced",
@@ -47,7 +47,7 @@ pub(super) struct Metrics {
     pub(super) size: Gauge,
     pub(super) syncs: Counter,
     pub(super) displaced: Counter,
-    /// The label of the group.
+    /// The value of the `group` label.
     pub(super) group: String,
 }
 

@@ -11,7 +11,7 @@ use {
 };
 
 /// A read barrier. Yields `true` if this replica has applied all earlier commits.
-pub(super) type Current = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
+pub(super) type ReadBarrier = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
 
 /// Retry delay after a read barrier fails.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -25,7 +25,7 @@ pub struct When {
     group: groups::When,
     /// For voting writers: how long `online` waits for a ticket once this node is refused.
     refusal_grace: Option<Duration>,
-    current: Arc<dyn Fn() -> Current + Send + Sync>,
+    read_barrier: Arc<dyn Fn() -> ReadBarrier + Send + Sync>,
 }
 
 impl fmt::Debug for When {
@@ -38,17 +38,17 @@ impl When {
     pub(super) fn new(
         group: groups::When,
         refusal_grace: Option<Duration>,
-        current: impl Fn() -> Current + Send + Sync + 'static,
+        read_barrier: impl Fn() -> ReadBarrier + Send + Sync + 'static,
     ) -> Self {
         Self {
             group,
             refusal_grace,
-            current: Arc::new(current),
+            read_barrier: Arc::new(read_barrier),
         }
     }
 
-    /// Resolves when writes can be expected to be taken, and this replica reflects every write that
-    /// had returned on any node before.
+    /// Resolves when the collection is ready for writes, and this replica reflects every write that
+    /// had already returned on any node.
     ///
     /// For a voting writer, this also resolves once the members have [refused](When::refused) it for
     /// `bootstrap_delay`, so that its first write fails with
@@ -65,12 +65,12 @@ impl When {
     }
 
     /// Resolves when the collection cannot continue because too many voters are missing. The
-    /// [`Stall`] names them and the remedy. [`When::online`] resolves when it is over.
+    /// [`Stall`] names them and the remedy. [`When::online`] resolves when the stall ends.
     pub fn stalled(&self) -> impl Future<Output = Stall> + Send + Sync + 'static + use<> {
         self.group.stalled()
     }
 
-    /// Resolves when this node is shut out for lack of a valid ticket, with a member that refuses it.
+    /// Resolves when the group refuses this node's tickets, with the id of a refusing member.
     pub fn refused(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
         self.group.refused()
     }
@@ -96,7 +96,7 @@ impl When {
             loop {
                 this.group.online().await;
                 // A node that can write may still lag behind other nodes' writes.
-                if (this.current)().await {
+                if (this.read_barrier)().await {
                     return;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -110,7 +110,7 @@ impl When {
         self.group.offline()
     }
 
-    /// Resolves when this replica has another version than at the time of the call.
+    /// Resolves once this replica's version differs from its version at the time of the call.
     pub fn updated(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let changed = self.group.committed().changed();
         async move {
@@ -118,8 +118,8 @@ impl When {
         }
     }
 
-    /// Resolves when this replica reflects `version`, or a later one. On the node of a writer that is
-    /// so as soon as the write has returned.
+    /// Resolves when this replica has reached `version`. The node that made a write has reached its
+    /// version by the time the write returns.
     pub fn reaches(
         &self,
         version: Version,

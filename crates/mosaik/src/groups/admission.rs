@@ -1,4 +1,4 @@
-//! [`Admission`]: what a peer's tickets let it do in a group.
+//! [`Admission`]: derives a peer's rights in a group from its tickets.
 
 use {
     super::config::GroupConfig,
@@ -19,7 +19,6 @@ pub(crate) struct Admission {
     writers: Policy,
 }
 
-/// What a peer may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rights {
     /// When membership expires.
@@ -61,7 +60,7 @@ impl Admission {
 
     /// Returns the delay until the next validation. It is capped because clocks jump, machines
     /// sleep and tickets are revoked.
-    pub(crate) fn look_again(&self, rights: &Rights) -> Option<Duration> {
+    pub(crate) fn revalidate_after(&self, rights: &Rights) -> Option<Duration> {
         if !self.needs_tickets() {
             return None;
         }

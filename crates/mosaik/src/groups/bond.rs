@@ -1,7 +1,7 @@
-//! [`Bond`] and [`Bonds`]: the peers that this node shares a group with, as programs see them.
+//! [`Bond`] and [`Bonds`]: the public view of this node's sessions with other group members.
 //!
-//! A bond is not a connection of its own. It stands for one group on the connection that two nodes
-//! share. The group's driver establishes, authenticates and ends bonds.
+//! A bond is one group's use of the connection that two nodes share. The driver establishes,
+//! authenticates and closes bonds.
 
 use {
     super::machine::StateMachine,
@@ -26,7 +26,6 @@ pub(crate) trait BondControl: Send + Sync {
     /// Asks the driver to close the bond and send the reason to the peer.
     fn close(&self, reason: ApplicationClose);
 
-    /// The measured round trip of the connection.
     fn rtt(&self) -> Option<Duration>;
 }
 
@@ -54,7 +53,6 @@ pub(crate) struct BondState {
     peer: Arc<PeerCell>,
     closed: watch::Sender<Option<ApplicationClose>>,
     control: Box<dyn BondControl>,
-    /// Whether the peer may only read.
     reads_only: AtomicBool,
 }
 
@@ -118,23 +116,23 @@ impl<M: StateMachine> Bond<M> {
         drop(ended.await);
     }
 
-    /// The peer's latest entry.
+    /// Returns the peer's latest entry.
     pub fn peer(&self) -> SignedPeerEntry {
         SignedPeerEntry::clone(&self.state.peer.get())
     }
 
-    /// The bond's id, which is the same on both sides. It is derived from the connection's secrets,
-    /// so a new connection gives a new id.
+    /// Returns the bond's id, which is the same on both sides. It is derived from the connection's
+    /// secrets, so a new connection gives a new id.
     pub fn id(&self) -> Digest {
         self.state.id
     }
 
-    /// The measured round-trip time to the peer, if there is one.
+    /// Returns the measured round-trip time to the peer, if there is one.
     pub fn rtt(&self) -> Option<Duration> {
         self.state.control.rtt()
     }
 
-    /// Whether the bond has ended.
+    /// Returns whether the bond has ended.
     pub fn is_terminated(&self) -> bool {
         self.state.closed.borrow().is_some()
     }
@@ -152,7 +150,7 @@ impl<M: StateMachine> Bond<M> {
             };
             // The sender lives in the state, which this future holds.
             drop(state);
-            reason.expect("a bond that is held ends with a reason")
+            reason.expect("the sender is alive until the bond closes")
         }
     }
 }
@@ -186,7 +184,7 @@ impl<M: StateMachine> fmt::Display for Bond<M> {
 type Map = BTreeMap<PeerId, Arc<BondState>>;
 
 /// Maximum number of disconnected peers whose disconnect time is kept.
-const ENDED: usize = 1_024;
+const MAX_DISCONNECTED: usize = 1_024;
 
 /// The driver's handle for adding and removing a group's bonds.
 pub(crate) struct BondsSender {
@@ -222,7 +220,7 @@ impl BondsSender {
         });
         if removed.is_some() {
             let mut ended = self.ended.lock();
-            if ended.len() >= ENDED {
+            if ended.len() >= MAX_DISCONNECTED {
                 let oldest = ended.iter().min_by_key(|(_, at)| **at);
                 if let Some(oldest) = oldest.map(|(peer, _)| *peer) {
                     ended.remove(&oldest);
@@ -258,7 +256,7 @@ impl BondsSender {
     }
 }
 
-/// This node's bonds in a group. Each call returns the current situation.
+/// A live view of this node's bonds in a group.
 pub struct Bonds<M: StateMachine> {
     /// Tracks the last version that was read.
     bonds: Mutex<watch::Receiver<Arc<Map>>>,
@@ -266,22 +264,22 @@ pub struct Bonds<M: StateMachine> {
 }
 
 impl<M: StateMachine> Bonds<M> {
-    /// The number of bonds.
+    /// Returns the number of bonds.
     pub fn len(&self) -> usize {
         self.now().len()
     }
 
-    /// Whether there are no bonds.
+    /// Returns whether there are no bonds.
     pub fn is_empty(&self) -> bool {
         self.now().is_empty()
     }
 
-    /// Whether there is a bond with this peer.
+    /// Returns whether there is a bond with this peer.
     pub fn contains_peer(&self, peer_id: &PeerId) -> bool {
         self.now().contains_key(peer_id)
     }
 
-    /// All current bonds, ordered by peer id.
+    /// Returns all current bonds, ordered by peer id.
     pub fn iter(&self) -> impl Iterator<Item = Bond<M>> + use<M> {
         let states: Vec<_> = self.now().values().map(Arc::clone).collect();
         states.into_iter().map(|state| Bond {
@@ -290,8 +288,8 @@ impl<M: StateMachine> Bonds<M> {
         })
     }
 
-    /// The ids of the peers, as they are now.
-    pub(crate) fn everyone(&self) -> Vec<PeerId> {
+    /// Returns the ids of all bonded peers.
+    pub(crate) fn all_peers(&self) -> Vec<PeerId> {
         self.now().keys().copied().collect()
     }
 
@@ -302,7 +300,7 @@ impl<M: StateMachine> Bonds<M> {
         writers.map(|(peer, _)| *peer).collect()
     }
 
-    /// Whether there is a bond with this peer, which may write.
+    /// Returns whether the peer is bonded and may write.
     pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {
         self.now().get(peer).is_some_and(|bond| bond.may_write())
     }
@@ -323,7 +321,7 @@ impl<M: StateMachine> Bonds<M> {
         *self.bonds.lock() = bonds;
     }
 
-    /// The bond with this peer.
+    /// Returns the bond with this peer.
     pub fn get(&self, peer_id: &PeerId) -> Option<Bond<M>> {
         let state = self.now().get(peer_id).map(Arc::clone)?;
         Some(Bond {
@@ -343,7 +341,7 @@ impl<M: StateMachine> Clone for Bonds<M> {
 }
 
 impl<M: StateMachine> Default for Bonds<M> {
-    /// An empty set of bonds, which never changes.
+    /// Returns an empty set of bonds, which never changes.
     fn default() -> Self {
         Self {
             bonds: Mutex::new(watch::Sender::new(Arc::default()).subscribe()),

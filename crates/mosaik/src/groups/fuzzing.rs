@@ -12,7 +12,7 @@ pub(crate) fn greeting(bytes: &[u8]) -> bool {
     Greeting::from_versioned(bytes, 64).is_ok()
 }
 
-/// What stands on a lane, cut into chunks as the first byte says.
+/// Parses a lane's frames. The first byte selects the chunk size.
 pub(crate) fn lane(bytes: &[u8]) -> bool {
     let Some((size, rest)) = bytes.split_first() else {
         return false;
@@ -20,15 +20,15 @@ pub(crate) fn lane(bytes: &[u8]) -> bool {
     reparse(rest, usize::from(*size) + 1)
 }
 
-/// What members say to each other who replay a log, and the commands in it.
+/// Decodes a log replay message and checks that it round-trips.
 pub(crate) fn replay(bytes: &[u8]) -> bool {
     type Message = LogReplaySyncMessage<(u32, String)>;
     let Ok(message) = deserialize::<Message>(bytes) else {
         return false;
     };
-    let encoded = try_serialize(&message).expect("what was decoded encodes");
-    let again = deserialize::<Message>(&encoded).expect("what was encoded is decoded");
-    let once_more = try_serialize(&again).expect("what was decoded encodes");
-    assert_eq!(encoded, once_more, "encoding and decoding changed it");
+    let encoded = try_serialize(&message).expect("a decoded message encodes");
+    let again = deserialize::<Message>(&encoded).expect("an encoded message decodes");
+    let once_more = try_serialize(&again).expect("a decoded message encodes");
+    assert_eq!(encoded, once_more, "the round trip changed the message");
     true
 }

@@ -24,44 +24,44 @@ macro_rules! counter {
         pub struct $name(u64);
 
         impl $name {
-            /// Zero: before the first.
+            /// Returns zero, which precedes the first index or term.
             pub const fn zero() -> Self {
                 Self(0)
             }
 
-            /// One: the first.
+            /// Returns one, the first index or term.
             pub const fn one() -> Self {
                 Self(1)
             }
 
-            /// Whether this is zero.
+            /// Returns whether this is zero.
             pub const fn is_zero(&self) -> bool {
                 self.0 == 0
             }
 
-            /// The previous value; zero stays zero.
+            /// Returns the previous value; zero stays zero.
             #[must_use]
             pub const fn prev(&self) -> Self {
                 Self(self.0.saturating_sub(1))
             }
 
-            /// The next value; saturates.
+            /// Returns the next value; saturates.
             #[must_use]
             pub const fn next(&self) -> Self {
                 Self(self.0.saturating_add(1))
             }
 
-            /// The value as a `usize`; saturates if `usize` is too small.
+            /// Returns the value as a `usize`; saturates if `usize` is too small.
             pub fn as_usize(&self) -> usize {
                 usize::try_from(self.0).unwrap_or(usize::MAX)
             }
 
-            /// The value as a `u64`.
+            /// Returns the value as a `u64`.
             pub const fn as_u64(&self) -> u64 {
                 self.0
             }
 
-            /// The absolute difference of the two values.
+            /// Returns the absolute difference of the two values.
             pub fn distance(&self, other: &Self) -> u64 {
                 self.0.abs_diff(other.0)
             }
@@ -100,7 +100,7 @@ macro_rules! counter {
         impl Add for $name {
             type Output = Self;
 
-            /// Saturates.
+            /// Saturates at `u64::MAX`.
             fn add(self, other: Self) -> Self {
                 Self(self.0.saturating_add(other.0))
             }
@@ -140,7 +140,7 @@ macro_rules! counter {
         impl Add<$int> for $name {
             type Output = Self;
 
-            /// Saturates.
+            /// Saturates at `u64::MAX`.
             fn add(self, other: $int) -> Self {
                 self + Self::from(other)
             }
@@ -149,7 +149,7 @@ macro_rules! counter {
         impl Add<&$int> for $name {
             type Output = Self;
 
-            /// Saturates.
+            /// Saturates at `u64::MAX`.
             fn add(self, other: &$int) -> Self {
                 self + Self::from(*other)
             }

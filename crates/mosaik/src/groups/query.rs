@@ -1,4 +1,4 @@
-//! Queries: how up to date an answer has to be, and the answer with its position in the log.
+//! Query consistency levels and results.
 
 use {
     super::{index::Index, machine::StateMachine},
@@ -31,12 +31,12 @@ impl<M: StateMachine> QueryResultAt<M> {
         self.result
     }
 
-    /// The answer.
+    /// Returns the answer.
     pub const fn result(&self) -> &M::QueryResult {
         &self.result
     }
 
-    /// The last command that the answer reflects.
+    /// Returns the last command that the answer reflects.
     pub const fn state_position(&self) -> Index {
         self.at_position
     }

@@ -1,4 +1,4 @@
-//! [`TokenFloor`]: all that a data directory remembers of the locks that it no longer stores.
+//! [`TokenFloor`]: a durable lower bound for the fencing tokens of new locks.
 //!
 //! A new lock derives its fencing tokens from the clock. The floor keeps them above those of an
 //! erased lock with the same name even if the clock has been set back.
@@ -21,7 +21,7 @@ const FILE: &str = "token-floor";
 pub(crate) struct TokenFloor {
     directory: PathBuf,
     stored: AtomicU64,
-    /// The highest value asked for, so that concurrent callers share one write.
+    /// The highest requested floor, so that concurrent callers share one write.
     wanted: AtomicU64,
     writing: Mutex<()>,
 }
@@ -38,7 +38,8 @@ impl TokenFloor {
         let stored = stored.inspect_err(|error| {
             tracing::error!(
                 file = %path.display(), %error,
-                "unreadable, so unused locks stay on disk: check the clock, then delete the file",
+                "unreadable token floor, so unused locks stay on disk: check the clock, then \
+                 delete the file",
             );
         });
         Some(Self {
@@ -49,7 +50,7 @@ impl TokenFloor {
         })
     }
 
-    /// The value on disk.
+    /// Returns the value on disk.
     pub(crate) fn get(&self) -> u64 {
         self.stored.load(Ordering::Acquire)
     }

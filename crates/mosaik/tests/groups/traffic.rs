@@ -1,4 +1,4 @@
-//! Much traffic between members, and all of them dialling at once.
+//! Tests groups under heavy traffic, and members that dial each other simultaneously.
 
 use {
     crate::support::{
@@ -18,7 +18,7 @@ use {
     tokio::sync::Barrier,
 };
 
-/// Counts the bytes it is given.
+/// A state machine that counts the bytes of its commands.
 #[derive(Default)]
 struct Scale(u64);
 
@@ -50,9 +50,8 @@ impl StateMachine for Scale {
     }
 }
 
-/// For so many members that start together. Much is under way on a machine that may have much
-/// else to do.
-fn patient(members: usize) -> ConsensusConfig {
+/// Returns a configuration for `members` initial voters, with timeouts that tolerate heavy load.
+fn long_timeouts(members: usize) -> ConsensusConfig {
     ConsensusConfig {
         forward_timeout: seconds(60),
         query_timeout: seconds(60),
@@ -64,12 +63,12 @@ fn scale(node: &Network, key: &str, members: usize) -> Group<Scale> {
     node.groups()
         .with_key(key)
         .with_state_machine(Scale::default())
-        .with_consensus_config(patient(members))
+        .with_consensus_config(long_timeouts(members))
         .join()
 }
 
-/// Large commands.
-const LARGE: usize = 3 << 20;
+/// The size of a large command in bytes.
+const COMMAND_BYTES: usize = 3 << 20;
 const COUNT: usize = 5;
 
 // Guarantees: G1
@@ -82,14 +81,14 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
         .collect();
     let light: Vec<_> = nodes
         .iter()
-        .map(|node| join_with(node, patient(nodes.len())))
+        .map(|node| join_with(node, long_timeouts(nodes.len())))
         .collect();
     for node in 0..2 {
         within("online", heavy[node].when().online()).await;
         within("online", light[node].when().online()).await;
     }
     let is_over = Arc::new(AtomicBool::new(false));
-    // A small group between the same two goes on all the while, from both sides.
+    // Meanwhile, both nodes keep committing small commands in a second group.
     let beside = light.iter().map(|group| {
         let (group, is_over) = (group.clone(), Arc::clone(&is_over));
         tokio::spawn(async move {
@@ -104,9 +103,9 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
         })
     });
     let beside: Vec<_> = beside.collect();
-    // The follower forwards as much as the leader sends it.
+    // Submit on both nodes, so that large commands flow in both directions.
     let sides = heavy.iter().map(|group| {
-        let commands = (0..COUNT).map(|_| group.execute(vec![7; LARGE]));
+        let commands = (0..COUNT).map(|_| group.execute(vec![7; COMMAND_BYTES]));
         within("large commands", join_all(commands))
     });
     for outcome in join_all(sides).await.into_iter().flatten() {
@@ -127,7 +126,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
             .query((), Consistency::Strong)
             .await
             .expect("answered");
-        assert_eq!(held.result, 2 * (COUNT * LARGE) as u64);
+        assert_eq!(held.result, 2 * (COUNT * COMMAND_BYTES) as u64);
     }
     for node in nodes {
         within("close", node.close()).await;

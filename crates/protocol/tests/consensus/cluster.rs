@@ -1,5 +1,5 @@
-//! A handful of members in memory: messages with delays, links that can be cut, disks that
-//! survive a crash. Small on purpose; the simulator hunts for what this one does not look for.
+//! An in-memory test cluster with message delays, partitions and disks that survive crashes. It is
+//! deliberately simple; the simulator covers more kinds of faults.
 
 use {
     crate::disk::Disk,
@@ -20,9 +20,9 @@ pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) core: Option<Core>,
     pub(crate) disk: Disk,
-    /// Where the disk is: another number for each copy that was put in its place.
+    /// Identifies the disk's location. It changes whenever the disk is restored from a copy.
     pub(crate) place: u64,
-    /// Whether writes are confirmed at once; otherwise when told to.
+    /// If set, writes stay pending until [`Cluster::confirm`] is called.
     pub(crate) slow_disk: bool,
     pub(crate) unconfirmed: Vec<(mosaik_protocol::consensus::Token, Vec<Write>)>,
     /// The state machine: every command applied, in order.
@@ -35,15 +35,15 @@ pub(crate) struct Node {
     working: bool,
 }
 
-/// Says whether a message gets through.
+/// Returns `true` to deliver a message, or `false` to drop it.
 pub(crate) type Filter = Box<dyn FnMut(&Message) -> bool>;
 
 pub(crate) struct Cluster {
     pub(crate) now: Instant,
     pub(crate) nodes: BTreeMap<Id, Node>,
-    /// Pairs that cannot talk, in this direction.
+    /// The `(from, to)` pairs whose messages are dropped.
     pub(crate) cut: BTreeSet<(Id, Id)>,
-    flying: BTreeMap<(Instant, u64), Message>,
+    in_flight: BTreeMap<(Instant, u64), Message>,
     sequence: u64,
     next_id: u64,
     /// Every leader seen.
@@ -51,10 +51,9 @@ pub(crate) struct Cluster {
     /// Every command seen applied, by lineage and number.
     applied: BTreeMap<(Lineage, u64), Bytes>,
     pub(crate) sent: u64,
-    /// Sees, and may drop, what is sent.
     pub(crate) filter: Option<Filter>,
     pub(crate) encode: bool,
-    /// Everything sent since this was set.
+    /// If `Some`, collects every message sent.
     pub(crate) recorded: Option<Vec<Message>>,
 }
 
@@ -72,7 +71,7 @@ impl Cluster {
             now: Instant::from_millis(1_000),
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sequence: 0,
             next_id: 0,
             leaders: BTreeMap::new(),
@@ -88,7 +87,7 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster with a leader that has committed.
+    /// Creates a cluster, and runs it until all members have joined and know a leader.
     pub(crate) fn formed(ids: impl IntoIterator<Item = Id>) -> Self {
         let ids: Vec<_> = ids.into_iter().collect();
         let mut cluster = Self::new(ids.iter().copied());
@@ -144,7 +143,7 @@ impl Cluster {
             .map_or(Vec::new(), |(_, data)| data.clone());
         let core = Core::new(node.config.clone(), restored, self.now, &mut out).unwrap();
         node.core = Some(core);
-        self.carry_out(id, out);
+        self.execute_outputs(id, out);
         self.input(id, Input::Clock(UnixMillis(self.now.as_millis())));
         self.relink(id);
     }
@@ -177,7 +176,7 @@ impl Cluster {
         }
     }
 
-    /// The process dies; what is unconfirmed may be lost and is.
+    /// Crashes a member, discarding its pending writes. Its peers see their links go down.
     pub(crate) fn crash(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;
@@ -185,7 +184,7 @@ impl Cluster {
         self.relink(id);
     }
 
-    /// Dies without anyone noticing.
+    /// Crashes a member without notifying its peers.
     pub(crate) fn kill_silently(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;
@@ -198,7 +197,7 @@ impl Cluster {
         node.config.incarnation += 1_000;
     }
 
-    /// Puts a copy of an earlier disk in place of the one there is.
+    /// Restores a stopped member's disk from an earlier copy.
     pub(crate) fn put_back(&mut self, id: Id, copy: Disk) {
         let node = self.nodes.get_mut(&id).unwrap();
         assert!(node.core.is_none(), "nobody uses the disk");
@@ -207,7 +206,7 @@ impl Cluster {
         node.config.incarnation += 1_000;
     }
 
-    /// Separates one set of members from the rest, noticed by the links.
+    /// Partitions `side` from the other members, and reports the broken links to both sides.
     pub(crate) fn partition(&mut self, side: &[Id]) {
         self.cut_silently(side);
         for id in side {
@@ -241,7 +240,7 @@ impl Cluster {
         let Some(core) = &mut node.core else { return };
         let mut out = Vec::new();
         core.handle(now, input, &mut out);
-        self.carry_out(id, out);
+        self.execute_outputs(id, out);
         self.check(id);
     }
 
@@ -269,8 +268,8 @@ impl Cluster {
         }
     }
 
-    /// Carries outputs out in their order; what comes of one comes after all before it.
-    fn carry_out(&mut self, id: Id, outputs: Vec<Output>) {
+    /// Executes outputs in order. Any outputs that they trigger join the end of the queue.
+    fn execute_outputs(&mut self, id: Id, outputs: Vec<Output>) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.todo.extend(outputs);
         if std::mem::replace(&mut node.working, true) {
@@ -301,7 +300,7 @@ impl Cluster {
                 } => {
                     let disk = &self.nodes[&id].disk;
                     let entries = (from.0..=upto.0).map_while(|i| disk.entries.get(&i).cloned());
-                    // Stores bound what they read by bytes, not by number.
+                    // Like real stores, limit the read by bytes rather than by entry count.
                     let mut bytes = 0;
                     let fits = |entry: &Entry| {
                         let first = bytes == 0;
@@ -382,7 +381,7 @@ impl Cluster {
         }
     }
 
-    /// Everything the member's store has been asked for is done.
+    /// Completes all of a member's pending writes.
     pub(crate) fn confirm(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         let mut latest = None;
@@ -416,12 +415,12 @@ impl Cluster {
         }
         let at = self.now + self.nodes[&from].delay;
         self.sequence += 1;
-        self.flying.insert((at, self.sequence), message);
+        self.in_flight.insert((at, self.sequence), message);
     }
 
-    /// Goes on to the next thing that happens.
+    /// Advances to the next message delivery or timer, unless it is after `limit`.
     fn step(&mut self, limit: Instant) -> bool {
-        let message = self.flying.first_key_value().map(|((at, _), _)| *at);
+        let message = self.in_flight.first_key_value().map(|((at, _), _)| *at);
         let timers = self
             .nodes
             .values()
@@ -438,7 +437,7 @@ impl Cluster {
         };
         self.now = self.now.max(next);
         if message.is_some_and(|at| at <= self.now) {
-            let (_, message) = self.flying.pop_first().unwrap();
+            let (_, message) = self.in_flight.pop_first().unwrap();
             let (from, to) = (message.from.peer.0[0], message.to.peer.0[0]);
             if !self.cut.contains(&(from, to)) {
                 self.input(to, Input::Receive(message));
@@ -456,7 +455,7 @@ impl Cluster {
                 .map(|(id, _)| *id)
                 .collect();
             for id in due {
-                // What a tick brings about may be due at once, but not for ever.
+                // A tick may set a deadline that is already due, but only a few times in a row.
                 let due = |c: &Self| c.nodes[&id].core.as_ref().and_then(Core::next_deadline);
                 for _ in 0..5 {
                     self.input(id, Input::Tick);
@@ -533,7 +532,7 @@ impl Cluster {
         self.next_id
     }
 
-    /// Proposes and waits for the end.
+    /// Proposes a command and waits for its outcome.
     pub(crate) fn execute(&mut self, id: Id, command: &str) -> Outcome {
         let proposal = self.propose(id, command);
         self.outcome(id, proposal)
@@ -557,7 +556,7 @@ impl Cluster {
     pub(crate) fn snapshot(&mut self, id: Id) {
         let node = self.nodes.get_mut(&id).unwrap();
         let applied = node.status().applied;
-        // None in a lineage that gives way.
+        // A member takes no snapshots while its lineage is merging into another.
         let Some(meta) = node.core.as_ref().unwrap().snapshot_meta(applied) else {
             return;
         };

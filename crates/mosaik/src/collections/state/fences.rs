@@ -1,4 +1,4 @@
-//! [`Fences`]: the latest tokens that writes have carried.
+//! [`Fences`]: rejects writes with stale fencing tokens.
 //!
 //! A paused process may lose its lock without noticing. Its writes are rejected once the next
 //! holder has written with a newer token.
@@ -10,10 +10,10 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Locks whose latest token is remembered.
-const KEPT: usize = 16_384;
+/// Maximum number of locks tracked. The least recently used is evicted first.
+const MAX_LOCKS: usize = 16_384;
 
-/// The latest token of each lock that writes have carried.
+/// The highest token seen for each lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fences {
     latest: OrdMap<Digest, Latest>,
@@ -24,11 +24,11 @@ pub(crate) struct Fences {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Latest {
     token: u64,
-    /// The command that carried it.
+    /// The index of the last command that carried the token.
     used: u64,
 }
 
-/// What is saved of one lock.
+/// A lock's entry in a snapshot.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Fence(Digest, Latest);
 
@@ -47,7 +47,7 @@ impl Fences {
                 used: command,
             },
         ));
-        if self.latest.len() > KEPT
+        if self.latest.len() > MAX_LOCKS
             && let Some((_, forgotten)) = self.used.get_min().copied()
         {
             self.remove(&forgotten);
@@ -109,14 +109,14 @@ mod tests {
             number,
         };
         let mut fences = Fences::default();
-        for lock in 0..KEPT {
+        for lock in 0..MAX_LOCKS {
             assert!(fences.admit(token(lock, 7), lock as u64 + 1));
         }
-        assert!(fences.admit(token(0, 8), KEPT as u64 + 1));
-        assert!(fences.admit(token(KEPT, 7), KEPT as u64 + 2));
-        assert_eq!((fences.latest.len(), fences.used.len()), (KEPT, KEPT));
-        assert!(!fences.admit(token(0, 7), KEPT as u64 + 3));
-        assert!(!fences.admit(token(2, 6), KEPT as u64 + 4));
-        assert!(fences.admit(token(1, 6), KEPT as u64 + 5), "forgotten");
+        assert!(fences.admit(token(0, 8), MAX_LOCKS as u64 + 1));
+        assert!(fences.admit(token(MAX_LOCKS, 7), MAX_LOCKS as u64 + 2));
+        assert_eq!((fences.latest.len(), fences.used.len()), (MAX_LOCKS, MAX_LOCKS));
+        assert!(!fences.admit(token(0, 7), MAX_LOCKS as u64 + 3));
+        assert!(!fences.admit(token(2, 6), MAX_LOCKS as u64 + 4));
+        assert!(fences.admit(token(1, 6), MAX_LOCKS as u64 + 5), "forgotten");
     }
 }

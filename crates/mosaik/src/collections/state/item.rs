@@ -21,23 +21,22 @@ impl<'de: 'a, 'a> Deserialize<'de> for Raw<'a> {
     }
 }
 
-/// Tells apart the types that a collection's values were written as, see
-/// [`Schema`](super::Schema).
+/// Identifies the [`Schema`](super::Schema) that a value was written with.
 pub(crate) type Fingerprint = u32;
 
-/// Bytes before the key: its length, and the fingerprint of the value's type.
-const HEAD: usize = 8;
+/// Header size: the key's length and the value's fingerprint.
+const HEADER_BYTES: usize = 8;
 
 /// Maximum retained size of the thread-local scratch buffer.
 const SCRATCH_BYTES: usize = 4 << 10;
 
 thread_local! {
-    /// Where items are put together, so that each takes one allocation.
+    /// Items are assembled here, so that each needs only one allocation.
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// One entry: a key, which is empty where a collection has none, and a value. Both are the bytes that
-/// were committed, so that they are the same on every member, whatever its program makes of them.
+/// An encoded key and value. The key is empty in collections without keys. Storing the committed
+/// bytes keeps all members identical, however their programs decode them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item(Arc<[u8]>);
 
@@ -50,7 +49,7 @@ impl Serialize for Item {
 impl<'de> Deserialize<'de> for Item {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Raw(bytes) = Raw::deserialize(deserializer)?;
-        Self::from_bytes(bytes).ok_or_else(|| serde::de::Error::custom("not an item"))
+        Self::from_bytes(bytes).ok_or_else(|| serde::de::Error::custom("malformed collection item"))
     }
 }
 
@@ -59,7 +58,7 @@ impl Item {
         Self::of_parts(schema, key, &[value])
     }
 
-    /// An item whose value is put together from parts.
+    /// Creates an item whose value is the concatenation of the given parts.
     pub(crate) fn of_parts(schema: Fingerprint, key: &[u8], value: &[&[u8]]) -> Self {
         SCRATCH.with_borrow_mut(|data| {
             data.clear();
@@ -79,7 +78,7 @@ impl Item {
     pub(crate) fn from_bytes(data: &[u8]) -> Option<Self> {
         let head = data.first_chunk::<4>()?;
         let key = u32::from_le_bytes(*head) as usize;
-        (data.len().checked_sub(HEAD)? >= key).then(|| Self(data.into()))
+        (data.len().checked_sub(HEADER_BYTES)? >= key).then(|| Self(data.into()))
     }
 
     /// Compares by pointer identity.
@@ -94,7 +93,7 @@ impl Item {
 
     fn number(&self, at: usize) -> u32 {
         let bytes = self.0[at..at + 4].try_into();
-        u32::from_le_bytes(bytes.expect("four bytes are four bytes"))
+        u32::from_le_bytes(bytes.expect("the slice has four bytes"))
     }
 
     pub(crate) fn schema(&self) -> Fingerprint {
@@ -102,10 +101,10 @@ impl Item {
     }
 
     pub(crate) fn key(&self) -> &[u8] {
-        &self.0[HEAD..HEAD + self.number(0) as usize]
+        &self.0[HEADER_BYTES..HEADER_BYTES + self.number(0) as usize]
     }
 
     pub(crate) fn value(&self) -> &[u8] {
-        &self.0[HEAD + self.number(0) as usize..]
+        &self.0[HEADER_BYTES + self.number(0) as usize..]
     }
 }

@@ -10,9 +10,9 @@ use {
 };
 
 /// Length of an attempt id.
-pub(super) const ATTEMPT: usize = 16;
-/// Bytes of a node's id.
-pub(super) const HOLDER: usize = 32;
+pub(super) const ATTEMPT_ID_BYTES: usize = 16;
+/// Length of a node id.
+pub(super) const HOLDER_ID_BYTES: usize = 32;
 
 /// An operation on a lock. New operations are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,10 +21,10 @@ pub(crate) enum LeaseOperation<'a> {
     Acquire {
         #[serde(borrow)]
         attempt: Raw<'a>,
-        /// The node.
+        /// The acquiring node's id.
         #[serde(borrow)]
         holder: Raw<'a>,
-        /// Milliseconds.
+        /// The lease duration in milliseconds.
         lease: u64,
     },
     /// Renews the lease for the given milliseconds, if this attempt holds the lock.
@@ -41,12 +41,12 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// The token of this attempt, if it has the lock.
+    /// Returns the attempt's fencing token, if it holds the lock.
     pub(crate) fn token(&self, attempt: &[u8]) -> Option<u64> {
         self.given(attempt).map(|given| self.timers.token(given))
     }
 
-    /// The command that gave the lock to this attempt, if it has it.
+    /// Returns the index of the command that granted the lock, if `attempt` holds it.
     fn given(&self, attempt: &[u8]) -> Option<u64> {
         self.timers.get(attempt).map(|timer| timer.given)
     }
@@ -80,8 +80,8 @@ impl State for Lease {
                 }
                 let is_free = self.held.is_none()
                     && self.timers.waiting_since(lease).is_none()
-                    && attempt.0.len() == ATTEMPT
-                    && holder.0.len() == HOLDER;
+                    && attempt.0.len() == ATTEMPT_ID_BYTES
+                    && holder.0.len() == HOLDER_ID_BYTES;
                 if is_free {
                     self.acquire(attempt.0, holder.0, lease, cx, notes);
                 }

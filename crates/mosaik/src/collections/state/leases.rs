@@ -3,7 +3,7 @@
 use {
     super::{
         Cx, Item, Lease, LeaseOperation, Noted, Notes, State, Timer, Timers,
-        lease::{ATTEMPT, HOLDER},
+        lease::{ATTEMPT_ID_BYTES, HOLDER_ID_BYTES},
     },
     imbl::OrdMap,
 };
@@ -11,8 +11,8 @@ use {
 /// The hash of a lock's name.
 pub(crate) type Name = [u8; 32];
 
-/// The locks that are held. An item's key is the name, and its value the attempt followed by the node.
-/// Tokens come from the shared log, so a free lock needs no entry.
+/// The held locks. An item's key is the lock's name, and its value is the attempt id followed by
+/// the node id. Tokens derive from the shared log, so a free lock needs no entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases {
     held: OrdMap<Name, Item>,
@@ -20,19 +20,19 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    /// The id of the node that holds a lock.
+    /// Returns the id of the node that holds a lock.
     pub(crate) fn holder(&self, name: &Name) -> Option<&[u8]> {
-        self.held.get(name)?.value().get(ATTEMPT..)
+        self.held.get(name)?.value().get(ATTEMPT_ID_BYTES..)
     }
 
-    /// The token of this attempt, if it holds the lock.
+    /// Returns the token of this attempt, if it holds the lock.
     pub(crate) fn token(&self, name: &Name, attempt: &[u8]) -> Option<u64> {
         Some(self.timers.token(self.given(name, attempt)?))
     }
 
-    /// The command that gave the lock to this attempt, if it holds it.
+    /// Returns the index of the command that granted the lock, if `attempt` holds it.
     fn given(&self, name: &Name, attempt: &[u8]) -> Option<u64> {
-        let holds = self.held.get(name)?.value().get(..ATTEMPT) == Some(attempt);
+        let holds = self.held.get(name)?.value().get(..ATTEMPT_ID_BYTES) == Some(attempt);
         holds.then_some(self.timers.get(name)?.given)
     }
 
@@ -63,7 +63,7 @@ impl State for Leases {
                 holder,
                 lease,
             } => {
-                let is_valid = attempt.0.len() == ATTEMPT && holder.0.len() == HOLDER;
+                let is_valid = attempt.0.len() == ATTEMPT_ID_BYTES && holder.0.len() == HOLDER_ID_BYTES;
                 if !is_valid || self.timers.waiting_since(lease).is_some() {
                     return false;
                 }
@@ -131,7 +131,7 @@ mod tests {
         },
     };
 
-    /// Applies an operation 100 ms after the one before, and passes the result through a snapshot.
+    /// Applies an operation 100 ms after the previous one, then saves and restores the state.
     fn apply(content: &mut Content<Leases>, name: u8, operation: LeaseOperation<'_>) -> bool {
         let index = content.version + 1;
         let cx = Cx {
@@ -150,10 +150,10 @@ mod tests {
 
     #[test]
     fn a_lease_belongs_to_one_name_and_attempt_until_it_expires() {
-        let (first, second) = (Raw(&[1; ATTEMPT]), Raw(&[2; ATTEMPT]));
+        let (first, second) = (Raw(&[1; ATTEMPT_ID_BYTES]), Raw(&[2; ATTEMPT_ID_BYTES]));
         let acquire = |attempt| LeaseOperation::Acquire {
             attempt,
-            holder: Raw(&[7; HOLDER]),
+            holder: Raw(&[7; HOLDER_ID_BYTES]),
             lease: 450,
         };
         let content = &mut Content::new(Leases::default());

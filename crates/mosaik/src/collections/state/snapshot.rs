@@ -18,10 +18,10 @@ use {
 
 /// The format version that starts each snapshot.
 const FORMAT: u8 = 1;
-/// Bytes of one item, or of everything before the items. A command is smaller.
+/// Maximum size of a snapshot's header or of one item. Exceeds the largest command.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
-const IN_CACHES: usize = 4 << 10;
+const PREFETCH_MIN_ITEMS: usize = 4 << 10;
 
 /// The complete replicated state of a collection.
 #[derive(Clone, Debug)]
@@ -32,30 +32,30 @@ pub(crate) struct Content<S> {
     pub(crate) refused: Refused,
     pub(crate) schemas: Schemas,
     pub(crate) fences: Fences,
-    /// Not part of the digest: a state that came from an older version has none.
+    /// Excluded from the digest, because snapshots from older versions have no reports.
     pub(crate) reports: Reports,
 }
 
-/// A command, as it is in the log.
+/// A collection's log command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command<'a, O> {
-    /// Values will be written as this type.
+    /// Registers a value type.
     Declare(#[serde(borrow)] Declared<'a>),
-    /// An operation, whose values are written as the type with this fingerprint.
+    /// An operation, with the fingerprint of its value type.
     Operate(Fingerprint, O),
-    /// The same, unless a later token of the same lock has been seen.
+    /// Like `Operate`, but ignored if a later token of the same lock has been seen.
     Fenced(Token, Fingerprint, O),
     /// Advances the clock.
     Tick,
-    /// An operation from the losing side of a merge, whose condition follows the command.
+    /// An operation from the losing side of a merge. Its precondition is in the trailing bytes.
     Guarded(Fingerprint, O),
-    /// An operation from the losing side of a merge that is only reported.
+    /// An operation from the losing side of a merge that is reported but not applied.
     Displaced(Fingerprint, O),
-    /// The losing side of a merge has issued tokens up to this one.
+    /// Makes future fencing tokens exceed this one, after a merge or when a lock is recreated.
     RaiseTokens(u64),
 }
 
-/// Follows the head in the same part, unless it is empty. Older versions neither write nor read it.
+/// An optional extension of [`Head`] in the same part. Older versions neither write nor read it.
 #[derive(Serialize, Deserialize)]
 struct Appendix {
     epoch: Option<Epoch>,
@@ -64,7 +64,7 @@ struct Appendix {
     reports: u64,
 }
 
-/// Everything but the items.
+/// The snapshot header.
 #[derive(Serialize, Deserialize)]
 struct Head<'a> {
     version: u64,
@@ -87,7 +87,7 @@ fn read_part(from: &mut dyn Read, buffer: &mut Vec<u8>) -> io::Result<()> {
     from.read_exact(&mut len)?;
     let len = u32::from_le_bytes(len);
     if len > MAX_PART {
-        return Err(damaged("a part is larger than any can be"));
+        return Err(damaged("snapshot part exceeds the size limit"));
     }
     buffer.clear();
     let read = from.take(u64::from(len)).read_to_end(buffer)?;
@@ -118,7 +118,7 @@ impl<S: State> Content<S> {
 
     /// Prefetches the entries that `commands` modify, so that their cache misses overlap.
     pub(crate) fn touch<'a>(&self, commands: impl ExactSizeIterator<Item = &'a [u8]>) {
-        if commands.len() < 2 || self.state.len() < IN_CACHES {
+        if commands.len() < 2 || self.state.len() < PREFETCH_MIN_ITEMS {
             return;
         }
         let operations: Vec<S::Operation<'a>> = commands
@@ -174,7 +174,7 @@ impl<S: State> Content<S> {
         self.version = cx.index;
     }
 
-    /// Whether the command with this index had an effect; `None` if that is not known.
+    /// Returns whether the command with this index had an effect; `None` if that is not known.
     pub(crate) fn had_effect(&self, index: u64) -> Option<bool> {
         // An index beyond this version belongs to another history.
         let is_past = index <= self.version;
@@ -247,13 +247,13 @@ impl<S: State> Content<S> {
             read_part(from, &mut buffer)?;
             let item = Item::from_bytes(&buffer);
             if !item.is_some_and(|item| content.state.add(item)) {
-                return Err(damaged("an item is none of this collection"));
+                return Err(damaged("invalid item in snapshot"));
             }
         }
         for _ in 0..timers {
             read_part(from, &mut buffer)?;
             if !content.restore_timer(&buffer) {
-                return Err(damaged("a timer is none of this collection"));
+                return Err(damaged("invalid timer in snapshot"));
             }
         }
         if !appendix.is_empty() {
@@ -277,7 +277,7 @@ impl<S: State> Content<S> {
         Ok(())
     }
 
-    /// The same for all members that have applied the same commands.
+    /// Returns a digest that is equal on all members that have applied the same commands.
     pub(crate) fn digest(&self) -> io::Result<Digest> {
         // Summing ignores item order, which varies between members of unordered collections.
         let mut sum = [0u64; 4];

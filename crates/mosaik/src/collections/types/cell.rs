@@ -2,7 +2,7 @@
 
 #![allow(
     clippy::type_complexity,
-    reason = "an exchange gives back all that it was given"
+    reason = "compare-exchange errors return all arguments"
 )]
 
 use {
@@ -21,7 +21,7 @@ use {
     core::{future::Future, marker::PhantomData},
 };
 
-/// A replicated value, or none.
+/// A replicated optional value.
 ///
 /// ```no_run
 /// use mosaik::collections::Cell;
@@ -30,7 +30,7 @@ use {
 /// let limit = Cell::<u32>::writer(network, "api.limit");
 /// limit.when().online().await;
 /// limit.write(100).await?;
-/// // Only if nobody has changed it meanwhile.
+/// // Raise the limit only if it is still 100.
 /// let is_raised = limit.compare_exchange(Some(100), Some(200)).await?.applied();
 /// # Ok(())
 /// # }
@@ -51,7 +51,7 @@ handle!(Cell [T: Value] [T] T);
 single!(Cell, CellReader, CellKind, "cell");
 
 impl CellKind {
-    const fn tell(_: Role, _: &CollectionConfig) {}
+    const fn check_config(_: Role, _: &CollectionConfig) {}
 }
 
 impl<T: Value> Cell<T, WRITER> {
@@ -75,8 +75,8 @@ impl<T: Value> Cell<T, WRITER> {
         self.write(value)
     }
 
-    /// Sets or removes the value if the current one is as expected. `None` stands for no value.
-    /// [`Version::applied`] tells whether it was.
+    /// Sets or removes the value if it equals `current`. `None` stands for no value.
+    /// [`Version::applied`] tells whether the comparison succeeded.
     pub fn compare_exchange(
         &self,
         current: Option<T>,
@@ -86,9 +86,9 @@ impl<T: Value> Cell<T, WRITER> {
     + Sync
     + 'static
     + use<T> {
-        let there = self.shared.store.read().state.item.clone();
-        let there = there.as_ref().map(|item| (item.schema(), item.value()));
-        let expect = || self.shared.expected(there, current.as_ref());
+        let stored = self.shared.store.read().state.item.clone();
+        let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
+        let expect = || self.shared.expected(stored, current.as_ref());
         let encoded = Encoded::default()
             .option(new.as_ref())
             .and_then(|it| Ok((it, expect()?)));

@@ -4,9 +4,9 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, StoreId, Token, Version, When,
-            config::warn_if_it_can_form_twice,
+            config::warn_if_split_brain_possible,
             disposal::Disposal,
-            give_back::{give_back, give_back_aside},
+            give_back::{release_with_retry, release_in_background},
             lifecycle::lifecycle,
             lock_target::Target,
             replicated::{Opening, Replicated, Role},
@@ -23,11 +23,11 @@ use {
 };
 
 /// The default lease.
-pub(in crate::collections) const LEASE: Duration = Duration::from_secs(10);
-/// The shortest lease: several messages have to get through in that time.
+pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(10);
+/// The shortest lease, which leaves time for several renewal attempts.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
 /// Renewals per lease period.
-const RENEWALS: u32 = 4;
+const RENEWALS_PER_LEASE: u32 = 4;
 /// Retry delay after a rejected command.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -38,18 +38,18 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 ///
 /// # async fn bill_customers(_: &Map<String, u64>) {}
 /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// // Of the three nodes that open the lock, two must have met before anybody gets it.
+/// // Require two of the three nodes, so that a partition cannot create two holders.
 /// let consensus = ConsensusConfig::builder().with_min_voters(2).build()?;
 /// let config = CollectionConfig::default().with_consensus(consensus);
 /// let lock = Lock::new_with_config(network, "billing", config);
 /// let bills = Map::<String, u64>::writer(network, "bills");
 ///
 /// let guard = lock.acquire().await?;
-/// // What is written carries the token, and has no effect once the next holder has written.
+/// // Fenced writes have no effect once the next holder has written.
 /// let bills = bills.fenced(guard.token());
 /// tokio::select! {
 ///     () = bill_customers(&bills) => guard.release().await?,
-///     () = guard.lost() => eprintln!("this node was cut off, and another one goes on"),
+///     () = guard.lost() => eprintln!("lost the lock; another node takes over"),
 /// }
 /// # Ok(())
 /// # }
@@ -59,17 +59,18 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// the lease expires, and [`Guard::lost`] resolves before that. A paused process cannot notice the
 /// loss, so fence its writes with a [`Token`].
 ///
-/// If the group continues from a copy that may lack commands, nobody new gets the lock for one lease.
+/// After a recovery that may have lost commands, no new holder is admitted for one lease period.
 ///
 /// Nodes that wait for the lock get it in no particular order.
 ///
-/// **With the default settings, two nodes that cannot see each other can both have the lock.** Set
-/// `min_voters` to more than half of all nodes that open it, see [`CollectionConfig::with_consensus`].
-/// A group that is restored from a backup may give tokens again that it gave after the backup.
+/// **With the default settings, two partitioned nodes can both hold the lock.** Set `min_voters` to
+/// more than half of all nodes that open it, see [`CollectionConfig::with_consensus`]. A group
+/// restored from a backup may reissue tokens that it issued after the backup.
 ///
-/// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or user, use
-/// [`Locks`](crate::collections::Locks). A node with a data directory erases a free lock when its last handle is
-/// dropped, unless another node has ever joined it or `min_voters` is set. Its tokens keep growing.
+/// Each `Lock` is a group, which takes `bootstrap_delay` (3 s) to form. For a lock per order or
+/// user, use [`Locks`](crate::collections::Locks). A node with a data directory erases a free lock
+/// when its last handle is dropped, unless another node has ever joined it or `min_voters` is set.
+/// Tokens keep increasing if the lock is opened again.
 #[derive(Clone)]
 pub struct Lock {
     disposal: Option<Disposal>,
@@ -101,7 +102,7 @@ impl Lock {
         config: impl Into<CollectionConfig>,
     ) -> Self {
         let config = config.into();
-        warn_if_it_can_form_twice(&config.consensus, "two nodes can have the same lock");
+        warn_if_split_brain_possible(&config.consensus, "two nodes can have the same lock");
         let opening = Opening::new(store_id.into(), config);
         let of = ("one holder".to_owned(), Schema::none());
         let shared = Replicated::open(network, Role::Writer, opening, of, Lease::default());
@@ -109,7 +110,7 @@ impl Lock {
             disposal: Disposal::new(network, &shared),
             shared,
             local: network.local().id(),
-            lease: LEASE,
+            lease: DEFAULT_LEASE,
         }
     }
 
@@ -131,7 +132,7 @@ impl Lock {
             .await
     }
 
-    /// Takes the lock if nobody has it.
+    /// Acquires the lock if it is free.
     pub async fn try_acquire(&self) -> Result<Option<Guard>, Error<()>> {
         self.attempt().once().await
     }
@@ -141,25 +142,23 @@ impl Lock {
         Attempt::new(target, self.local, self.lease)
     }
 
-    /// The node that has the lock, as far as this one knows. For a lock that stands for leadership,
-    /// this is the leader.
+    /// Returns the holder according to the local replica. In leader election, this is the leader.
     pub fn holder(&self) -> Option<PeerId> {
         let held = self.shared.store.read().state.held.clone()?;
         PeerId::try_from(held.value()).ok()
     }
 
-    /// Futures that wait for a condition. [`When::updated`] also resolves when the lock has another
-    /// holder.
+    /// Returns futures that wait for a condition. [`When::updated`] also covers holder changes.
     pub const fn when(&self) -> &When {
         &self.shared.when
     }
 
-    /// The id of the group that keeps the lock.
+    /// Returns the id of the group that keeps the lock.
     pub fn group_id(&self) -> &GroupId {
         self.shared.id()
     }
 
-    /// How this node sees the group that keeps the lock.
+    /// Returns this node's view of the group that replicates the lock.
     pub fn status(&self) -> GroupStatus {
         self.shared.status()
     }
@@ -175,10 +174,10 @@ pub(in crate::collections) struct Attempt {
     holder: PeerId,
     lease: Duration,
     /// Whether this attempt holds the lock or may still acquire it.
-    is_on: bool,
+    may_hold: bool,
 }
 
-/// Resolves when the lock was given back.
+/// Resolves with the outcome of a release command.
 type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
 
 /// The fencing token and the lease deadline.
@@ -191,11 +190,11 @@ impl Attempt {
             name: Digest::random(),
             holder,
             lease,
-            is_on: false,
+            may_hold: false,
         }
     }
 
-    /// Tries whenever the lock is free, until it succeeds. `shared` is the target's collection.
+    /// Tries to acquire the lock each time it is free. `shared` is the target's collection.
     pub(in crate::collections) async fn wait<S: State>(
         mut self,
         shared: &Replicated<S>,
@@ -205,7 +204,7 @@ impl Attempt {
             if self.target.is_free() || self.target.token(self.name().0).is_some() {
                 match self.acquire().await {
                     Ok(Some(held)) => return Ok(Guard::new(self, held)),
-                    // Free, but leases from before a recovery are still being waited out.
+                    // The lock looks free, but a lease lost in a recovery may still be active.
                     Ok(None) if shared.is_waiting_out(self.lease) => {
                         tokio::time::sleep(RETRY_DELAY).await;
                         continue;
@@ -233,7 +232,7 @@ impl Attempt {
 
     /// Returns the deadline of a lease requested at `asked`, allowing for leader clock jumps.
     fn until(&self, asked: Instant) -> Instant {
-        asked + timers::surely(self.lease)
+        asked + timers::guaranteed(self.lease)
     }
 
     /// Takes the lock if it is free.
@@ -245,7 +244,7 @@ impl Attempt {
         let held = self.request().await?;
         // The lease counts from the request, which may have spent most of it waiting for a leader.
         // Asking again renews it.
-        if held.is_some() && asked.elapsed() > self.lease / RENEWALS {
+        if held.is_some() && asked.elapsed() > self.lease / RENEWALS_PER_LEASE {
             return self.request().await;
         }
         Ok(held)
@@ -253,16 +252,16 @@ impl Attempt {
 
     async fn request(&mut self) -> Result<Option<Held>, Error<()>> {
         let asked = Instant::now();
-        self.is_on = true;
+        self.may_hold = true;
         let acquired = self.target.submit(LeaseOperation::Acquire {
             attempt: self.name(),
             holder: Raw(self.holder.as_bytes()),
             lease: timers::millis(self.lease),
         });
         acquired.await?;
-        // Its lease may be over already.
+        // The lease may have expired already.
         let token = self.target.token(self.name().0);
-        self.is_on = token.is_some();
+        self.may_hold = token.is_some();
         if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
             disposal.cover(token).await;
         }
@@ -278,12 +277,12 @@ impl Attempt {
         }
     }
 
-    /// Renews the lease until that is not possible any more.
-    async fn keep(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
+    /// Renews the lease until the lock is lost.
+    async fn keep_renewing(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
         let attempt = &name.as_bytes()[..16];
         loop {
             let until = *held.borrow();
-            let next = Instant::now() + lease / RENEWALS;
+            let next = Instant::now() + lease / RENEWALS_PER_LEASE;
             tokio::time::sleep_until(next.min(until)).await;
             let asked = Instant::now();
             if asked >= until {
@@ -293,7 +292,7 @@ impl Attempt {
             let renewed = target.submit(operation);
             match tokio::time::timeout_at(until, renewed).await {
                 Ok(Ok(version)) if version.applied() => {
-                    held.send_replace(asked + timers::surely(lease));
+                    held.send_replace(asked + timers::guaranteed(lease));
                 }
                 // The lock was lost, or the renewal timed out.
                 Ok(Ok(_)) | Err(_) => return,
@@ -306,9 +305,9 @@ impl Attempt {
 
 impl Drop for Attempt {
     fn drop(&mut self) {
-        if self.is_on {
+        if self.may_hold {
             // The release is queued behind any pending request.
-            give_back_aside(self.target.tasks(), self.release());
+            release_in_background(self.target.tasks(), self.release());
         }
     }
 }
@@ -326,7 +325,7 @@ pub struct Guard {
 impl Guard {
     fn new(attempt: Attempt, (number, until): Held) -> Self {
         let (keeps, held) = watch::channel(until);
-        let keeping = Attempt::keep(attempt.target.clone(), attempt.name, attempt.lease, keeps);
+        let keeping = Attempt::keep_renewing(attempt.target.clone(), attempt.name, attempt.lease, keeps);
         let keeping = attempt.target.tasks().spawn_owned(keeping);
         let lock = attempt.target.id();
         Self {
@@ -357,8 +356,8 @@ impl Guard {
 
     /// Releases the lock, unless it was already lost. On failure, the lease is left to expire.
     pub async fn release(mut self) -> Result<(), Error<()>> {
-        let released = give_back(self.attempt.release()).await;
-        self.attempt.is_on = false;
+        let released = release_with_retry(self.attempt.release()).await;
+        self.attempt.may_hold = false;
         released.map(drop)
     }
 }

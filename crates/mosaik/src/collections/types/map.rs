@@ -2,7 +2,7 @@
 
 #![allow(
     clippy::type_complexity,
-    reason = "an exchange gives back all that it was given"
+    reason = "compare-exchange errors return all arguments"
 )]
 
 use {
@@ -117,7 +117,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.find::<K, Q>(key).is_some()
     }
 
-    /// The value of this key.
+    /// Returns the value of this key.
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -138,8 +138,8 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         left.map(Duration::from_millis)
     }
 
-    /// The value of this key, as of the latest write anywhere: the answer reflects every write that
-    /// had returned on any node before the call.
+    /// Returns the value of `key` with a linearizable read, which reflects every write that had
+    /// returned on any node before the call.
     pub async fn get_strong<Q>(&self, key: &Q) -> Result<Option<V>, Error<()>>
     where
         K: Borrow<Q>,
@@ -176,7 +176,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         self.shared.submit((), Ok(KeyedOperation::Clear))
     }
 
-    /// Sets the value of a key, whether it had one or not.
+    /// Inserts an entry, replacing any previous value.
     pub fn insert(
         &self,
         key: K,
@@ -254,16 +254,16 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         F: FnMut(Option<V>) -> Option<V> + Send,
     {
         loop {
-            let there = self.shared.find::<K, K>(&key);
+            let stored = self.shared.find::<K, K>(&key);
             let read = |item: &Item| self.shared.value(item.schema(), item.value());
-            let new = change(there.as_ref().and_then(read));
+            let new = change(stored.as_ref().and_then(read));
             let encoded = Encoded::default()
                 .key(&key)
                 .and_then(|it| it.option(new.as_ref()));
             // Compare the stored bytes, because equal values may encode differently.
             let operation = encoded.as_ref().map(|it| KeyedOperation::Exchange {
                 key: Raw(it.nth(0)),
-                expected: there.as_ref().map(|item| Raw(item.value())),
+                expected: stored.as_ref().map(|item| Raw(item.value())),
                 new: new.is_some().then(|| Raw(it.nth(1))),
             });
             let exchanged = self.shared.submit((), operation.map_err(Refusal::clone));
@@ -275,8 +275,8 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         }
     }
 
-    /// Sets or removes the value of a key if the current one is as expected. `None` stands for no
-    /// value. [`Version::applied`] tells whether it was.
+    /// Sets or removes the value of a key if it equals `expected`. `None` stands for no value.
+    /// [`Version::applied`] tells whether the comparison succeeded.
     pub fn compare_exchange(
         &self,
         key: K,
@@ -287,9 +287,9 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
     + Sync
     + 'static
     + use<K, V> {
-        let there = self.shared.find::<K, K>(&key);
-        let there = there.as_ref().map(|item| (item.schema(), item.value()));
-        let expect = || self.shared.expected(there, expected.as_ref());
+        let stored = self.shared.find::<K, K>(&key);
+        let stored = stored.as_ref().map(|item| (item.schema(), item.value()));
+        let expect = || self.shared.expected(stored, expected.as_ref());
         let encoded = Encoded::default()
             .key(&key)
             .and_then(|it| it.option(new.as_ref()))
@@ -347,8 +347,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             .submit(key.clone(), operation.map_err(Refusal::clone))
     }
 
-    /// Removes the entries with these keys atomically. [`Version::applied`] tells whether there was
-    /// any.
+    /// Removes these keys atomically. [`Version::applied`] tells whether any of them existed.
     pub fn remove_many<I>(
         &self,
         keys: I,
@@ -374,7 +373,7 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
     /// ```no_run
     /// # use mosaik::collections::{Error, Map};
     /// # async fn example(stock: Map<String, u32>) -> Result<(), Error<String>> {
-    /// // Of those who want the last one, one gets it.
+    /// // If several buyers race for the last chair, only one succeeds.
     /// let is_mine = stock.add("chair".to_owned(), -1).await?.applied();
     /// # Ok(())
     /// # }

@@ -95,27 +95,27 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.len() == 0
     }
 
-    /// The last value.
+    /// Returns the last value.
     pub fn back(&self) -> Option<T> {
         self.item(|list| list.0.back())
     }
 
-    /// The last value.
+    /// Returns the last value.
     pub fn last(&self) -> Option<T> {
         self.back()
     }
 
-    /// The first value.
+    /// Returns the first value.
     pub fn front(&self) -> Option<T> {
         self.item(|list| list.0.front())
     }
 
-    /// The first value.
+    /// Returns the first value.
     pub fn head(&self) -> Option<T> {
         self.front()
     }
 
-    /// The value at this index.
+    /// Returns the value at this index.
     pub fn get(&self, index: u64) -> Option<T> {
         self.item(|list| list.0.get(usize::try_from(index).ok()?))
     }
@@ -140,7 +140,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 }
 
-/// Where a value is put.
 #[derive(Clone, Copy)]
 enum Place {
     Back,
@@ -223,8 +222,8 @@ impl<T: Value> Vec<T, WRITER> {
         self.shared.submit((), Ok(ListOperation::PopFront))
     }
 
-    /// Removes the value at this index and moves those that follow. [`Version::applied`] tells whether
-    /// there was one.
+    /// Removes the value at `index` and shifts the following values. [`Version::applied`] tells
+    /// whether the index was in range.
     pub fn remove(
         &self,
         index: u64,
@@ -232,7 +231,7 @@ impl<T: Value> Vec<T, WRITER> {
         self.shared.submit(index, Ok(ListOperation::Remove(index)))
     }
 
-    /// Removes all values but the first `len`. [`Version::applied`] tells whether there were more.
+    /// Keeps only the first `len` values. [`Version::applied`] tells whether any were removed.
     pub fn truncate(
         &self,
         len: usize,

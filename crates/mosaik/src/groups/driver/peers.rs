@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Command, Inbox, LaneId, LaneNews, Slot},
+        inbox::{Command, Inbox, LaneId, LaneEvent, Slot},
         io::backoff,
         timers::{Timer, Timers},
     },
@@ -41,7 +41,7 @@ const MAX_STASHED: usize = 16;
 /// A lane that this node writes.
 #[derive(Debug, Default)]
 pub(super) enum Out {
-    /// Not wanted.
+    /// No lane is needed.
     #[default]
     None,
     Opening(LaneId),
@@ -60,7 +60,7 @@ pub(super) struct In {
     pub(super) lane: LaneId,
     pub(super) link: Link,
     proven: Arc<AtomicBool>,
-    /// Its reader stops when this is dropped.
+    /// The lane's reader stops when this is dropped.
     _alive: oneshot::Sender<()>,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Peer {
     bulk: Out,
     incoming: Option<In>,
     bulk_incoming: Option<In>,
-    /// The peer's entry, for all bonds with it.
+    /// The peer's discovery entry, shared by all bonds with that peer.
     cell: Option<Arc<PeerCell>>,
     failures: u32,
     opened_at: Option<Instant>,
@@ -130,7 +130,7 @@ impl Peer {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Change {
     None,
-    /// The main lane to the peer can be written.
+    /// The outgoing main lane has opened.
     Opened,
     /// A main lane was lost, which invalidates the handshakes made on it.
     Lost,
@@ -160,17 +160,17 @@ impl Peers {
         }
     }
 
-    /// Writes what was queued for the peers.
+    /// Writes the frames queued in this round.
     pub(super) fn flush(&self) {
         self.flushes.flush();
     }
 
     /// Returns the counter that assigns ids to incoming lanes.
-    pub(super) fn names(&self) -> Arc<AtomicU64> {
+    pub(super) fn lane_ids(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.lanes)
     }
 
-    /// The main lane to a peer, if it can be written.
+    /// Returns the outgoing main lane, if it is open.
     pub(super) fn main(&self, peer: &PeerId) -> Option<(&Arc<LaneSender>, &Link)> {
         match &self.table.get(peer)?.out {
             Out::Open { sender, link, .. } => Some((sender, link)),
@@ -178,7 +178,7 @@ impl Peers {
         }
     }
 
-    /// The connection of the main lane from a peer.
+    /// Returns the connection that carries the incoming main lane.
     pub(super) fn incoming(&self, peer: &PeerId) -> Option<&Link> {
         Some(&self.table.get(peer)?.incoming.as_ref()?.link)
     }
@@ -191,7 +191,7 @@ impl Peers {
         })
     }
 
-    /// The groups that have, or want, a bond with a peer.
+    /// Returns the groups that have or want a bond with the peer.
     pub(super) fn slots(&self, peer: &PeerId) -> Vec<Slot> {
         self.table
             .get(peer)
@@ -245,7 +245,7 @@ impl Peers {
             return;
         };
         if let Out::Open { sender, .. } = &entry.out {
-            // A peer that asks faster than it reads is not answered.
+            // Drop the reply if the peer reads too slowly.
             let _ = sender.send(frame);
         } else if entry.stash.len() < MAX_STASHED {
             entry.stash.push(frame);
@@ -255,7 +255,7 @@ impl Peers {
         }
     }
 
-    /// The peer's entry, for all bonds with it.
+    /// Returns the peer's shared entry, initializing it with `entry` if needed.
     pub(super) fn cell(
         &mut self,
         peer: &PeerId,
@@ -346,7 +346,7 @@ impl Peers {
         }
     }
 
-    /// Opens a lane in a task of its own, which then writes it.
+    /// Spawns a task that opens a lane and writes its frames.
     fn open(&mut self, peer: PeerId, kind: LaneKind) {
         let Some(entry) = self.table.get_mut(&peer) else {
             return;
@@ -358,24 +358,24 @@ impl Peers {
         let known = self.discovery.entry(&peer);
         let address = known.map_or_else(|| EndpointAddr::from(peer), |info| info.address().clone());
         self.links.tasks().spawn(async move {
-            let tell = |news| {
+            let tell = |event| {
                 inbox.tell(Command::Lane {
                     peer,
                     lane,
                     kind,
-                    news,
+                    event,
                 })
             };
             match lanes::open(&links, address, kind, &flushes).await {
                 Ok(opened) => {
                     let link = opened.link.clone();
-                    if tell(LaneNews::Opened(Ok((opened.sender, link)))) {
+                    if tell(LaneEvent::Opened(Ok((opened.sender, link)))) {
                         opened.writer.run(opened.send, opened.link).await;
-                        tell(LaneNews::OutEnded);
+                        tell(LaneEvent::OutEnded);
                     }
                 }
                 Err(error) => {
-                    tell(LaneNews::Opened(Err(error)));
+                    tell(LaneEvent::Opened(Err(error)));
                 }
             }
         });
@@ -493,7 +493,7 @@ impl Peers {
                 Change::None
             }
             (Err(error), LaneKind::Main) => {
-                tracing::debug!(peer = %peer.fmt_short(), %error, "no lane");
+                tracing::debug!(peer = %peer.fmt_short(), %error, "failed to open main lane");
                 entry.stash.clear();
                 entry.probes.clear();
                 self.wait(peer, cx);
@@ -523,8 +523,8 @@ impl Peers {
         let Some(entry) = self.table.get_mut(&peer) else {
             return Change::None;
         };
-        let is_it = matches!(entry.out(kind), Out::Open { lane: open, .. } if *open == lane);
-        if !is_it {
+        let is_open = matches!(entry.out(kind), Out::Open { lane: open, .. } if *open == lane);
+        if !is_open {
             return Change::None;
         }
         *entry.out(kind) = Out::None;
@@ -547,10 +547,10 @@ impl Peers {
     }
 
     /// Aborts the lane to a peer that is not reading essential frames.
-    pub(super) fn cut(&mut self, peer: &PeerId, code: u32) {
+    pub(super) fn abort(&mut self, peer: &PeerId, code: u32) {
         if let Some(Out::Open { sender, .. }) = self.table.get(peer).map(|peer| &peer.out) {
-            tracing::debug!(peer = %peer.fmt_short(), "the peer does not read");
-            sender.cut(code);
+            tracing::debug!(peer = %peer.fmt_short(), "aborting lane: peer is not reading");
+            sender.abort(code);
         }
     }
 }

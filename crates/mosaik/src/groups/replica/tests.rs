@@ -30,7 +30,7 @@ use {
     std::sync::Arc,
 };
 
-/// Notes every command; panics at 13, and starts over if it may.
+/// Records every command and panics on command 13. Supports resets if `starts_over` is set.
 #[derive(Default)]
 struct Notes {
     seen: Vec<(u32, Cursor)>,
@@ -312,7 +312,7 @@ async fn what_a_session_reached_of_another_lineage_is_forgotten() {
             .replica
             .synchronise(&target, member(&source))
             .unwrap();
-        // The source has not got all of it.
+        // The source has only 300 of the 500 commands.
         assert_eq!(talk(&mut joiner, &mut source, true).await, None);
         assert_eq!(joiner.replica.committed().index(), 300);
         let changed = joiner.replica.change_lineage(UniqueId::zero());
@@ -366,7 +366,7 @@ fn a_store_that_knows_another_life_of_the_group_keeps_nothing_of_it() {
     let all = entries(3, 1_000);
     let mut log = Kept::default();
     for index in 1..=40u32 {
-        // The first ten are the same.
+        // Only the first ten stored commands match the committed ones.
         let other = if index <= 10 { 0 } else { 5_000 };
         log.append(1_000 + index + other, Term::from(1u64));
     }
@@ -544,9 +544,9 @@ fn a_peer_that_talks_nonsense_loses_its_bond() {
     let mut node = node(1);
     let peer = *entry_of(2).id();
     node.replica.receive(peer, &[0xff; 40]).unwrap();
-    let said = node.commands();
-    let [Command::Wish { slot: 7, wish }] = &said[..] else {
-        panic!("{said:?}");
+    let payload = node.commands();
+    let [Command::Wish { slot: 7, wish }] = &payload[..] else {
+        panic!("{payload:?}");
     };
     assert!(matches!(wish, Wish::CloseBond { peer: cut, .. } if *cut == peer));
 }
@@ -577,9 +577,9 @@ fn notices(lineages: [u8; 2], fault: u8) -> [Vec<Index>; 2] {
         nodes[1].replica.apply(&all[..upto]).unwrap();
         for (from, to) in [(0, 1), (1, 0)] {
             let sender = nodes[from].id;
-            for said in nodes[from].commands() {
-                let Command::Sync { peer, message, .. } = said else {
-                    panic!("not a message: {said:?}");
+            for payload in nodes[from].commands() {
+                let Command::Sync { peer, message, .. } = payload else {
+                    panic!("not a message: {payload:?}");
                 };
                 assert_eq!(peer, nodes[to].id);
                 nodes[to].replica.receive(sender, &message).unwrap();

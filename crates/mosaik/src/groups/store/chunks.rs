@@ -19,12 +19,11 @@ const HEADER_BYTES: usize = 17;
 /// The size of a stored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Saved {
-    /// Chunks, numbered from 0.
     pub(crate) chunks: u32,
     pub(crate) bytes: u64,
 }
 
-/// Writes a state into the staging area of a group.
+/// Writes a snapshot to a group's staging area.
 ///
 /// There must be only one writer per group at a time.
 #[derive(Debug)]
@@ -107,7 +106,7 @@ impl<S: LogStore> Write for ChunkWriter<'_, S> {
     }
 }
 
-/// Reads the state that is installed for a group.
+/// Reads a group's installed snapshot.
 #[derive(Debug)]
 pub(crate) struct ChunkReader<'s, S> {
     store: &'s mut S,
@@ -130,7 +129,7 @@ impl<'s, S: LogStore> ChunkReader<'s, S> {
         let mut header = [0; HEADER_BYTES];
         this.read_exact(&mut header)?;
         if header[0] != VERSION {
-            let what = format!("a stored state of the unknown version {}", header[0]);
+            let what = format!("unsupported snapshot format version {}", header[0]);
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
         let number = |at: usize| {
@@ -148,7 +147,7 @@ impl<S: LogStore> Read for ChunkReader<'_, S> {
         while self.chunk.is_empty() && self.next < self.chunks {
             let chunk = self.store.chunk(self.group, self.next);
             self.chunk = chunk.map_err(io::Error::other)?.ok_or_else(|| {
-                let what = format!("chunk {} of a stored state is missing", self.next);
+                let what = format!("chunk {} of the stored snapshot is missing", self.next);
                 io::Error::new(io::ErrorKind::InvalidData, what)
             })?;
             self.next += 1;

@@ -11,14 +11,14 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Bytes of commands in one answer at most, unless one command alone is larger.
+/// Maximum command bytes per response. A single larger command is sent alone.
 pub(super) const RESPONSE_BYTES: usize = 2 << 20;
-/// Commands in one answer at most.
+/// Maximum commands per response.
 pub(super) const RESPONSE_COMMANDS: u64 = 65_536;
-/// Bytes of each part of a state but the last.
+/// The size of a snapshot part. The last part may be smaller.
 pub(super) const PART_BYTES: usize = 256 << 10;
 /// Maximum parts per snapshot. This allows 16 GiB, with a 2 MiB list of hashes.
-pub(super) const PARTS: usize = 65_536;
+pub(super) const MAX_PARTS: usize = 65_536;
 
 /// A message of the log replay protocol.
 #[derive(Clone, Serialize, Deserialize)]
@@ -45,9 +45,9 @@ pub enum LogReplaySyncMessage<C: Command> {
     StateResponse {
         /// The last command that the snapshot covers.
         position: Cursor,
-        /// The snapshot's lineage, if known. Sides of a group that formed separately differ in it.
+        /// The snapshot's lineage, if known. Each fork of a group has its own.
         lineage: Option<UniqueId>,
-        /// The hashes of its parts, in order.
+        /// The hashes of the snapshot's parts, in order.
         parts: Vec<UniqueId>,
     },
     /// The sender cannot currently provide such a snapshot.
@@ -126,7 +126,7 @@ mod tests {
                     let back = deserialize::<Message>(&again);
                     prop_assert!(back.is_ok_and(|back| serialize(&back) == again));
                 }
-                Err(_) => prop_assert!(bytes != whole, "what was encoded is decoded"),
+                Err(_) => prop_assert!(bytes != whole, "an encoded message decodes"),
             }
         }
     }

@@ -37,7 +37,6 @@ pub(super) type Message = LogReplaySyncMessage<Vec<u8>>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Notes(
     pub(super) Vec<(Vec<u8>, Cursor, SystemTime)>,
-    /// Whether it can be saved.
     pub(super) Saves,
 );
 
@@ -47,7 +46,7 @@ pub(super) enum Saves {
     #[default]
     Not,
     Yes,
-    /// Only a copy of it can be saved.
+    /// Saves only through `freeze`.
     Copied,
     /// Saves but does not restore.
     Only,
@@ -92,7 +91,7 @@ impl StateMachine for Notes {
     }
 
     fn restore(&mut self, mut from: &mut dyn Read) -> io::Result<bool> {
-        assert_ne!(self.1, Saves::Panics, "what cannot be read");
+        assert_ne!(self.1, Saves::Panics, "simulated decoding panic");
         self.0.clear();
         let mut numbers = [0; 32];
         let restores = matches!(self.1, Saves::Yes | Saves::Copied);
@@ -116,19 +115,19 @@ impl StateMachine for Notes {
 
 /// How a member answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
+pub(super) enum Behavior {
     Honest,
     /// Reports its availability, then stops answering.
     Silent,
-    /// Says it holds everything, and sends nothing of it.
+    /// Advertises commands but sends empty responses.
     Refuses,
-    /// Sends fewer commands than it says.
+    /// Sends fewer commands than its response's range covers.
     Miscounts,
-    /// Sends other commands than it was asked for.
+    /// Shifts the response's range by one.
     Shifts,
     /// Sends more than it was asked for.
     Overdoes,
-    /// Sends commands whose terms fall.
+    /// Sends commands with decreasing terms.
     TermsFall,
     /// Sends terms that are later than the log's.
     TermsRise,
@@ -136,13 +135,13 @@ pub(super) enum Manner {
     TimesMiscount,
     /// Sends everything twice.
     Repeats,
-    /// Sends other parts of its state than it was asked for.
+    /// Sends corrupt snapshot parts.
     Garbles,
     /// Offers a snapshot of another lineage.
     Strays,
 }
 
-impl Manner {
+impl Behavior {
     pub(super) const BAD: [Self; 9] = [
         Self::Silent,
         Self::Refuses,
@@ -214,7 +213,7 @@ impl BondControl for NoControl {
     }
 }
 
-/// One member's side of the group.
+/// A simulated group member.
 pub(super) struct Member {
     entry: SignedPeerEntry,
     pub(super) machine: Notes,
@@ -222,15 +221,15 @@ pub(super) struct Member {
     pub(super) committed: Cursor,
     pub(super) outbox: Vec<(PeerId, Message)>,
     bonds: BondsSender,
-    pub(super) manner: Manner,
-    /// Commands it was asked for and sent.
+    pub(super) behavior: Behavior,
+    /// Number of commands sent.
     pub(super) served: usize,
-    /// Times it was asked for commands.
+    /// Number of command requests received.
     pub(super) asked: usize,
-    /// Length of the largest message it sent, bytes.
+    /// Size of the largest message sent, in bytes.
     pub(super) largest: usize,
     provider: Option<LogReplayProvider<Notes>>,
-    /// Parts of its state that it sent.
+    /// Number of snapshot parts sent.
     pub(super) parts: usize,
     /// Why its session gave up.
     pub(super) failed: Option<String>,
@@ -248,7 +247,7 @@ impl Member {
             committed: Cursor::zero(),
             outbox: Vec::new(),
             bonds: BondsSender::new(),
-            manner: Manner::Honest,
+            behavior: Behavior::Honest,
             served: 0,
             asked: 0,
             largest: 0,
@@ -349,7 +348,7 @@ impl SyncProviderContext<Sync> for Member {
 pub(super) struct World {
     pub(super) joiner: Member,
     pub(super) others: Vec<Member>,
-    /// Answers under way to the joiner.
+    /// Responses in flight to the joiner.
     pub(super) answers: VecDeque<(PeerId, Message)>,
     /// Whether the latest answer arrives first.
     pub(super) reordered: bool,
@@ -358,8 +357,8 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Creates one member per manner, each holding `commands` commands across three terms.
-    pub(super) fn new(commands: u64, manners: &[Manner]) -> Self {
+    /// Creates one member per behavior, each holding `commands` commands across three terms.
+    pub(super) fn new(commands: u64, behaviors: &[Behavior]) -> Self {
         let mut world = Self {
             joiner: Member::new(1),
             others: Vec::new(),
@@ -367,8 +366,8 @@ impl World {
             reordered: false,
             arriving: usize::MAX,
         };
-        for manner in manners {
-            let other = world.meet(*manner);
+        for behavior in behaviors {
+            let other = world.meet(*behavior);
             for index in 1..=commands {
                 let (term, time) = (1 + 3 * (index - 1) / commands, 1_000 + index / 7);
                 let command = index.to_le_bytes().to_vec();
@@ -379,10 +378,10 @@ impl World {
         world
     }
 
-    /// One more member, bonded with the joiner.
-    pub(super) fn meet(&mut self, manner: Manner) -> &mut Member {
+    /// Adds a member and bonds it with the joiner.
+    pub(super) fn meet(&mut self, behavior: Behavior) -> &mut Member {
         let mut other = Member::new(2 + self.others.len() as u8);
-        other.manner = manner;
+        other.behavior = behavior;
         let bond = BondState::new(
             Digest::random(),
             PeerCell::new(Arc::new(other.entry.clone())),
@@ -394,7 +393,7 @@ impl World {
     }
 
     /// Makes the other members apply and compact their logs.
-    pub(super) fn cut(&mut self) {
+    pub(super) fn compact(&mut self) {
         self.joiner.machine.1 = Saves::Yes;
         for other in &mut self.others {
             let held = other.log.get_range(&other.log.available());
@@ -408,13 +407,13 @@ impl World {
         }
     }
 
-    /// The bond with a member is lost.
+    /// Removes the joiner's bond with a member.
     pub(super) fn lose(&mut self, other: usize) {
         let id = self.others[other].id();
         self.joiner.bonds.remove(&id).unwrap();
     }
 
-    /// A session that brings the joiner to where the first of the others is.
+    /// Creates a session that targets the first peer's committed position.
     pub(super) fn session(&mut self, sync: &Sync) -> LogReplaySession<Notes> {
         let target = self.others[0].committed;
         sync.create_session(&mut self.joiner, target, target.index(), Vec::new())
@@ -466,13 +465,13 @@ impl World {
             }
             let provider = other.provider.take();
             let mut provider = provider.unwrap_or_else(|| Sync::default().create_provider(other));
-            let refused = provider.receive(travelled(&message).0, joiner, other);
+            let refused = provider.receive(round_trip(&message).0, joiner, other);
             assert!(refused.is_ok(), "requests are for providers");
             other.provider = Some(provider);
         }
         for other in &mut self.others {
             if let Some(mut provider) = other.provider.take() {
-                // Ready or not, it is polled again.
+                // Ignore the result: the provider is polled again either way.
                 let _: Poll<()> = provider.poll(cx, other);
                 other.provider = Some(provider);
             }
@@ -482,8 +481,8 @@ impl World {
                 }
                 let is_part = matches!(answer, LogReplaySyncMessage::PartResponse(..));
                 other.parts += usize::from(is_part);
-                for answer in other.manner.answer(answer) {
-                    let (answer, bytes) = travelled(&answer);
+                for answer in other.behavior.answer(answer) {
+                    let (answer, bytes) = round_trip(&answer);
                     other.largest = other.largest.max(bytes);
                     self.answers.push_back((other.id(), answer));
                 }
@@ -509,7 +508,7 @@ impl World {
 }
 
 /// Encodes and decodes a message, and returns it with its encoded length.
-fn travelled(message: &Message) -> (Message, usize) {
+fn round_trip(message: &Message) -> (Message, usize) {
     let bytes = try_serialize(message).unwrap();
     (deserialize(&bytes).unwrap(), bytes.len())
 }
