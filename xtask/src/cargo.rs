@@ -24,12 +24,12 @@ pub(crate) fn fresh() -> Command {
 
 /// Removes the variables that describe the `xtask` package. Some build scripts would rerun for them.
 pub(crate) fn without_package(mut command: Command) -> Command {
-    let told = |name: &str| {
+    let describes_package = |name: &str| {
         let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_"];
         prefixes.iter().any(|prefix| name.starts_with(prefix))
     };
     for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(told) {
+        if name.to_str().is_some_and(describes_package) {
             command.env_remove(name);
         }
     }

@@ -1,9 +1,9 @@
-//! `cargo xtask image`: builds an image of a confidential virtual machine twice, compares the bytes, and starts
-//! it in emulation until the program in it tells its peer id.
+//! `cargo xtask image`: builds a confidential guest image twice, compares the files, and boots the
+//! image in emulation until its program prints a peer id.
 //!
-//! The guest is restricted: it reaches neither this machine nor others. Packages come from this machine's
-//! sources, or from those that `TDX_IMAGE_APT_SOURCES` names. The kernels of Debian 12 cannot run in TDX guests,
-//! so there the next release is taken from the same mirror.
+//! The guest has no network access. Packages come from the host's apt sources or from
+//! `TDX_IMAGE_APT_SOURCES`. Debian 12 kernels cannot run in TDX guests, so a Debian 12 host uses
+//! the next release from the same mirror.
 
 use {
     crate::cargo,
@@ -18,9 +18,9 @@ use {
     },
 };
 
-/// How long a guest may take to start. Emulation is slow, and this machine may be busy.
-const START: Duration = Duration::from_mins(3);
-/// What must be installed, and Debian's package for it.
+/// Generous, because emulation is slow.
+const BOOT_TIMEOUT: Duration = Duration::from_mins(3);
+/// The required programs and their Debian packages.
 const TOOLS: &[(&str, &str)] = &[
     ("qemu-system-x86_64", "qemu-system-x86"),
     ("apt-get", "apt"),
@@ -28,10 +28,10 @@ const TOOLS: &[(&str, &str)] = &[
     ("strip", "binutils"),
 ];
 
-/// The variable that names other sources than this machine's.
+/// The environment variable that overrides the host's apt sources.
 const SOURCES: &str = "TDX_IMAGE_APT_SOURCES";
 
-/// Starts the image so many times.
+/// Builds the image and boots it `runs` times.
 pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     let root = &root.canonicalize()?;
     let missing: Vec<_> = TOOLS
@@ -47,7 +47,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     }
     let built = cargo::fresh()
         .current_dir(root)
-        // The whole workspace, for which the dependencies are built already.
+        // Selecting the whole workspace reuses the dependencies that are already built.
         .args([
             "build",
             "--workspace",
@@ -65,7 +65,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     let directory = target.join("image");
     fs::create_dir_all(&directory)?;
     let images = ["first", "second"].map(|name| directory.join(name));
-    // Three quarters of it are for debuggers, and the emulated guest would unpack them.
+    // Strip debug information, which the emulated guest would have to unpack.
     let program = directory.join("mosaik");
     call(
         Command::new("strip")
@@ -77,7 +77,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
         Some(_) => None,
         None => next_release(&directory)?,
     };
-    // One download serves both.
+    // Both builds share the downloaded packages.
     let packages = images[1].join("packages");
     if !packages.exists() {
         fs::create_dir_all(&images[1])?;
@@ -95,7 +95,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     let files = compare(&images)?;
     println!("two builds gave the same {files} files");
 
-    let deadline = testkit::seconds(START.as_secs_f64());
+    let deadline = testkit::seconds(BOOT_TIMEOUT.as_secs_f64());
     let mut ids = BTreeSet::new();
     for run in 1..=runs {
         let started = Instant::now();
@@ -111,9 +111,9 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     Ok(())
 }
 
-/// On Debian 12, writes a list of sources with the next release. Apt knows the keys of both.
+/// On Debian 12, writes apt sources for the next release, whose keys apt already trusts.
 fn next_release(directory: &Path) -> Result<Option<PathBuf>> {
-    // Without the file it is another system.
+    // A system without this file is not Debian.
     let system = fs::read_to_string("/etc/os-release").unwrap_or_default();
     if !system
         .lines()
@@ -156,13 +156,13 @@ pub(crate) fn call(command: &mut Command) -> Result<()> {
     Err(Error::other(format!("{program} has failed ({status})")))
 }
 
-/// Answers how many files the images have, if all are the same.
+/// Checks that both images are identical, and returns the number of files.
 fn compare(images: &[PathBuf; 2]) -> Result<usize> {
     let [first, second] = images;
     let mut count = 0;
     for entry in fs::read_dir(first)? {
         let path = entry?.path();
-        // The packages lie beside the files.
+        // Skip the directory of downloaded packages.
         if path.is_dir() {
             continue;
         }
@@ -176,7 +176,7 @@ fn compare(images: &[PathBuf; 2]) -> Result<usize> {
     Ok(count)
 }
 
-/// A machine that runs until this is dropped.
+/// A virtual machine that is killed on drop.
 struct Guest(Child);
 
 impl Guest {
@@ -193,7 +193,7 @@ impl Guest {
         Ok(Self(child))
     }
 
-    /// Reads the console until the program says who it is.
+    /// Reads the console until the program prints its peer id.
     fn peer_id(mut self, deadline: Duration) -> Result<String> {
         let console = self
             .0
@@ -203,7 +203,7 @@ impl Guest {
         let (lines, said) = mpsc::sync_channel(64);
         let reader = std::thread::spawn(move || {
             for line in BufReader::new(console).split(b'\n').map_while(Result::ok) {
-                // Nobody listens any more once the id is known.
+                // The receiver is dropped once the id is known.
                 let _ = lines.send(String::from_utf8_lossy(&line).into_owned());
             }
         });
@@ -231,7 +231,7 @@ impl Guest {
 
 impl Drop for Guest {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The emulator may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -72,15 +72,15 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
                 "a crate outside of the workspace does not build ({status})"
             ));
         }
-        if said.lines().any(is_warned_of) {
+        if said.lines().any(is_our_warning) {
             return Err("users with these features see warnings of ours".to_owned());
         }
     }
     Ok(())
 }
 
-/// Whether cargo says in this line that one of our packages has warnings.
-fn is_warned_of(line: &str) -> bool {
+/// Returns whether this line of Cargo's output reports warnings in one of our packages.
+fn is_our_warning(line: &str) -> bool {
     line.starts_with("warning: `mosaik")
 }
 

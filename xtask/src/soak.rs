@@ -1,31 +1,28 @@
-//! `cargo xtask soak`: the whole test suite again and again while every processor is busy.
-//!
-//! What passes only on an idle machine fails here. Nothing is retried: the first failing run ends it.
+//! `cargo xtask soak`: repeats `cargo xtask test` with every processor busy, until a run fails.
 
 use {
-    crate::cargo,
+    crate::{cargo, test::cargo_test},
     std::{
         io::{Error, Result},
         path::Path,
+        process::Command,
         sync::atomic::{AtomicBool, Ordering},
         time::Instant,
     },
 };
 
-/// Runs the suite so many times, with `TIME_FACTOR` as it is set, or 4.
+/// Sets `TIME_FACTOR` to 4, unless the user has set it.
+pub(crate) fn extend_timeouts(command: &mut Command) -> &mut Command {
+    let factor = std::env::var_os("TIME_FACTOR").unwrap_or_else(|| "4".into());
+    command.env("TIME_FACTOR", factor)
+}
+
 pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
-    let factor = std::env::var("TIME_FACTOR").unwrap_or_else(|_| "4".into());
-    let suite = |extra: &[&str]| {
-        cargo::fresh()
-            .args(["test", "--workspace", "--locked", "--no-fail-fast"])
-            .args(extra)
-            .env("TIME_FACTOR", &factor)
-            .current_dir(root)
-            .status()
-    };
-    if !suite(&["--no-run"])?.success() {
-        return Err(Error::other("the tests were not built"));
+    if !cargo_test(root).arg("--no-run").status()?.success() {
+        return Err(Error::other("failed to build the tests"));
     }
+    let mut suite = cargo::fresh();
+    extend_timeouts(suite.args(["xtask", "test"]).current_dir(root));
     let ended = AtomicBool::new(false);
     let burners = std::thread::available_parallelism()?.get();
     std::thread::scope(|scope| {
@@ -38,7 +35,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
         }
         let outcome = (1..=runs).try_for_each(|run| {
             let started = Instant::now();
-            let status = suite(&[])?;
+            let status = suite.status()?;
             println!(
                 "== run {run} of {runs}: {status}, {:.0?}",
                 started.elapsed()

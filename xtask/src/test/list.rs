@@ -43,7 +43,7 @@ impl fmt::Display for Test {
 }
 
 /// Selects the whole workspace, because a part would rebuild dependencies with other features.
-pub(super) fn cargo_test(root: &Path) -> Command {
+pub(crate) fn cargo_test(root: &Path) -> Command {
     let mut command = cargo::fresh();
     command
         .args(["test", "--workspace", "--locked", "--no-fail-fast"])

@@ -6,6 +6,8 @@
 
 mod list;
 
+pub(crate) use list::cargo_test;
+
 use {
     list::Test,
     std::{

@@ -2,7 +2,7 @@
 
 use {super::Violation, serde_json::Value, std::collections::BTreeSet};
 
-/// Packages that must stay deterministic: nothing of [`IMPURE`] is reachable from them.
+/// Packages that must stay deterministic, and so cannot depend on any [`IMPURE`] crate.
 pub(crate) const PURE: &[&str] = &[
     "mosaik-primitives",
     "mosaik-protocol",
@@ -66,7 +66,7 @@ fn text<'v>(value: &'v Value, key: &str) -> &'v str {
     value[key].as_str().unwrap_or_default()
 }
 
-/// A package of this workspace has no source.
+/// Cargo's metadata has no `source` for workspace members.
 fn is_ours(package: &Value) -> bool {
     package["source"].is_null()
 }
@@ -79,20 +79,19 @@ pub(crate) fn is_member(metadata: &Value, name: &str) -> bool {
         .any(|package| is_ours(package) && text(package, "name") == name)
 }
 
-/// From a line of `cargo tree`: `name v1.2.3 (origin)`.
+/// Parses a line of `cargo tree`: `name v1.2.3 (origin)`.
 fn name_and_version(line: &str) -> Option<(&str, &str)> {
     let mut words = line.split(' ');
     Some((words.next()?, words.next()?.strip_prefix('v')?))
 }
 
-/// Checks every package of the tree by itself. `tree` is what `cargo tree` lists without
-/// indentation.
+/// Checks each package in `tree`, the unindented output of `cargo tree`.
 pub(crate) fn check_packages(metadata: &Value, tree: &str) -> Result<Vec<Violation>, String> {
     let mut found = Vec::new();
     let built: BTreeSet<_> = tree.lines().filter_map(name_and_version).collect();
     for package in packages(metadata)? {
         let name = text(package, "name");
-        // The metadata also lists what only features that nobody turns on would need.
+        // The metadata also lists the dependencies of disabled features.
         if !built.contains(&(name, text(package, "version"))) {
             continue;
         }
@@ -105,7 +104,7 @@ pub(crate) fn check_packages(metadata: &Value, tree: &str) -> Result<Vec<Violati
     Ok(found)
 }
 
-/// Checks the direct dependencies of one of our packages. Development dependencies are free.
+/// Checks a workspace member's direct dependencies, except dev-dependencies.
 fn check_direction(package: &Value) -> Vec<Violation> {
     let name = text(package, "name");
     let layer = MAY_IMPORT.iter().find(|(layer, _)| *layer == name);
@@ -133,7 +132,7 @@ fn check_direction(package: &Value) -> Vec<Violation> {
         .collect()
 }
 
-/// Checks what is reachable from a pure package, as `cargo tree` lists it without indentation.
+/// Checks a pure package's transitive dependencies, given as unindented `cargo tree` output.
 pub(crate) fn check_purity(package: &str, tree: &str) -> Vec<Violation> {
     IMPURE
         .iter()

@@ -1,9 +1,9 @@
-//! Splits Rust source into what is code and what is comment, both with the lines of the original.
+//! Separates Rust source into code and comments, preserving line numbers.
 //!
-//! Not a parser: it knows strings, characters, lifetimes and comments, which is what keeps a rule
-//! from tripping over text.
+//! The lexer recognises only strings, characters, lifetimes and comments. That is enough to keep
+//! rules for code from matching text.
 
-/// The two views of a source file. Everything that does not belong to a view is a space in it.
+/// Two views of a source file. Each replaces the text that it omits with spaces.
 #[derive(Debug)]
 pub(crate) struct Views {
     /// Code; string contents are blank.
@@ -19,7 +19,6 @@ enum In {
     Text,
 }
 
-/// Splits `source`.
 pub(crate) fn split(source: &str) -> Views {
     let chars: Vec<char> = source.chars().collect();
     let mut views = Views {
@@ -45,7 +44,7 @@ pub(crate) fn split(source: &str) -> Views {
     views
 }
 
-/// The kind and the length of what starts at `at`.
+/// Returns the kind and length of the token at `at`.
 fn next(chars: &[char], at: usize) -> (In, usize) {
     let rest = &chars[at..];
     let after_word = at > 0 && is_word(chars[at - 1]);
@@ -67,7 +66,7 @@ pub(crate) fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// A character rather than a lifetime.
+/// Distinguishes a character literal from a lifetime.
 fn is_char(rest: &[char]) -> bool {
     matches!(rest, [_, '\\', ..] | [_, _, '\'', ..])
 }
@@ -84,7 +83,7 @@ fn quoted(rest: &[char], quote: char) -> usize {
     rest.len()
 }
 
-/// A raw string behind `prefix` characters, or the one character of an ordinary word.
+/// Lexes a raw string after `prefix` characters, or else one character of code.
 fn raw(rest: &[char], prefix: usize) -> (In, usize) {
     let hashes = rest[prefix..].iter().take_while(|c| **c == '#').count();
     if rest.get(prefix + hashes) != Some(&'"') {

@@ -1,5 +1,4 @@
-//! Rules about the tree that no compiler checks. Each has its reason where it is defined, and a
-//! unit test with a bad sample.
+//! `cargo xtask tidy`: project rules that the compiler does not check.
 
 mod deps;
 mod guarantees;
@@ -38,7 +37,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Checks everything below `root`; the error says why it could not be checked.
+/// Returns the violations under `root`, or an error if the checks could not run.
 pub(crate) fn run(root: &Path) -> Result<Vec<Violation>, String> {
     let mut violations = Vec::new();
     let mut files = Vec::new();

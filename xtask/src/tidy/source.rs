@@ -5,12 +5,11 @@ use super::{
     lexer::{self, Views, is_word},
 };
 
-/// Checks the file of this name and text.
 pub(crate) fn check(name: &str, text: &str) -> Vec<Violation> {
     let views = lexer::split(text);
     let mut found = unfinished(name, &views);
     found.extend(ignored_tests(name, &views.code));
-    // What a test buffers, no peer can make grow.
+    // Tests and benchmarks have no untrusted peers, so they may use unbounded channels.
     if !name
         .split('/')
         .any(|part| part == "tests" || part == "benches")
@@ -20,7 +19,7 @@ pub(crate) fn check(name: &str, text: &str) -> Vec<Violation> {
     found
 }
 
-/// What is on the main branch is done: markers of unfinished work do not belong there.
+/// Finds markers of unfinished work.
 fn unfinished(name: &str, views: &Views) -> Vec<Violation> {
     let macros = ["todo", "unimplemented"]
         .into_iter()
@@ -36,7 +35,6 @@ fn unfinished(name: &str, views: &Views) -> Vec<Violation> {
         .collect()
 }
 
-/// A test that does not run holds nothing.
 fn ignored_tests(name: &str, code: &str) -> Vec<Violation> {
     words(code, "ignore")
         .filter(|&at| {
@@ -51,7 +49,7 @@ fn ignored_tests(name: &str, code: &str) -> Vec<Violation> {
         .collect()
 }
 
-/// A queue without a bound is memory that someone else decides about.
+/// Finds unbounded channels, which would let a peer exhaust memory.
 fn unbounded_channels(name: &str, code: &str) -> Vec<Violation> {
     let named = ["unbounded_channel", "unbounded"]
         .into_iter()
@@ -78,7 +76,7 @@ fn is_called(code: &str, at: usize) -> bool {
     !defined && (call.starts_with('(') || call.starts_with("::<"))
 }
 
-/// Where `word` stands on its own.
+/// Returns the offsets at which `word` occurs as a whole word.
 fn words<'c>(text: &'c str, word: &'c str) -> impl Iterator<Item = usize> + 'c {
     text.match_indices(word)
         .map(|(at, _)| at)
@@ -89,7 +87,7 @@ fn words<'c>(text: &'c str, word: &'c str) -> impl Iterator<Item = usize> + 'c {
         })
 }
 
-/// What follows the word that starts at `at`.
+/// Returns the text after the word that starts at `at`.
 fn rest_of_word(code: &str, at: usize) -> &str {
     code[at..].trim_start_matches(is_word)
 }
@@ -98,7 +96,7 @@ fn line_breaks(text: &str) -> usize {
     text.bytes().filter(|byte| *byte == b'\n').count()
 }
 
-/// The line of this position, from one.
+/// Returns the one-based line number of an offset.
 pub(crate) fn line_of(text: &str, at: usize) -> usize {
     1 + line_breaks(&text[..at])
 }
