@@ -1,4 +1,4 @@
-//! Collections as programs use them, on loopback.
+//! Collections, tested through the public API on loopback.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 
@@ -31,17 +31,17 @@ fn config(consensus: ConsensusConfig) -> CollectionConfig {
     CollectionConfig::default().with_consensus(consensus)
 }
 
-/// For the only writer of a test.
+/// Returns the configuration for a test's only writer.
 fn alone() -> CollectionConfig {
     config(quick())
 }
 
-/// For several writers that start at the same time. Their readers need it too.
+/// Returns the configuration for writers that start together, and for their readers.
 fn among(writers: usize) -> CollectionConfig {
     config(together(writers))
 }
 
-/// For whoever joins a single writer.
+/// Returns the configuration for a node that joins a single writer.
 fn later() -> CollectionConfig {
     config(late())
 }

@@ -1,4 +1,4 @@
-//! What groups are promised whose logs are cut: nothing is lost by it, in memory and on disk.
+//! Log compaction loses no commands, in memory or on disk.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 

@@ -1,9 +1,8 @@
-//! Programs as they are written against the public interface: what compiles here must go on
-//! compiling. Signatures are pinned by giving them to something that takes nothing else.
+//! Pins the signatures and trait bounds of the public API: this code must keep compiling.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 
-/// Refuses to compile unless the type has the bounds.
+/// Asserts at compile time that a type satisfies the bounds.
 macro_rules! implements {
     ($type:ty: $($bound:tt)+) => {{
         fn check<T: $($bound)+>() {}

@@ -1,5 +1,4 @@
-//! Nodes that find each other through a DHT: one of 20 nodes on loopback, and in it nodes that know nothing but
-//! their network's name.
+//! Nodes that know only their network's name find each other through a DHT on loopback.
 
 #[path = "../support/mod.rs"]
 mod support;
@@ -28,7 +27,7 @@ async fn start(network: Digest, discovery: ConfigBuilder) -> Network {
     builder.build().await.expect("a node starts on loopback")
 }
 
-/// Adds nodes until there are so many, and says how long it took until all of them knew all others.
+/// Adds nodes up to `count`, and returns how long they took to discover each other.
 async fn grow(nodes: &mut Vec<Network>, count: usize, network: Digest, dht: &Testnet) -> Duration {
     let started = Instant::now();
     while nodes.len() < count {
@@ -41,7 +40,7 @@ async fn grow(nodes: &mut Vec<Network>, count: usize, network: Digest, dht: &Tes
             id == node.local().id() || catalog.get(&id).is_some()
         })
     };
-    // 35 nodes in one process shake hands for a while where others need the processors too.
+    // The handshakes of 35 nodes are slow on a busy machine.
     while !nodes.iter().all(knows_all) {
         assert!(
             started.elapsed() < seconds(180),
@@ -107,7 +106,7 @@ async fn only_nodes_with_the_secret_find_each_other_and_silent_ones_are_not_foun
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dht_that_is_gone_keeps_nobody_from_starting_and_is_told() {
-    // Nobody answers where this socket is, for as long as it is there.
+    // This socket reserves an address that never responds.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let address = silent.local_addr().expect("its address").to_string();
     let started = Instant::now();

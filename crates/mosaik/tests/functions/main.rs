@@ -1,4 +1,4 @@
-//! Functions as programs use them, on loopback.
+//! Functions, tested through the public API on loopback.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 

@@ -1,4 +1,4 @@
-//! Groups as programs use them, on loopback.
+//! Groups, tested through the public API on loopback.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 

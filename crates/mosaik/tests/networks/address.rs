@@ -10,61 +10,62 @@ use {
     testkit::seconds,
 };
 
-/// How soon a node has to be back once it has an interface. It should take 5 s, and more on a busy machine;
-/// if nothing were done about it, the transport would notice after 30 s.
-const SOON: u32 = 25;
+/// Detecting a wake-up takes up to 1.7 s, a repeated handshake 2 s, and discovery's retry delay
+/// 5 s. Waiting for iroh's idle timeout instead would take 30 s.
+const RECONNECT_SECONDS: u32 = 10;
+/// Long enough for the peer to give up on the node.
+const OUTAGE: Duration = Duration::from_secs(25);
 
-fn back(receiver: &Process, since: Instant) {
-    receiver.wait_at_work(seconds(SOON));
+fn wait_reconnected(receiver: &Process, since: Instant) {
+    receiver.wait_progress(seconds(RECONNECT_SECONDS));
     println!("back after {:?}", since.elapsed());
 }
 
 // Guarantees: N1
 #[test]
-fn a_machine_that_gets_another_address_goes_on_and_loses_nothing() {
+fn timed_a_machine_that_gets_another_address_goes_on_and_loses_nothing() {
     let Some(pair) = pair([Site::Public, Site::Nat], 1) else {
         return;
     };
     let nodes = pair.start(false);
-    nodes[1].wait_at_work(seconds(60));
+    nodes[1].wait_progress(seconds(60));
     for (machine, last) in [(0, 7), (1, 8), (0, 9)] {
         pair.machines[machine].move_to(last);
         let moved = Instant::now();
-        // What had arrived before says nothing.
+        // Items that arrived before the move must not count as progress.
         std::thread::sleep(Duration::from_millis(50));
-        back(&nodes[1], moved);
+        wait_reconnected(&nodes[1], moved);
     }
     end(nodes);
 }
 
 #[test]
-fn a_machine_that_was_off_the_network_for_long_is_back_soon() {
+fn timed_a_machine_that_was_off_the_network_for_long_is_back_soon() {
     let Some(pair) = pair([Site::Nat, Site::Public], 1) else {
         return;
     };
     let nodes = pair.start(true);
-    nodes[1].wait_at_work(seconds(60));
+    nodes[1].wait_progress(seconds(60));
     for machine in &pair.machines {
         machine.disconnect();
-        // Longer than anybody is waited for.
-        std::thread::sleep(Duration::from_secs(25));
+        std::thread::sleep(OUTAGE);
         machine.connect();
-        back(&nodes[1], Instant::now());
+        wait_reconnected(&nodes[1], Instant::now());
     }
 }
 
 // Guarantees: N1
 #[test]
-fn a_process_that_stood_still_as_in_sleep_is_back_soon() {
+fn timed_a_process_that_stood_still_as_in_sleep_is_back_soon() {
     let Some(pair) = pair([Site::Nat, Site::Public], 1) else {
         return;
     };
     let nodes = pair.start(true);
-    nodes[1].wait_at_work(seconds(60));
+    nodes[1].wait_progress(seconds(60));
     for process in &nodes {
         process.signal("STOP");
-        std::thread::sleep(Duration::from_secs(25));
+        std::thread::sleep(OUTAGE);
         process.signal("CONT");
-        back(&nodes[1], Instant::now());
+        wait_reconnected(&nodes[1], Instant::now());
     }
 }

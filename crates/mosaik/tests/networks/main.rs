@@ -1,8 +1,7 @@
-//! Streams between machines that are not in one network: behind routers with NAT, reached through a relay
-//! only, over paths that lose and delay packets, and on machines that lose or change their address.
+//! Streams across NAT, relays, lossy links and address changes.
 //!
-//! Every machine is a network namespace of the test's own, and nothing leaves them. What needs `nft` or a
-//! permission that is missing is skipped, with a message.
+//! Each machine is a network namespace that no traffic leaves. Tests skip if namespaces or `nft`
+//! are unavailable.
 
 mod address;
 mod nat;

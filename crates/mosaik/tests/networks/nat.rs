@@ -1,15 +1,15 @@
-//! Routers with NAT between two nodes, and lines that lose and delay packets.
+//! NAT between two nodes, and links that lose and delay packets.
 
 use {
     crate::{
         process::Process,
-        program::{Node, Said},
+        program::{Node, Report},
         world::{Site, World},
     },
     testkit::{or_skip, seconds},
 };
 
-/// A relay, a machine with a sender, and one with a receiver that knows the sender's id alone.
+/// Relays and two machines, for a sender and a receiver that knows only the sender's id.
 pub(crate) struct Pair {
     pub(crate) world: World,
     pub(crate) machines: [crate::world::Machine; 2],
@@ -33,12 +33,12 @@ pub(crate) fn pair(sites: [Site; 2], relays: u8) -> Option<Pair> {
 }
 
 impl Pair {
-    /// A sender on the first machine, and a receiver on the second.
+    /// Starts a sender on the first machine and a receiver on the second.
     pub(crate) fn start(&self, lossy: bool) -> [Process; 2] {
         self.start_both(lossy, &[])
     }
 
-    /// The same, with a receiver that looks for others as well, which are not there.
+    /// Like `start`, but the receiver also dials nonexistent peers with these key seeds.
     pub(crate) fn start_looking_for(&self, missing: &[u8]) -> [Process; 2] {
         self.start_both(false, missing)
     }
@@ -63,7 +63,7 @@ impl Pair {
     }
 }
 
-/// The receiver has everything that was sent, each number once and in order.
+/// Stops the sender and asserts that the receiver got every number.
 pub(crate) fn end([mut sender, receiver]: [Process; 2]) {
     let sent = sender.end();
     assert_eq!(receiver.ended(), sent);
@@ -74,17 +74,16 @@ fn moves_to_a_direct_path(sites: [Site; 2]) {
         return;
     };
     let nodes = pair.start(false);
-    let mut ways = Vec::new();
-    // If the first attempt to open a way through both fails, on a busy machine, the transport makes the next
-    // after a minute.
-    nodes[1].wait_for("a direct path", seconds(150), |said| match said {
-        Said::Path { direct, text } => {
-            ways.push(text.clone());
+    let mut paths = Vec::new();
+    // Hole punching can fail on a busy machine, and iroh tries again only after a minute.
+    nodes[1].wait_for("a direct path", seconds(150), |report| match report {
+        Report::Path { direct, text } => {
+            paths.push(text.clone());
             *direct
         }
         _ => false,
     });
-    println!("{ways:#?}");
+    println!("{paths:#?}");
     nodes[1].wait_numbers(seconds(60));
     end(nodes);
 }
@@ -106,8 +105,8 @@ fn where_nat_lets_nobody_through_the_relay_carries_everything_and_the_status_say
         return;
     };
     let nodes = pair.start(false);
-    let said = nodes[1].wait("a path", |said| matches!(said, Said::Path { .. }));
-    let Said::Path { direct, text } = said else {
+    let report = nodes[1].wait("a path", |report| matches!(report, Report::Path { .. }));
+    let Report::Path { direct, text } = report else {
         unreachable!("waited for a path");
     };
     assert!(!direct && text.contains("https://10.90.0.2/"), "{text}");
@@ -129,7 +128,7 @@ fn lines_that_lose_and_delay_packets_cost_time_and_no_item() {
     let nodes = pair.start(false);
     nodes[1].wait(
         "many numbers",
-        |said| matches!(said, Said::Numbers(count) if *count >= 2_000),
+        |report| matches!(report, Report::Numbers(count) if *count >= 2_000),
     );
     end(nodes);
 }

@@ -1,8 +1,8 @@
-//! The test's side of a process on a machine.
+//! Controls a child process that runs a node or a relay.
 
 use {
     crate::{
-        program::{MARK, Node, ORDER, Order, Said},
+        program::{Node, ORDER, Order, REPORT_PREFIX, Report},
         world::Machine,
     },
     std::{
@@ -16,25 +16,24 @@ use {
     testkit::{ChildGuard, TempDir, for_each_line, seconds, test_command},
 };
 
-/// A process, and what it says.
 pub(crate) struct Process {
     child: ChildGuard,
-    said: Receiver<Said>,
-    /// How it has last reached the other node, also if nobody has waited for that.
+    reports: Receiver<Report>,
+    /// The last reported path to the other node.
     path: Arc<Mutex<String>>,
-    place: TempDir,
+    directory: TempDir,
 }
 
 impl Process {
-    /// Starts one, and waits until it serves.
+    /// Starts a process and waits until it is ready.
     pub(crate) fn start(machine: &Machine, order: &Order) -> Self {
-        let place = TempDir::new("networks");
-        let log = std::fs::File::create(place.file("log")).expect("a log");
+        let directory = TempDir::new("networks");
+        let log = std::fs::File::create(directory.file("log")).expect("a log");
         let mut command = test_command(Some(machine.host.enter()), "program::process");
         command
             .env(ORDER, serde_json::to_string(order).expect("plain data"))
-            // Processes of one machine find each other by files, and these are on several.
-            .env("MOSAIK_RUNTIME_DIR", place.path())
+            // A shared runtime directory would let the nodes discover each other through files.
+            .env("MOSAIK_RUNTIME_DIR", directory.path())
             .env(
                 "RUST_LOG",
                 std::env::var("TEST_TRACE").unwrap_or("info".into()),
@@ -44,27 +43,27 @@ impl Process {
             .stderr(log);
         let mut child = ChildGuard::spawn(&mut command);
         let output = child.stdout.take().expect("it is piped");
-        let (sender, said) = channel();
+        let (sender, reports) = channel();
         let path = Arc::new(Mutex::new(String::new()));
         let last_path = Arc::clone(&path);
         for_each_line(output, move |line| {
-            let Some((_, said)) = line.split_once(MARK) else {
+            let Some((_, report)) = line.split_once(REPORT_PREFIX) else {
                 return;
             };
-            let said = serde_json::from_str(said).expect("a JSON message");
-            if let Said::Path { text, .. } = &said {
+            let report = serde_json::from_str(report).expect("a JSON message");
+            if let Report::Path { text, .. } = &report {
                 last_path.lock().expect("a path").clone_from(text);
             }
             // The receiver is gone once the test has dropped the process.
-            let _ = sender.send(said);
+            let _ = sender.send(report);
         });
         let process = Self {
             child,
-            said,
+            reports,
             path,
-            place,
+            directory,
         };
-        process.wait("it serves", |said| *said == Said::Ready);
+        process.wait("readiness", |report| *report == Report::Ready);
         process
     }
 
@@ -77,30 +76,30 @@ impl Process {
         Self::start(machine, &Order::Node(node.clone()))
     }
 
-    /// Waits until it has said something, and fails with its log.
-    pub(crate) fn wait(&self, what: &str, is_it: impl FnMut(&Said) -> bool) -> Said {
-        self.wait_for(what, seconds(60), is_it)
+    /// Waits for a matching report. Panics with the process's log on timeout.
+    pub(crate) fn wait(&self, what: &str, accept: impl FnMut(&Report) -> bool) -> Report {
+        self.wait_for(what, seconds(60), accept)
     }
 
     pub(crate) fn wait_for(
         &self,
         what: &str,
         timeout: Duration,
-        mut is_it: impl FnMut(&Said) -> bool,
-    ) -> Said {
+        mut accept: impl FnMut(&Report) -> bool,
+    ) -> Report {
         let limit = Instant::now() + timeout;
         loop {
             let left = limit.saturating_duration_since(Instant::now());
-            match self.said.recv_timeout(left) {
-                Ok(Said::Wrong(why)) => panic!("{why}; it logged:\n{}", self.logged()),
-                Ok(said) if is_it(&said) => return said,
+            match self.reports.recv_timeout(left) {
+                Ok(Report::Wrong(why)) => panic!("{why}; it logged:\n{}", self.logged()),
+                Ok(report) if accept(&report) => return report,
                 Ok(_) => {}
                 Err(why) => panic!("not in time: {what}: {why}; it logged:\n{}", self.logged()),
             }
         }
     }
 
-    /// The number of the relay through which it reaches the other node, once that is one of these.
+    /// Waits until the path uses one of the `alive` relays, and returns that relay's number.
     pub(crate) fn wait_relay(&self, alive: &[usize]) -> usize {
         let limit = Instant::now() + seconds(60);
         loop {
@@ -124,58 +123,56 @@ impl Process {
         self.child.try_wait().expect("it can be asked").is_some()
     }
 
-    /// Ends the process without letting it do anything about that.
     pub(crate) fn kill(&mut self) {
         self.child.kill_and_wait();
     }
 
-    /// Forgets what it has said until now.
-    pub(crate) fn forget(&self) {
-        for said in self.said.try_iter() {
-            if let Said::Wrong(why) = said {
+    /// Discards pending reports, but panics if one is an error.
+    pub(crate) fn discard_reports(&self) {
+        for report in self.reports.try_iter() {
+            if let Report::Wrong(why) = report {
                 panic!("{why}; it logged:\n{}", self.logged());
             }
         }
     }
 
-    /// Waits until it has received something that it had not.
+    /// Waits until the receiver gets new numbers.
     pub(crate) fn wait_numbers(&self, timeout: Duration) {
-        self.forget();
-        let is_number = |said: &Said| matches!(said, Said::Numbers(_));
+        self.discard_reports();
+        let is_number = |report: &Report| matches!(report, Report::Numbers(_));
         self.wait_for("more numbers", timeout, is_number);
     }
 
-    /// Waits until it receives numbers again, and writes to the map again.
-    pub(crate) fn wait_at_work(&self, timeout: Duration) {
-        self.forget();
+    /// Waits until the receiver gets new numbers and completes a write to the map.
+    pub(crate) fn wait_progress(&self, timeout: Duration) {
+        self.discard_reports();
         let (mut receives, mut writes) = (false, false);
-        self.wait_for("numbers and writes", timeout, |said| {
-            receives |= matches!(said, Said::Numbers(_));
-            writes |= *said == Said::Written;
+        self.wait_for("numbers and writes", timeout, |report| {
+            receives |= matches!(report, Report::Numbers(_));
+            writes |= *report == Report::Written;
             receives && writes
         });
     }
 
-    /// Makes a sender end. Answers how many numbers it has sent.
+    /// Stops a sender and returns how many numbers it sent.
     pub(crate) fn end(&mut self) -> u64 {
         drop(self.child.stdin.take());
         self.ended()
     }
 
-    /// How many numbers there were in all.
+    /// Waits for the end of the stream and returns its item count.
     pub(crate) fn ended(&self) -> u64 {
-        match self.wait("the end", |said| matches!(said, Said::End(_))) {
-            Said::End(count) => count,
+        match self.wait("the end", |report| matches!(report, Report::End(_))) {
+            Report::End(count) => count,
             other => unreachable!("waited for the end and got {other:?}"),
         }
     }
 
-    /// Stops the process, or lets it go on.
     pub(crate) fn signal(&self, signal: &str) {
         self.child.signal(signal);
     }
 
     fn logged(&self) -> String {
-        std::fs::read_to_string(self.place.file("log")).unwrap_or_default()
+        std::fs::read_to_string(self.directory.file("log")).unwrap_or_default()
     }
 }

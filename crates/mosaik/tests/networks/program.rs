@@ -1,4 +1,4 @@
-//! What runs on the machines: this test's own binary, started again.
+//! The code of the child processes, which run this test binary again.
 
 use {
     futures::{SinkExt, StreamExt},
@@ -14,15 +14,14 @@ use {
     std::{io::Write, net::Ipv4Addr, path::Path, time::Duration},
 };
 
-/// What a process is to do, as JSON.
+/// The environment variable that holds the child's [`Order`] as JSON.
 pub(crate) const ORDER: &str = "MOSAIK_TEST_NETWORKS_ORDER";
-/// What every line begins with that the test reads.
-pub(crate) const MARK: &str = "said: ";
+/// The prefix of output lines that carry a report.
+pub(crate) const REPORT_PREFIX: &str = "said: ";
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/relay");
 const STREAM: &str = "numbers";
-/// Between two items.
-const PACE: Duration = Duration::from_millis(2);
+const SEND_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
@@ -35,41 +34,43 @@ pub(crate) enum Order {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) network: String,
-    /// Makes its key.
+    /// The seed of the node's secret key.
     pub(crate) seed: u8,
     pub(crate) sends: bool,
-    /// The nodes that it is told of, by their seeds and nothing else.
+    /// The key seeds of the bootstrap peers, whose addresses the node is not given.
     pub(crate) knows: Vec<u8>,
-    /// Where relays are.
+    /// The site numbers of the relays.
     pub(crate) relays: Vec<u8>,
-    /// Whether numbers may be missing, because nobody waits for those who are away.
+    /// Whether the producer disconnects lagging consumers, which allows gaps in the numbers.
     pub(crate) lossy: bool,
 }
 
-/// What a process tells the test.
+/// A message from a child process to the test.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Said {
-    /// It serves.
+pub(crate) enum Report {
     Ready,
-    /// So many numbers were sent, or received, each once and in order.
+    /// The receiver has reached this position in the stream.
     Numbers(u64),
-    /// Something was written to a map that the sender keeps.
+    /// The receiver completed a write to the sender's map.
     Written,
-    /// How the other node is reached.
-    Path { direct: bool, text: String },
-    /// That was all.
+    /// The path to the other node changed.
+    Path {
+        direct: bool,
+        text: String,
+    },
+    /// The stream ended after this many numbers.
     End(u64),
-    /// Something that must not happen.
+    /// A check in the child failed.
     Wrong(String),
 }
 
-fn say(what: &Said) {
+fn report(what: &Report) {
     let line = serde_json::to_string(what).expect("it is plain data");
-    println!("{MARK}{line}");
+    println!("{REPORT_PREFIX}{line}");
     std::io::stdout().flush().expect("somebody reads");
 }
 
-/// The process's work; nothing unless asked for.
+/// The child's entry point. Does nothing when run as an ordinary test.
 #[test]
 fn process() {
     let Ok(order) = std::env::var(ORDER) else {
@@ -103,7 +104,7 @@ async fn relay(number: u8, ended: impl Future<Output = ()>) {
     });
     config.urls = vec![url(number)];
     let relay = Relay::start(config).await.expect("a relay");
-    say(&Said::Ready);
+    report(&Report::Ready);
     ended.await;
     relay.close().await;
 }
@@ -133,7 +134,7 @@ async fn run(node: Node, ended: impl Future<Output = ()>) {
         .build()
         .await
         .expect("a network");
-    say(&Said::Ready);
+    report(&Report::Ready);
     let config = CollectionConfig::default();
     let map = if node.sends {
         Map::writer_with_config(&network, "map", config)
@@ -149,36 +150,36 @@ async fn run(node: Node, ended: impl Future<Output = ()>) {
     };
     tokio::select! {
         () = numbers => {}
-        () = tell_paths(&network) => {}
+        () = report_paths(&network) => {}
         () = write(&map), if !node.sends => {}
     }
     drop(map);
     network.close().await;
 }
 
-/// Writes again and again, whatever became of the last time.
+/// Writes to the map periodically and reports each success.
 async fn write(map: &Map<u64, u64>) {
     map.when().online().await;
     for number in 0.. {
         if map.insert(0, number).await.is_ok() {
-            say(&Said::Written);
+            report(&Report::Written);
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-async fn tell_paths(network: &Network) {
-    let mut told = None;
+async fn report_paths(network: &Network) {
+    let mut reported = None;
     loop {
         let NetworkStatus { peers, .. } = network.status();
         let path = peers.first();
         let path = path.map(|peer| (peer.path.clone(), peer.not_direct.clone()));
-        if path != told {
+        if path != reported {
             if let Some(peer) = peers.first() {
                 let (direct, text) = (peer.path.is_direct(), peer.to_string());
-                say(&Said::Path { direct, text });
+                report(&Report::Path { direct, text });
             }
-            told = path;
+            reported = path;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -199,15 +200,15 @@ async fn send(network: &Network, lossy: bool, ended: impl Future<Output = ()>) {
         number += 1;
         tokio::select! {
             () = &mut ended => break,
-            () = tokio::time::sleep(PACE) => {}
+            () = tokio::time::sleep(SEND_INTERVAL) => {}
         }
     }
     if let Err(error) = producer.finish().await
         && !lossy
     {
-        say(&Said::Wrong(format!("not all was taken: {error}")));
+        report(&Report::Wrong(format!("not all was taken: {error}")));
     }
-    say(&Said::End(number));
+    report(&Report::End(number));
 }
 
 async fn receive(network: &Network, lossy: bool) {
@@ -215,7 +216,7 @@ async fn receive(network: &Network, lossy: bool) {
     let mut consumer = network.streams().consumer_of(stream).build();
     let mut expected = 0;
     loop {
-        // Who is away for long is taken for gone, and may come back all the same.
+        // `recv_until_end` would treat a long outage of the producer as the end of the stream.
         let next = if lossy {
             consumer.next().await
         } else {
@@ -225,15 +226,15 @@ async fn receive(network: &Network, lossy: bool) {
             break;
         };
         if number != expected && !(lossy && number > expected) {
-            say(&Said::Wrong(format!(
+            report(&Report::Wrong(format!(
                 "{number} came in the place of {expected}"
             )));
             return;
         }
         expected = number + 1;
         if expected.is_multiple_of(20) {
-            say(&Said::Numbers(expected));
+            report(&Report::Numbers(expected));
         }
     }
-    say(&Said::End(expected));
+    report(&Report::End(expected));
 }

@@ -4,57 +4,57 @@ use {
     crate::{
         nat::{end, pair},
         process::Process,
-        program::Said,
+        program::Report,
         world::Site,
     },
     std::time::{Duration, Instant},
     testkit::seconds,
 };
 
-/// How soon nodes go on through another relay. It should take 5 s, and more on a busy machine.
-const SOON: u32 = 20;
+/// Failover usually takes under 5 s. The limit must stay below iroh's idle timeout of 30 s.
+const FAILOVER_SECONDS: u32 = 20;
 
-/// The path that a node tells of next.
+/// Waits for the report of a direct or a relayed path, and returns its description.
 fn path(process: &Process, direct: bool) -> String {
-    let is_it = |said: &Said| matches!(said, Said::Path { direct: is, .. } if *is == direct);
-    match process.wait_for("a path", seconds(100), is_it) {
-        Said::Path { text, .. } => text,
+    let accept =
+        |report: &Report| matches!(report, Report::Path { direct: is, .. } if *is == direct);
+    match process.wait_for("a path", seconds(100), accept) {
+        Report::Path { text, .. } => text,
         other => unreachable!("waited for a path and got {other:?}"),
     }
 }
 
-/// How a relay goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
-    /// Its process ends, and its machine refuses connections.
+enum RelayFault {
+    /// The relay's process exits, so its machine refuses connections.
     Process,
-    /// Its machine is gone, which nobody is told.
+    /// Packets to the relay are dropped silently.
     Machine,
 }
 
-/// Two nodes that only reach relays go on through another one each time, and every item arrives once and in
-/// order. There are two relays; the one that went last comes back before the next goes.
-fn goes_on_without(ends: &[End]) {
+/// Applies each fault to the relay in use, and checks that the nodes fail over without losing an
+/// item. The other of the two relays is restored before each fault.
+fn check_failover(faults: &[RelayFault]) {
     let Some(mut pair) = pair([Site::SymmetricNat; 2], 2) else {
         return;
     };
     let nodes = pair.start(false);
-    nodes[1].wait_at_work(seconds(60));
+    nodes[1].wait_progress(seconds(60));
     let mut used = nodes[1].wait_relay(&[0, 1]);
-    for how in ends {
+    for fault in faults {
         pair.world.allow_all();
         if pair.relays[1 - used].has_ended() {
             pair.relays[1 - used] = Process::start_relay(&pair.relay_machines[1 - used]);
         }
-        match how {
-            End::Process => pair.relays[used].kill(),
-            End::Machine => pair.world.drop(&format!("ip daddr 10.90.{used}.2")),
+        match fault {
+            RelayFault::Process => pair.relays[used].kill(),
+            RelayFault::Machine => pair.world.drop(&format!("ip daddr 10.90.{used}.2")),
         }
         let died = Instant::now();
-        // What was on its way arrives yet.
+        // Items in flight must not count as progress.
         std::thread::sleep(Duration::from_millis(300));
-        nodes[1].wait_at_work(seconds(SOON));
-        println!("{how:?}: went on after {:?}", died.elapsed());
+        nodes[1].wait_progress(seconds(FAILOVER_SECONDS));
+        println!("{fault:?}: went on after {:?}", died.elapsed());
         used = nodes[1].wait_relay(&[1 - used]);
     }
     end(nodes);
@@ -63,24 +63,28 @@ fn goes_on_without(ends: &[End]) {
 // Guarantees: N1
 #[test]
 fn when_the_process_of_a_relay_ends_nodes_go_on_through_another_and_back() {
-    goes_on_without(&[End::Process; 3]);
+    check_failover(&[RelayFault::Process; 3]);
 }
 
 // Guarantees: N1
 #[test]
 fn when_the_machine_of_a_relay_vanishes_nodes_go_on_through_another_and_back() {
-    goes_on_without(&[End::Machine, End::Process, End::Machine]);
+    check_failover(&[
+        RelayFault::Machine,
+        RelayFault::Process,
+        RelayFault::Machine,
+    ]);
 }
 
 #[test]
 fn a_relay_with_a_wrong_certificate_holds_up_no_other() {
-    // The certificate is good for the first two.
+    // The certificate is valid only for the first two relays.
     let Some(pair) = pair([Site::SymmetricNat; 2], 3) else {
         return;
     };
     let nodes = pair.start_looking_for(&[77, 78, 79, 80]);
-    nodes[1].wait_at_work(seconds(60));
-    // What is sent to those who are not there would fill a queue of the transport within 10 s.
+    nodes[1].wait_progress(seconds(60));
+    // Packets for the nonexistent peers would fill iroh's relay queue within 10 s.
     let long_enough = Instant::now() + Duration::from_secs(25);
     while Instant::now() < long_enough {
         nodes[1].wait_numbers(seconds(10));
@@ -95,12 +99,12 @@ fn a_relay_that_is_started_again_is_used_again_at_once() {
         return;
     };
     let nodes = pair.start(false);
-    nodes[1].wait_at_work(seconds(60));
+    nodes[1].wait_progress(seconds(60));
     pair.relays[0].kill();
     std::thread::sleep(Duration::from_secs(3));
     pair.relays[0] = Process::start_relay(&pair.relay_machines[0]);
     let started = Instant::now();
-    nodes[1].wait_at_work(seconds(SOON));
+    nodes[1].wait_progress(seconds(FAILOVER_SECONDS));
     println!("went on after {:?}", started.elapsed());
     end(nodes);
 }
@@ -112,14 +116,14 @@ fn a_relay_that_ends_disturbs_nobody_who_is_reached_directly() {
     };
     let nodes = pair.start(false);
     path(&nodes[1], true);
-    nodes[1].wait_at_work(seconds(60));
+    nodes[1].wait_progress(seconds(60));
     for relay in &mut pair.relays {
-        nodes[1].forget();
+        nodes[1].discard_reports();
         relay.kill();
-        nodes[1].wait("many numbers", |said| {
-            // It tells of a path only when that has changed.
-            assert!(!matches!(said, Said::Path { .. }), "{said:?}");
-            matches!(said, Said::Numbers(count) if count % 1_000 == 0)
+        nodes[1].wait("many numbers", |report| {
+            // A path is reported only when it changes.
+            assert!(!matches!(report, Report::Path { .. }), "{report:?}");
+            matches!(report, Report::Numbers(count) if count % 1_000 == 0)
         });
     }
     end(nodes);
@@ -130,15 +134,15 @@ fn when_a_direct_path_appears_nodes_move_to_it_and_nothing_is_lost() {
     let Some(pair) = pair([Site::Public; 2], 1) else {
         return;
     };
-    // Nothing but what goes to and from the relay.
+    // Block direct traffic between the two machines.
     pair.world
         .drop("ip saddr 10.90.11.0/24 ip daddr 10.90.12.0/24");
     pair.world
         .drop("ip saddr 10.90.12.0/24 ip daddr 10.90.11.0/24");
     let nodes = pair.start(false);
-    // It learns the sender's addresses by the relay.
-    nodes[1].wait("why not directly", |said| match said {
-        Said::Path { text, .. } => text.contains("nothing came back from 10.90.11.2:"),
+    // The receiver learns the sender's addresses through the relay.
+    nodes[1].wait("why not directly", |report| match report {
+        Report::Path { text, .. } => text.contains("nothing came back from 10.90.11.2:"),
         _ => false,
     });
     nodes[1].wait_numbers(seconds(60));

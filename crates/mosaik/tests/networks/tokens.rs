@@ -1,4 +1,4 @@
-//! What a node shows to its relay while it runs. All of this is on loopback.
+//! Authentication of a running node to its relays, on loopback.
 
 use {
     mosaik::{
@@ -37,9 +37,9 @@ fn ticket(key: &EdDsaSigningKey, peer: &SecretKey, lifetime: u64) -> String {
     sign(&SigningKey::from(key.clone()), claims)
 }
 
-async fn wait(network: &Network, what: &str, is_so: impl Fn(&RelayHealth) -> bool) {
+async fn wait(network: &Network, what: &str, accept: impl Fn(&RelayHealth) -> bool) {
     let limit = Instant::now() + seconds(60);
-    while !network.status().relay.as_ref().is_some_and(&is_so) {
+    while !network.status().relay.as_ref().is_some_and(&accept) {
         let relay = network.status().relay;
         assert!(Instant::now() < limit, "not in time: {what}: {relay:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -71,11 +71,11 @@ async fn a_node_that_shows_a_new_ticket_in_time_stays_with_its_relay_and_comes_b
     );
     let invalid = network.set_relay_token("two words").await;
     assert!(matches!(invalid, Err(RelayTokenError::Invalid(_))));
-    // As people save it.
+    // Editors may save a token with a byte order mark and CRLF.
     let renewed = format!("\u{feff}{}\r\n", ticket(&key, &peer, 900));
     network.set_relay_token(&renewed).await.expect("it is good");
 
-    // The relay looks every second whether a ticket has ended.
+    // Outlast the first ticket. The relay checks for expiry every second.
     while started.elapsed() < Duration::from_secs(13) {
         let relay = network.status().relay.expect("one");
         assert!(relay.is_connected, "{relay:?}");
@@ -87,7 +87,7 @@ async fn a_node_that_shows_a_new_ticket_in_time_stays_with_its_relay_and_comes_b
         !relay.is_connected && relay.problem.as_deref() == Some("it accepts no connections")
     })
     .await;
-    // This one has not seen the new ticket yet, and the transport shows the one that has ended.
+    // The restarted relay has not seen the new ticket, and iroh still presents the expired one.
     let second = relay(&key, address).await;
     wait(&network, "connected again", |relay| relay.is_connected).await;
     network.close().await;

@@ -1,37 +1,36 @@
-//! An internet of the test's own: a router in the middle, and sites around it.
+//! A simulated internet: sites connected by a central router.
 
 use testkit::Namespace;
 
-/// What leads from a site into the internet.
+/// How a site connects to the internet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Site {
-    /// The machine has a public address, and is open to all.
+    /// A public address without a firewall.
     Public,
-    /// A router gives the machine the same public address and port for everybody it talks to, and lets in
-    /// whoever the machine has written to.
+    /// NAT that uses one public port for all peers, and admits only replies.
     Nat,
-    /// The router gives it another port for each peer, so no peer learns the one that is meant for it.
+    /// NAT that uses a random port for each peer, which defeats hole punching.
     SymmetricNat,
 }
 
-/// The router in the middle.
+/// The central router.
 #[derive(Debug)]
 pub(crate) struct World {
     hub: Namespace,
 }
 
-/// One machine, with what is before it.
+/// A host and its NAT router, if any.
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) host: Namespace,
-    /// Goes after the host: a cable goes with its first end.
+    /// Dropped after the host. A link disappears with either of its ends.
     router: Option<Namespace>,
-    /// Where its site is.
+    /// The site number, which is the third byte of the address.
     pub(crate) number: u8,
 }
 
 impl World {
-    /// Says why there can be none here.
+    /// Fails if network namespaces or `nft` are unavailable.
     pub(crate) fn new() -> Result<Self, String> {
         let hub = Namespace::hub()?;
         hub.run(&["nft", "add", "table", "ip", "filter"], "")?;
@@ -42,7 +41,7 @@ impl World {
         Ok(Self { hub })
     }
 
-    /// A machine at 10.90.NUMBER.2, or behind a router that is there.
+    /// Adds a machine whose public address is 10.90.NUMBER.2.
     pub(crate) fn machine(&self, number: u8, site: Site) -> Machine {
         self.try_machine(number, site)
             .expect("as the first namespace was")
@@ -50,7 +49,7 @@ impl World {
 
     fn try_machine(&self, number: u8, site: Site) -> Result<Machine, String> {
         let edge = self.hub.inner()?;
-        cable(
+        link(
             &self.hub,
             &edge,
             &format!("n{number}"),
@@ -65,12 +64,12 @@ impl World {
         }
         let host = self.hub.inner()?;
         forward(&edge)?;
-        cable(&edge, &host, "inside", &format!("192.168.{number}"))?;
+        link(&edge, &host, "inside", &format!("192.168.{number}"))?;
         let how = match site {
             Site::SymmetricNat => "masquerade fully-random",
             _ => "masquerade",
         };
-        // A packet that nobody has asked for leaves no trace, as with routers that people have at home.
+        // Like a home router, drop unsolicited packets without tracking them.
         let rules = format!(
             "table ip router {{
 \
@@ -100,14 +99,14 @@ iifname eth0 ct state new drop
         })
     }
 
-    /// Drops packets on their way as a rule of `nft` says, besides those of earlier rules.
+    /// Adds a rule that drops the packets matching an `nft` expression.
     pub(crate) fn drop(&self, which: &str) {
         let rule = format!("add rule ip filter forward {which} drop\n");
         let done = self.hub.run(&["nft", "-f", "-"], &rule);
         done.expect("rules can be added");
     }
 
-    /// Drops nothing any more.
+    /// Removes all drop rules.
     pub(crate) fn allow_all(&self) {
         let flush = "flush chain ip filter forward\n";
         self.hub
@@ -115,8 +114,7 @@ iifname eth0 ct state new drop
             .expect("rules can go");
     }
 
-    /// Delays what goes to a site: by a fixed time where the kernel can, and otherwise by a line so slow
-    /// that packets queue.
+    /// Delays packets to a site with `netem`, or with a rate limit if the kernel lacks `netem`.
     pub(crate) fn delay(&self, machine: &Machine) {
         let line = format!("n{}", machine.number);
         let delay = [
@@ -139,7 +137,7 @@ impl Machine {
         }
     }
 
-    /// Turns the machine's interface off, as a laptop does without a network.
+    /// Takes the interface down and removes its address.
     pub(crate) fn disconnect(&self) {
         let order = "addr flush dev eth0\nlink set eth0 down\n";
         self.host
@@ -147,7 +145,7 @@ impl Machine {
             .expect("an interface");
     }
 
-    /// Turns it on again, with the address that it had.
+    /// Brings the interface up with its initial address.
     pub(crate) fn connect(&self) {
         let up = "link set eth0 up\n";
         self.host
@@ -156,7 +154,7 @@ impl Machine {
         self.move_to(2);
     }
 
-    /// Gives the machine another address in the same network, in place of the one it has.
+    /// Changes the last byte of the machine's address.
     pub(crate) fn move_to(&self, last: u8) {
         let network = self.network();
         let order = format!(
@@ -173,8 +171,8 @@ fn forward(router: &Namespace) -> Result<(), String> {
     router.run(&["sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"], "")
 }
 
-/// Connects `to`, as `eth0`, to a router that is called `name` there.
-fn cable(router: &Namespace, to: &Namespace, name: &str, network: &str) -> Result<(), String> {
+/// Creates a veth pair, whose ends are `name` in `router` and `eth0` in `to`.
+fn link(router: &Namespace, to: &Namespace, name: &str, network: &str) -> Result<(), String> {
     let pid = to.id();
     let outside = format!(
         "link add {name} type veth peer name eth0 netns {pid}\n\

@@ -1,4 +1,4 @@
-//! One node among others: who is let in, what it bounds, how it starts and ends.
+//! A node's admission checks, resource limits, startup and shutdown.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 

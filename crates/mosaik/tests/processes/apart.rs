@@ -1,4 +1,4 @@
-//! Sides of a group that formed apart, with a state machine that cannot forget what it has applied.
+//! Merging two lineages whose state machine cannot be reset.
 
 use {
     mosaik::{
@@ -11,7 +11,7 @@ use {
     std::time::Duration,
 };
 
-/// A list of numbers that only grows.
+/// An append-only list.
 #[derive(Default)]
 struct List(Vec<u64>);
 
@@ -61,7 +61,7 @@ async fn alone(name: &str) -> (Network, Group<List>) {
     (network, group)
 }
 
-/// Its vote and its log are as good as anybody's.
+/// Only the state machine halts. The member's vote and log remain valid.
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_machine_cannot_start_over_goes_on_voting_and_says_what_it_cannot_do() {

@@ -1,12 +1,12 @@
-//! What groups of processes survive.
+//! Groups survive crashes, pauses, restarts and data loss.
 
-use super::process::{Cluster, SOME};
+use super::process::{Cluster, PROGRESS_OPS};
 
 // Guarantees: G1
 #[test]
 fn killed_members_go_on_with_what_they_had_stored() {
     let mut cluster = Cluster::start(3, true);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     for round in 0..4 {
         let leader = cluster.wait_leader(None);
         let victim = if round % 2 == 0 {
@@ -15,10 +15,10 @@ fn killed_members_go_on_with_what_they_had_stored() {
             (leader + 1) % 3
         };
         cluster.kill(victim);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
         cluster.spawn(victim);
         cluster.wait_voter(victim);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
     }
     cluster.conclude();
 }
@@ -27,7 +27,7 @@ fn killed_members_go_on_with_what_they_had_stored() {
 fn a_group_whose_members_are_all_killed_at_once_has_lost_nothing() {
     let mut cluster = Cluster::start(3, true);
     for _ in 0..2 {
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
         for member in 0..cluster.len() {
             cluster.kill(member);
         }
@@ -38,7 +38,7 @@ fn a_group_whose_members_are_all_killed_at_once_has_lost_nothing() {
             cluster.wait_voter(member);
         }
     }
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     cluster.conclude();
 }
 
@@ -46,7 +46,7 @@ fn a_group_whose_members_are_all_killed_at_once_has_lost_nothing() {
 #[test]
 fn members_that_lost_everything_are_replaced_by_their_next_lives() {
     let mut cluster = Cluster::start(5, false);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     for round in 0..4 {
         let leader = cluster.wait_leader(None);
         let victim = if round % 2 == 0 {
@@ -55,7 +55,7 @@ fn members_that_lost_everything_are_replaced_by_their_next_lives() {
             (leader + 2) % 5
         };
         cluster.kill(victim);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
         cluster.spawn(victim);
         cluster.wait_voter(victim);
     }
@@ -66,14 +66,14 @@ fn members_that_lost_everything_are_replaced_by_their_next_lives() {
 #[test]
 fn a_leader_that_stands_still_is_replaced_and_answers_nothing_stale_when_it_wakes() {
     let cluster = Cluster::start(3, false);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     for _ in 0..3 {
         let leader = cluster.wait_leader(None);
         cluster.pause(leader, true);
         cluster.wait_leader(Some(leader));
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
         cluster.pause(leader, false);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
     }
     cluster.conclude();
 }
@@ -81,27 +81,27 @@ fn a_leader_that_stands_still_is_replaced_and_answers_nothing_stale_when_it_wake
 #[test]
 fn a_group_works_while_its_members_are_restarted_one_after_another() {
     let mut cluster = Cluster::start(3, true);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     for member in 0..cluster.len() {
         cluster.quit(member);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
         cluster.spawn(member);
         cluster.wait_voter(member);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
     }
     cluster.conclude();
 }
 
 // Guarantees: G1
 #[test]
-fn leadership_goes_where_it_is_handed_and_nothing_is_lost_on_the_way() {
+fn timed_leadership_goes_where_it_is_handed_and_nothing_is_lost_on_the_way() {
     let mut cluster = Cluster::start(3, true);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     for _ in 0..3 {
         let leader = cluster.wait_leader(None);
         let next = (leader + 1) % 3;
         cluster.lead(next);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
     }
     cluster.conclude();
 }
@@ -110,16 +110,16 @@ fn leadership_goes_where_it_is_handed_and_nothing_is_lost_on_the_way() {
 #[test]
 fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
     let mut cluster = Cluster::start(3, true);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     cluster.stop();
-    // What it holds is everything that was acknowledged.
+    // The clients have stopped, so this includes every acknowledged command.
     let held = cluster.held(0);
     for member in 1..3 {
         cluster.kill(member);
         cluster.wipe(member);
     }
     cluster.wait_online(0, false);
-    // Their next lives cannot replace them: no majority is left that could agree to that.
+    // A wiped member cannot rejoin, because no majority is left to approve the change.
     cluster.spawn(1);
     cluster.stays_offline(0);
     cluster.recover(0);
@@ -128,26 +128,26 @@ fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
     for member in 0..3 {
         cluster.wait_voter(member);
     }
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     let now = cluster.held(0);
     assert!(now.starts_with(&held), "nothing is missing");
     cluster.conclude();
 }
 
-/// What was acknowledged since the backup is on the member that is away, and nowhere else.
+/// After the restore, only member 1, which is down, has the commands acknowledged since the backup.
 // Guarantees: G1
 #[test]
 fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {
     let mut cluster = Cluster::start(3, true);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     cluster.quit(0);
     cluster.back_up(0);
     cluster.spawn(0);
     cluster.wait_voter(0);
     cluster.kill(2);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     cluster.kill(0);
-    cluster.put_back(0);
+    cluster.restore(0);
     cluster.kill(1);
     cluster.spawn(0);
     cluster.spawn(2);
@@ -156,16 +156,16 @@ fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {
     for member in 0..3 {
         cluster.wait_voter(member);
     }
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     cluster.conclude();
 }
 
-/// As when all of a group's data is moved to other disks while it is down.
+/// Models moving every member's data to new disks while the group is down.
 // Guarantees: G6
 #[test]
 fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
     let mut cluster = Cluster::start(3, true);
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     for member in 0..3 {
         cluster.stop_member(member);
     }
@@ -173,7 +173,7 @@ fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
     for member in 0..3 {
         cluster.quit(member);
         cluster.back_up(member);
-        cluster.put_back(member);
+        cluster.restore(member);
     }
     for member in 0..3 {
         cluster.spawn(member);
@@ -181,7 +181,7 @@ fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
     for member in 0..3 {
         cluster.wait_voter(member);
     }
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     assert!(cluster.held(0).starts_with(&held), "nothing is missing");
     cluster.conclude();
 }
@@ -189,21 +189,21 @@ fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
 // Guarantees: G1
 #[test]
 fn members_that_cut_their_logs_lose_nothing_when_they_are_killed_or_robbed_of_their_data() {
-    let mut cluster = Cluster::cutting(3);
+    let mut cluster = Cluster::compacting(3);
     for member in 0..3 {
-        cluster.wait_cut(member);
+        cluster.wait_compacted(member);
     }
     for victim in 0..3 {
         cluster.kill(victim);
-        cluster.wait_progress(SOME);
+        cluster.wait_progress(PROGRESS_OPS);
         if victim > 0 {
             cluster.wipe(victim);
         }
         cluster.spawn(victim);
         cluster.wait_voter(victim);
-        cluster.wait_progress_of(&[victim], SOME);
-        // From the state that it has saved, or that it was handed.
-        cluster.wait_cut(victim);
+        cluster.wait_progress_of(&[victim], PROGRESS_OPS);
+        // The member started from its own snapshot, or from a peer's if it was wiped.
+        cluster.wait_compacted(victim);
     }
     cluster.conclude();
 }

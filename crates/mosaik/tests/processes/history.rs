@@ -1,26 +1,24 @@
-//! What clients asked and were told, and whether one machine could have told them.
+//! Records client operations and checks that they are linearizable.
 
 use {
     serde::{Deserialize, Serialize},
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Names an operation: unique among all processes and their lives.
+/// An operation id, unique across all processes and restarts.
 pub(crate) type Id = u64;
 
-/// What can be asked of one register.
+/// An operation on one register. Each returns the previous value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Sets the value, and answers the one before.
     Swap(u64),
-    /// Sets the second value if the first is there, and answers the one before.
+    /// Compare-and-swap: `(expected, new)`.
     Replace(u64, u64),
-    /// Answers the value.
     Read,
 }
 
 impl Call {
-    /// The value after this, where `value` was.
+    /// Returns the register's new value, given its current `value`.
     pub(crate) const fn after(self, value: u64) -> u64 {
         match self {
             Self::Swap(new) => new,
@@ -30,25 +28,24 @@ impl Call {
     }
 }
 
-/// What a client writes down.
+/// An event in a client's history.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Note {
-    /// It asks.
-    Asked {
+    Invoked {
         id: Id,
         at: u64,
         key: usize,
         call: Call,
     },
-    /// It was told the value before, if there was time to ask for it, and the command's index; of
-    /// a read, the last command that the answer reflects.
-    Told {
+    /// The operation succeeded. `value` is the register's previous value, if known. `index` is the
+    /// index of the command, or for a read, of the last command that the result reflects.
+    Completed {
         id: Id,
         at: u64,
         value: Option<u64>,
         index: u64,
     },
-    /// It was told that this surely did not happen.
+    /// The operation failed and certainly had no effect.
     Refused { id: Id },
 }
 
@@ -57,12 +54,11 @@ struct Operation {
     asked: u64,
     key: usize,
     call: Call,
-    /// When, and which value and index.
+    /// The completion time, value and index.
     told: Option<(u64, Option<u64>, u64)>,
     refused: bool,
 }
 
-/// Everything that the clients of a run saw.
 #[derive(Debug, Default)]
 pub(crate) struct History(BTreeMap<Id, Operation>);
 
@@ -77,7 +73,7 @@ impl History {
 
     fn note(&mut self, note: Note) {
         match note {
-            Note::Asked { id, at, key, call } => {
+            Note::Invoked { id, at, key, call } => {
                 let operation = Operation {
                     asked: at,
                     key,
@@ -88,7 +84,7 @@ impl History {
                 let known = self.0.insert(id, operation);
                 assert!(known.is_none(), "operation {id} was asked twice");
             }
-            Note::Told {
+            Note::Completed {
                 id,
                 at,
                 value,
@@ -103,18 +99,18 @@ impl History {
         }
     }
 
-    /// How many operations there are.
+    /// Counts all operations.
     pub(crate) fn asked(&self) -> usize {
         self.0.len()
     }
 
-    /// How many operations have been answered.
+    /// Counts the successful operations.
     pub(crate) fn told(&self) -> usize {
         let told = self.0.values().filter(|operation| operation.told.is_some());
         told.count()
     }
 
-    /// Checks it against what the group holds: the commands in their order.
+    /// Checks the history against `held`, the commands that the group applied, in order.
     pub(crate) fn check(&self, held: &[Id]) {
         let unique: BTreeSet<_> = held.iter().collect();
         assert_eq!(unique.len(), held.len(), "a command was applied twice");
@@ -144,10 +140,9 @@ impl History {
         self.explain(&order);
     }
 
-    /// Whether this order explains every answer, and contradicts no client's sense of time.
+    /// Asserts that `order` explains every result and respects real-time order.
     ///
-    /// Writes stand where the group has put them, and reads behind the last command that they
-    /// reflect: if the group is linearizable this order is a witness.
+    /// Writes are in log order, and each read follows the last command that it reflects.
     fn explain(&self, order: &[(u64, u64, Id)]) {
         let mut values: BTreeMap<usize, u64> = BTreeMap::new();
         let mut latest = (0, 0);
@@ -178,12 +173,12 @@ mod tests {
 
     const fn asked(id: Id, at: u64, call: Call) -> Note {
         let key = 0;
-        Note::Asked { id, at, key, call }
+        Note::Invoked { id, at, key, call }
     }
 
     const fn told(id: Id, at: u64, value: u64, index: u64) -> Note {
         let value = Some(value);
-        Note::Told {
+        Note::Completed {
             id,
             at,
             value,
@@ -191,7 +186,7 @@ mod tests {
         }
     }
 
-    /// A write and a read after it, with the read's answer.
+    /// Returns whether the checker accepts a write followed by a read with this result.
     fn check(read: u64, index: u64, held: &[Id]) -> bool {
         let notes = [
             asked(1, 10, Call::Swap(7)),

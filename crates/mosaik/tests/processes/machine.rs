@@ -1,5 +1,4 @@
-//! The registers that processes replicate: once as a machine whose log is kept and replayed, once
-//! as one whose log is cut, because its state can be saved.
+//! Replicated registers, as state machines with and without snapshots.
 
 use {
     super::history::{Call, Id},
@@ -11,7 +10,7 @@ use {
     std::{collections::BTreeMap, io},
 };
 
-/// Commands shown at a time.
+/// The maximum number of command ids in one query result.
 const PAGE: usize = 10_000;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -19,7 +18,7 @@ pub(crate) struct Command {
     pub(crate) id: Id,
     pub(crate) key: usize,
     pub(crate) call: Call,
-    /// What takes room in a log, so that it is cut.
+    /// Grows the log to trigger compaction.
     pub(crate) padding: Vec<u8>,
 }
 
@@ -27,7 +26,7 @@ pub(crate) struct Command {
 pub(crate) enum Query {
     Value(usize),
     Before(Id),
-    /// Some commands, from the one with so many before it.
+    /// A page of applied command ids, starting at this offset.
     Held(usize),
 }
 
@@ -37,7 +36,7 @@ pub(crate) enum Answer {
     Held(Vec<Id>),
 }
 
-/// Registers that remember every command and what was there before it.
+/// Registers that also record each command's id and the value that it found.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Registers {
     values: BTreeMap<usize, u64>,
@@ -65,19 +64,19 @@ impl Registers {
     }
 }
 
-/// What the members' clients need of either machine.
-pub(crate) trait Served:
+/// The interface that both state machines offer to clients.
+pub(crate) trait RegisterMachine:
     StateMachine<Command = Command, Query = Query, QueryResult = Answer> + Default
 {
     /// Bytes of padding in each command.
     const PADDING: usize;
 }
 
-/// Whoever lacks something is fed from the log, which is kept.
+/// Has no snapshots, so members catch up by replaying the whole log.
 #[derive(Default)]
 pub(crate) struct Replayed(Registers);
 
-impl Served for Replayed {
+impl RegisterMachine for Replayed {
     const PADDING: usize = 0;
 }
 
@@ -109,15 +108,15 @@ impl StateMachine for Replayed {
     }
 }
 
-/// The log is cut; whoever lacks what was cut off gets the state.
+/// Has snapshots, so the log is compacted and lagging members receive a snapshot.
 #[derive(Default)]
-pub(crate) struct HandedOver(Registers);
+pub(crate) struct Snapshotted(Registers);
 
-impl Served for HandedOver {
+impl RegisterMachine for Snapshotted {
     const PADDING: usize = 1 << 10;
 }
 
-impl StateMachine for HandedOver {
+impl StateMachine for Snapshotted {
     type Command = Command;
     type Query = Query;
     type QueryResult = Answer;

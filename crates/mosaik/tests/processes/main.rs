@@ -1,11 +1,7 @@
-//! Groups of real processes that are killed, paused, restarted, robbed of their data and cut off
-//! from each other, under load, on loopback or with a router of the test's own between them.
+//! Groups of real processes that are killed, paused, restarted, wiped and partitioned under load.
 //!
-//! Every client writes down what it asked and what it was told. In the end all that was
-//! acknowledged must be there, once, where it was said to be; every member must hold the same;
-//! and some order of everything must explain every answer.
-//!
-//! Not here: faults of disks.
+//! Clients record every operation. In the end, all members must have the same state, and the
+//! history must be linearizable. Disk I/O errors are tested in `mosaik-storage`.
 
 mod apart;
 mod copies;

@@ -1,12 +1,12 @@
-//! The process that is killed: a member with clients of its own.
+//! The child process: a group member with its own clients.
 //!
-//! It is this test program, started with [`ROLE`] in its environment. It obeys lines on its
-//! standard input, and says what happens in lines that begin with [`MARK`].
+//! The child is this test binary, run with [`ROLE`] set. It reads orders from standard input and
+//! writes reports to standard output.
 
 use {
     super::{
         history::{Call, Id, Note},
-        machine::{Answer, Command, HandedOver, Query, Replayed, Served},
+        machine::{Answer, Command, Query, RegisterMachine, Replayed, Snapshotted},
     },
     core::{
         sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -32,81 +32,76 @@ use {
     },
 };
 
-/// Set in the environment of a member.
+/// The environment variable that holds the member's [`Identity`] as JSON.
 pub(crate) const ROLE: &str = "MOSAIK_TEST_MEMBER";
-/// A directory for the members' logs, of their last lives if there are several tests.
+/// The environment variable that names a log directory. Tests overwrite each other's logs.
 const LOG: &str = "MOSAIK_TEST_LOG";
-/// What begins the lines that are meant for the test.
-pub(crate) const MARK: &str = "@ ";
+/// The prefix of output lines that carry a report.
+pub(crate) const REPORT_PREFIX: &str = "@ ";
 
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 5;
 
-/// Who a member is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) network: String,
     pub(crate) number: u8,
-    /// How many members there are.
     pub(crate) members: u32,
-    /// How often it was started before.
-    pub(crate) life: u64,
-    /// Where it keeps its data, if it does.
+    /// The number of earlier starts of this member.
+    pub(crate) incarnation: u64,
+    /// The data directory of a durable member.
     pub(crate) data: Option<PathBuf>,
-    /// Whether that was damaged on purpose. Else damage is a defect, and it does not start.
+    /// Whether the test corrupted the data. Otherwise, corruption makes the start fail.
     pub(crate) damaged: bool,
-    /// Whether there is a router between the members: they know each other's addresses then.
+    /// Whether members run in separate namespaces, and bootstrap from each other's addresses.
     pub(crate) routed: bool,
-    /// Whether logs are cut, and the state handed over to whoever lacks what was cut off.
-    pub(crate) cuts: bool,
-    /// The host that it is on, if it is a copy of a member with a host of its own. It has no clients.
+    /// Whether the state machine has snapshots, which enables log compaction.
+    pub(crate) compacts: bool,
+    /// The host of a process that duplicates a member. Such a process runs no clients.
     pub(crate) copy_on: Option<usize>,
 }
 
-/// What a member says.
+/// A message from a member to the test.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Said {
-    /// Whether it can be expected to take commands has changed.
+pub(crate) enum Report {
     Online(bool),
-    /// Whether it counts for majorities has changed.
+    /// The member became a voter, or ceased to be one.
     Votes(bool),
-    /// It has set its damaged data aside.
+    /// The member moved its corrupt data aside.
     SetAside,
-    /// Another process uses its key; whether that one was first.
+    /// Another process uses the same key. The value is true if that process started first.
     SharesKey(bool),
-    /// Its group has stopped.
     Halted(String),
-    /// Its log is cut for the first time.
-    Cut,
-    /// Its role has changed.
+    /// The log has a snapshot. Reported once per process.
+    Compacted,
     Leads(bool),
     Noted(Note),
-    /// A client was told that its operation failed, or may have.
+    /// A client's operation failed or has an unknown outcome.
     Failed,
-    /// Its clients have ended.
+    /// All clients have stopped.
     Stopped,
-    /// Some of the group's commands, in their order; none after the last.
+    /// A page of applied command ids, in order. An empty page ends the list.
     Held(Vec<Id>),
 }
 
-/// What a member is told.
+/// A message from the test to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Told {
-    /// To end its clients.
+pub(crate) enum Order {
+    /// Stop the clients.
     Stop,
-    /// To say what the group holds.
+    /// Report all applied commands.
     Show,
-    /// To hand leadership over to the member with this number.
-    HandOver(u8),
-    /// To go on without the majority.
+    /// Transfer leadership to the member with this number.
+    Transfer(u8),
+    /// Continue without the majority.
     Recover,
-    /// To leave as a program does that ends well.
+    /// Shut down gracefully.
     Quit,
 }
 
-fn say(said: &Said) {
+fn report(said: &Report) {
     let line = serde_json::to_string(said).expect("it encodes");
-    println!("{MARK}{line}");
+    println!("{REPORT_PREFIX}{line}");
 }
 
 fn consensus(members: u32) -> ConsensusConfig {
@@ -119,13 +114,13 @@ fn consensus(members: u32) -> ConsensusConfig {
         .with_bootstrap_delay(Duration::from_secs(1))
         .with_forward_timeout(Duration::from_secs(2))
         .with_query_timeout(Duration::from_secs(2))
-        // So that it cannot form twice, however slow the machine is.
+        // Prevents the group from forming twice on a slow machine.
         .with_min_voters(members / 2 + 1)
         .build()
         .expect("a configuration that works")
 }
 
-/// Where a test program's process is a member, it lives here; elsewhere this passes.
+/// The child's entry point. Does nothing when run as an ordinary test.
 #[test]
 fn member() {
     let Ok(role) = std::env::var(ROLE) else {
@@ -137,24 +132,28 @@ fn member() {
         .enable_all()
         .build()
         .expect("a runtime");
-    // Paused or not, it ends with the test.
+    // Die with the test, even while paused.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .expect("it is asked for");
     log(&identity);
-    if identity.cuts {
-        runtime.block_on(live::<HandedOver>(identity));
+    if identity.compacts {
+        runtime.block_on(live::<Snapshotted>(identity));
     } else {
         runtime.block_on(live::<Replayed>(identity));
     }
 }
 
-/// Writes its log to a file, where one is asked for.
+/// Logs to a file if [`LOG`] is set.
 fn log(identity: &Identity) {
     let Ok(directory) = std::env::var(LOG) else {
         return;
     };
-    let Identity { number, life, .. } = identity;
-    let name = PathBuf::from(directory).join(format!("member-{}-{life}.log", number - 1));
+    let Identity {
+        number,
+        incarnation,
+        ..
+    } = identity;
+    let name = PathBuf::from(directory).join(format!("member-{}-{incarnation}.log", number - 1));
     let file = std::fs::File::create(name).expect("a file");
     tracing_subscriber::fmt()
         .with_env_filter("mosaik=debug")
@@ -163,12 +162,11 @@ fn log(identity: &Identity) {
         .init();
 }
 
-/// The key of the member with this number.
 fn key(number: u8) -> SecretKey {
     SecretKey::from_bytes(&[number; 32])
 }
 
-async fn live<M: Served>(identity: Identity) {
+async fn live<M: RegisterMachine>(identity: Identity) {
     let mut builder = Network::builder(identity.network.as_str())
         .with_preset(Preset::Local)
         .with_secret_key(key(identity.number));
@@ -194,7 +192,7 @@ async fn live<M: Served>(identity: Identity) {
     }
     let network = builder.build().await.expect("a node starts");
     if network.set_aside().is_some() {
-        say(&Said::SetAside);
+        report(&Report::SetAside);
     }
     let group = network
         .groups()
@@ -215,9 +213,13 @@ async fn live<M: Served>(identity: Identity) {
     network.close().await;
 }
 
-/// Has clients as soon as it is online, and obeys until it is told to leave. An order may come
-/// before it has noticed here that it is online: another task tells the test.
-async fn work<M: Served>(identity: &Identity, group: &Group<M>, orders: &mut mpsc::Receiver<Told>) {
+/// Starts the clients once the group is online, and executes orders until `Quit`. An order can
+/// arrive before the clients start, because another task reports the online state.
+async fn work<M: RegisterMachine>(
+    identity: &Identity,
+    group: &Group<M>,
+    orders: &mut mpsc::Receiver<Order>,
+) {
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = None;
     loop {
@@ -229,26 +231,26 @@ async fn work<M: Served>(identity: &Identity, group: &Group<M>, orders: &mut mps
             order = orders.recv() => order,
         };
         match order {
-            Some(Told::Stop) => {
+            Some(Order::Stop) => {
                 stop.store(true, Ordering::Relaxed);
                 for client in clients.replace(Vec::new()).unwrap_or_default() {
                     client.await.expect("a client ends");
                 }
-                say(&Said::Stopped);
+                report(&Report::Stopped);
             }
-            Some(Told::Show) => show(group).await,
-            Some(Told::HandOver(number)) => {
+            Some(Order::Show) => show(group).await,
+            Some(Order::Transfer(number)) => {
                 group.transfer_leadership(Some(key(number).public()));
             }
-            Some(Told::Recover) => group.recover(),
-            Some(Told::Quit) | None => break,
+            Some(Order::Recover) => group.recover(),
+            Some(Order::Quit) | None => break,
         }
     }
     stop.store(true, Ordering::Relaxed);
 }
 
-/// What stands on standard input, for as long as somebody holds its other end.
-fn orders() -> mpsc::Receiver<Told> {
+/// Reads orders from standard input until it closes.
+fn orders() -> mpsc::Receiver<Order> {
     let (sender, orders) = mpsc::channel(16);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines() {
@@ -261,22 +263,22 @@ fn orders() -> mpsc::Receiver<Told> {
     orders
 }
 
-/// Says when it begins to count, and whether it leads.
-async fn watch<M: Served>(group: Group<M>, id: mosaik::PeerId) {
+/// Reports changes in the group's status.
+async fn watch<M: RegisterMachine>(group: Group<M>, id: mosaik::PeerId) {
     let (mut leads, mut votes, mut cut, mut halted) = (false, false, false, false);
     loop {
         let status = group.status();
         if let Some(why) = status.halted.as_ref().filter(|_| !halted) {
             halted = true;
-            say(&Said::Halted(why.to_string()));
+            report(&Report::Halted(why.to_string()));
         }
         let led = std::mem::replace(&mut leads, status.role == Role::Leader);
         if led != leads {
-            say(&Said::Leads(leads));
+            report(&Report::Leads(leads));
         }
         if !cut && !status.snapshot.is_zero() {
             cut = true;
-            say(&Said::Cut);
+            report(&Report::Compacted);
         }
         let me = (id, status.incarnation);
         let mut voters = status.voters();
@@ -285,32 +287,30 @@ async fn watch<M: Served>(group: Group<M>, id: mosaik::PeerId) {
             voters.any(|voter| (voter.peer, voter.incarnation) == me),
         );
         if votes != voted {
-            say(&Said::Votes(votes));
+            report(&Report::Votes(votes));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// Says that another process uses its key, if one does.
 async fn watch_key(mut shared: watch::Receiver<Option<discovery::SharedKey>>) {
     let found = shared.wait_for(Option::is_some).await;
     if let Some(other) = found.ok().and_then(|shared| shared.clone()) {
-        say(&Said::SharesKey(other.was_first));
+        report(&Report::SharesKey(other.was_first));
     }
 }
 
-/// Says when it comes online, and when it is not any more.
-async fn watch_online<M: Served>(group: Group<M>) {
+async fn watch_online<M: RegisterMachine>(group: Group<M>) {
     loop {
         group.when().online().await;
-        say(&Said::Online(true));
+        report(&Report::Online(true));
         group.when().offline().await;
-        say(&Said::Online(false));
+        report(&Report::Online(false));
     }
 }
 
-/// Says all that the group holds.
-async fn show<M: Served>(group: &Group<M>) {
+/// Reports all applied commands, page by page.
+async fn show<M: RegisterMachine>(group: &Group<M>) {
     let mut shown = 0;
     loop {
         let answer = group.query(Query::Held(shown), Strong).await;
@@ -318,7 +318,7 @@ async fn show<M: Served>(group: &Group<M>) {
             Ok(Answer::Held(held)) => {
                 shown += held.len();
                 let last = held.is_empty();
-                say(&Said::Held(held));
+                report(&Report::Held(held));
                 if last {
                     return;
                 }
@@ -329,13 +329,13 @@ async fn show<M: Served>(group: &Group<M>) {
     }
 }
 
-fn start_clients<M: Served>(
+fn start_clients<M: RegisterMachine>(
     identity: &Identity,
     group: &Group<M>,
     stop: &Arc<AtomicBool>,
 ) -> Vec<JoinHandle<()>> {
     let next = Arc::new(AtomicU64::new(1));
-    let first = (u64::from(identity.number) << 56) | (identity.life << 40);
+    let first = (u64::from(identity.number) << 56) | (identity.incarnation << 40);
     (0..CLIENTS)
         .map(|client| {
             let (group, stop, next) = (group.clone(), Arc::clone(stop), Arc::clone(&next));
@@ -355,7 +355,7 @@ fn now() -> u64 {
     since.expect("after 1970").as_nanos() as u64
 }
 
-/// The next of a sequence that looks random (`SplitMix64`).
+/// Returns the next pseudorandom number (`SplitMix64`).
 pub(crate) const fn draw(random: &mut u64) -> u64 {
     *random = random.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *random;
@@ -364,8 +364,8 @@ pub(crate) const fn draw(random: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// One operation of a client, written down before and after.
-async fn operate<M: Served>(group: &Group<M>, id: Id, random: &mut u64) {
+/// Executes a random operation, and reports its start and outcome.
+async fn operate<M: RegisterMachine>(group: &Group<M>, id: Id, random: &mut u64) {
     let key = (draw(random) % KEYS) as usize;
     let call = match draw(random) % 5 {
         0 | 1 => Call::Read,
@@ -379,7 +379,7 @@ async fn operate<M: Served>(group: &Group<M>, id: Id, random: &mut u64) {
         padding: vec![7; M::PADDING],
     };
     let at = now();
-    say(&Said::Noted(Note::Asked { id, at, key, call }));
+    report(&Report::Noted(Note::Invoked { id, at, key, call }));
     let told = match call {
         Call::Read => match group.query(Query::Value(key), Strong).await {
             Ok(answer) => Some((Some(value(&answer)), answer.state_position())),
@@ -388,30 +388,30 @@ async fn operate<M: Served>(group: &Group<M>, id: Id, random: &mut u64) {
         _ => match group.execute(command(id, key, call)).await {
             Ok(index) => {
                 let answer = group.query(Query::Before(id), Weak).await;
-                // It is applied here, unless the group is being left.
+                // The command has been applied locally, so the query fails only during shutdown.
                 Some((answer.ok().map(|answer| value(&answer)), index))
             }
             Err(error) => {
                 if error.is_surely_not_done() {
-                    say(&Said::Noted(Note::Refused { id }));
+                    report(&Report::Noted(Note::Refused { id }));
                 }
                 None
             }
         },
     };
     if let Some((value, index)) = told {
-        say(&Said::Noted(Note::Told {
+        report(&Report::Noted(Note::Completed {
             id,
             at: now(),
             value,
             index: index.as_u64(),
         }));
     } else {
-        say(&Said::Failed);
-        // A group that is offline is not asked all the time.
+        report(&Report::Failed);
+        // Back off while the group is offline.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // As a program with something else to do: the histories stay of a size that can be kept.
+    // Limits the size of the history.
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 

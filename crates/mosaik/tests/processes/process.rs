@@ -1,9 +1,9 @@
-//! The test's side of a member's process, and of all of them.
+//! Controls the member processes and collects their reports.
 
 use {
     super::{
         history::{History, Id, Note},
-        member::{Identity, MARK, ROLE, Said, Told},
+        member::{Identity, Order, REPORT_PREFIX, ROLE, Report},
     },
     core::time::Duration,
     std::{
@@ -22,70 +22,70 @@ use {
     },
 };
 
-/// Operations that show that a group is at work.
-pub(crate) const SOME: usize = 100;
+/// The number of successful operations that counts as progress.
+pub(crate) const PROGRESS_OPS: usize = 100;
 
-/// Copies a directory of files to where there may be another one, which is removed.
+/// Replaces the directory `to` with a copy of the files in `from`.
 fn replace(from: &Path, to: &Path) {
     if to.exists() {
         std::fs::remove_dir_all(to).expect("it can be removed");
     }
     std::fs::create_dir(to).expect("a directory");
-    for entry in std::fs::read_dir(from).expect("it kept something") {
+    for entry in std::fs::read_dir(from).expect("the member has data") {
         let entry = entry.expect("an entry");
         std::fs::copy(entry.path(), to.join(entry.file_name())).expect("a file is copied");
     }
 }
 
-/// What the processes of one test have said, and a bell for every line.
+/// The reports of all members, accumulated.
 #[derive(Default)]
-struct Heard {
+struct Observed {
     notes: Vec<Note>,
-    /// How often each member's clients, of all its lives, were answered.
+    /// Successful operations per member, across restarts.
     answers: Vec<usize>,
-    /// How often they were not.
+    /// Failed operations per member, across restarts.
     failures: Vec<usize>,
     /// How often damaged data was set aside.
     set_aside: u32,
-    /// What no process may say.
+    /// Unexpected panic messages, which fail the test.
     panics: Vec<String>,
     members: Vec<State>,
 }
 
-/// What is known of one member's present process.
+/// The reported state of a member's current process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     pub(crate) online: bool,
-    /// Whether it may find damage.
+    /// Whether the test corrupted the member's data.
     damaged: bool,
-    /// Whether it ever was online.
+    /// Whether the process has ever been online.
     worked: bool,
     pub(crate) votes: bool,
     pub(crate) leads: bool,
-    /// Whether another process with its key was first, if there is one.
+    /// Set if another process uses the same key, and true if that process started first.
     pub(crate) shares_key: Option<bool>,
-    /// Whether its log does not begin at the beginning.
-    cut: bool,
+    /// Whether the log has been compacted.
+    compacted: bool,
     pub(crate) stopped: bool,
-    /// What was shown so far of what the group holds.
+    /// The command ids received so far in response to `Show`.
     held: Vec<Id>,
     shown: bool,
-    /// Its last lines that are not meant for the test.
+    /// The latest output lines other than reports, for failure messages.
     other: Vec<String>,
 }
 
 struct Process {
     child: ChildGuard,
     orders: ChildStdin,
-    ears: [JoinHandle<()>; 2],
+    readers: [JoinHandle<()>; 2],
 }
 
 impl Process {
-    /// Waits until it has ended and all that it said was heard.
+    /// Waits until the process has exited and all its output is read.
     fn ended(mut self) -> ExitStatus {
         let status = self.child.wait().expect("it has ended");
-        for ear in self.ears {
-            ear.join().expect("it was heard");
+        for reader in self.readers {
+            reader.join().expect("it was heard");
         }
         status
     }
@@ -94,84 +94,81 @@ impl Process {
 /// A process that runs on a copy of a member's data.
 pub(crate) struct Copy {
     _child: ChildGuard,
-    said: std::sync::mpsc::Receiver<Said>,
+    said: std::sync::mpsc::Receiver<Report>,
 }
 
 impl Copy {
-    /// Waits until it says something of this kind.
-    pub(crate) fn wait<T>(&self, within: Duration, look: impl Fn(Said) -> Option<T>) -> T {
+    /// Waits for a report for which `find` returns a value.
+    pub(crate) fn wait<T>(&self, within: Duration, find: impl Fn(Report) -> Option<T>) -> T {
         let deadline = Instant::now() + within;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let said = self.said.recv_timeout(left).expect("it says so in time");
-            if let Some(found) = look(said) {
+            if let Some(found) = find(said) {
                 return found;
             }
         }
     }
 }
 
-/// A group of processes, in a place of its own that is gone afterwards.
+/// A group of processes with a temporary directory.
 pub(crate) struct Cluster {
     /// Declared first, so that the processes are killed before their directory is removed.
     processes: Vec<Option<Process>>,
-    place: TempDir,
+    directory: TempDir,
     durable: bool,
-    cuts: bool,
+    compacts: bool,
     router: Option<Router>,
-    lives: Vec<u64>,
-    /// Whose data was damaged since it worked last.
+    incarnations: Vec<u64>,
+    /// For each member, whether its data was corrupted since it was last online.
     damaged: Vec<bool>,
-    heard: Arc<(Mutex<Heard>, Condvar)>,
+    observed: Arc<(Mutex<Observed>, Condvar)>,
 }
 
 impl Cluster {
-    /// Starts so many members on loopback, and waits until each takes commands and counts.
+    /// Starts members on loopback, and waits until all are online voters.
     pub(crate) fn start(members: usize, durable: bool) -> Self {
         Self::begin(members, durable, false, None)
     }
 
-    /// As [`start`](Self::start), with a router between the members; says so where there can be
-    /// none.
+    /// Like [`start`](Self::start), with a router between the members. Returns `None` on a skip.
     pub(crate) fn routed(members: usize, durable: bool) -> Option<Self> {
         Self::router(members).map(|router| Self::begin(members, durable, false, Some(router)))
     }
 
-    /// As [`routed`](Self::routed), durable, with a host that nobody is on yet.
+    /// Like [`routed`](Self::routed), with durable members and one unused host.
     pub(crate) fn with_spare_host(members: usize) -> Option<Self> {
         let router = Self::router(members + 1);
         router.map(|router| Self::begin(members, true, false, Some(router)))
     }
 
-    /// Durable members of a group that cuts its logs, with a router between them where there can
-    /// be one.
-    pub(crate) fn cutting(members: usize) -> Self {
+    /// Starts durable members that compact their logs, with a router if namespaces are available.
+    pub(crate) fn compacting(members: usize) -> Self {
         Self::begin(members, true, true, Self::router(members))
     }
 
-    /// A router between members; says so where there can be none.
     fn router(members: usize) -> Option<Router> {
         or_skip("network namespaces", Router::new(members))
     }
 
-    fn begin(members: usize, durable: bool, cuts: bool, router: Option<Router>) -> Self {
-        let place = TempDir::new("processes");
-        std::fs::create_dir_all(place.file("run")).expect("a directory");
-        let heard = Heard {
+    fn begin(members: usize, durable: bool, compacts: bool, router: Option<Router>) -> Self {
+        let directory = TempDir::new("processes");
+        std::fs::create_dir_all(directory.file("run")).expect("a directory");
+        let observed = Observed {
             members: vec![State::default(); members],
             answers: vec![0; members],
             failures: vec![0; members],
-            ..Heard::default()
+            ..Observed::default()
         };
         let mut cluster = Self {
-            place,
+            directory,
             durable,
-            cuts,
+            compacts,
             router,
-            lives: vec![0; members],
+            incarnations: vec![0; members],
             damaged: vec![false; members],
             processes: (0..members).map(|_| None).collect(),
-            heard: Arc::new((Mutex::new(heard), Condvar::new())),
+            observed: Arc::new((Mutex::new(observed), Condvar::new())),
         };
         for member in 0..members {
             cluster.spawn(member);
@@ -186,118 +183,116 @@ impl Cluster {
         self.processes.len()
     }
 
-    /// What is known of a member's present process.
     pub(crate) fn state(&self, member: usize) -> State {
-        self.heard.0.lock().expect("not poisoned").members[member].clone()
+        self.observed.0.lock().expect("not poisoned").members[member].clone()
     }
 
-    /// Whether a member has a process, paused or not.
-    pub(crate) fn lives(&self, member: usize) -> bool {
+    /// Returns whether a member has a process, even a paused one.
+    pub(crate) fn is_running(&self, member: usize) -> bool {
         self.processes[member].is_some()
     }
 
-    /// From now on these ways between members are cut, and no others.
+    /// Drops all packets in these directions, and restores the other directions.
     pub(crate) fn cut(&mut self, ways: &BTreeSet<Way>) {
         let router = self.router.as_mut();
-        router.expect("there is one").cut(ways);
+        router.expect("a router").cut(ways);
     }
 
-    /// Takes out a member's cable, or puts it in.
+    /// Sets a member's link up or down.
     pub(crate) fn plug(&self, member: usize, plugged: bool) {
         let router = self.router.as_ref();
-        router.expect("there is one").plug(member, plugged);
+        router.expect("a router").plug(member, plugged);
     }
 
-    /// Whether there is a router between the members.
     pub(crate) const fn is_routed(&self) -> bool {
         self.router.is_some()
     }
 
-    /// Takes away what a member that does not live has kept.
+    /// Deletes a stopped member's data.
     pub(crate) fn wipe(&self, member: usize) {
-        assert!(!self.lives(member), "it would notice");
-        let data = self.place.file(format!("data-{member}"));
-        std::fs::remove_dir_all(data).expect("it kept something");
+        assert!(!self.is_running(member), "stop the member first");
+        let data = self.directory.file(format!("data-{member}"));
+        std::fs::remove_dir_all(data).expect("the member has data");
     }
 
-    /// Makes a copy of what a member that does not live has kept, in place of the copy before.
+    /// Copies a stopped member's data, replacing any earlier backup.
     pub(crate) fn back_up(&self, member: usize) {
-        assert!(!self.lives(member), "it would go on writing");
-        let [data, copy] = ["data", "copy"].map(|name| self.place.file(format!("{name}-{member}")));
+        assert!(!self.is_running(member), "stop the member first");
+        let [data, copy] =
+            ["data", "copy"].map(|name| self.directory.file(format!("{name}-{member}")));
         replace(&data, &copy);
     }
 
-    /// Puts the copy in place of what a member that does not live has kept since.
-    pub(crate) fn put_back(&self, member: usize) {
-        assert!(!self.lives(member), "it would notice");
-        let [data, copy] = ["data", "copy"].map(|name| self.place.file(format!("{name}-{member}")));
+    /// Restores a stopped member's data from its backup.
+    pub(crate) fn restore(&self, member: usize) {
+        assert!(!self.is_running(member), "stop the member first");
+        let [data, copy] =
+            ["data", "copy"].map(|name| self.directory.file(format!("{name}-{member}")));
         replace(&copy, &data);
     }
 
-    /// Changes one bit of the stored tables of a member that does not live, at each of these
-    /// places, taken as numbers of a circle. Not of the journal: damage of its end is not told from
-    /// a commit that was cut short.
-    pub(crate) fn damage(&mut self, member: usize, places: &[u64]) {
-        assert!(!self.lives(member), "it would not notice");
-        let file = self.place.file(format!("data-{member}/groups.redb"));
-        let mut bytes = std::fs::read(&file).expect("it kept something");
-        for place in places {
-            let at = (place % bytes.len() as u64) as usize;
-            bytes[at] ^= 1 << (place >> 61);
+    /// Flips a bit at each offset (modulo the file size) in a stopped member's database. The
+    /// journal is spared, because corruption at its end looks like an interrupted commit.
+    pub(crate) fn damage(&mut self, member: usize, offsets: &[u64]) {
+        assert!(!self.is_running(member), "stop the member first");
+        let file = self.directory.file(format!("data-{member}/groups.redb"));
+        let mut bytes = std::fs::read(&file).expect("the member has data");
+        for offset in offsets {
+            let at = (offset % bytes.len() as u64) as usize;
+            bytes[at] ^= 1 << (offset >> 61);
         }
         std::fs::write(&file, bytes).expect("it can be written");
         self.damaged[member] = true;
-        let mut heard = self.heard.0.lock().expect("not poisoned");
-        heard.members[member].worked = false;
+        let mut observed = self.observed.0.lock().expect("not poisoned");
+        observed.members[member].worked = false;
     }
 
     /// How often members have set damaged data aside.
     pub(crate) fn set_aside(&self) -> u32 {
-        self.heard.0.lock().expect("not poisoned").set_aside
+        self.observed.0.lock().expect("not poisoned").set_aside
     }
 
-    /// Starts a member's next life, with the data of the one before, if it keeps any.
+    /// Starts a member's process, reusing its data directory if it is durable.
     pub(crate) fn spawn(&mut self, member: usize) {
-        assert!(self.processes[member].is_none(), "one life at a time");
-        let data = self.place.file(format!("data-{member}"));
-        // A life that came online has found what there was to find.
+        assert!(self.processes[member].is_none(), "already running");
+        let data = self.directory.file(format!("data-{member}"));
+        // A process that came online has already dealt with any corruption.
         self.damaged[member] &= !self.state(member).worked;
         let identity = Identity {
-            network: self.place.path().to_string_lossy().into_owned(),
+            network: self.directory.path().to_string_lossy().into_owned(),
             number: member as u8 + 1,
             members: self.len() as u32,
-            life: self.lives[member],
+            incarnation: self.incarnations[member],
             data: self.durable.then_some(data),
             damaged: self.damaged[member],
             routed: self.is_routed(),
-            cuts: self.cuts,
+            compacts: self.compacts,
             copy_on: None,
         };
-        self.lives[member] += 1;
-        self.heard.0.lock().expect("not poisoned").members[member] = State {
+        self.incarnations[member] += 1;
+        self.observed.0.lock().expect("not poisoned").members[member] = State {
             damaged: identity.damaged,
             ..State::default()
         };
         let mut child = self.run(member, &identity);
         let stdout = child.stdout.take().expect("it is piped");
         let stderr = child.stderr.take().expect("it is piped");
-        let ears = [self.listen(member, stdout), self.listen(member, stderr)];
+        let readers = [self.listen(member, stdout), self.listen(member, stderr)];
         let orders = child.stdin.take().expect("it is piped");
         self.processes[member] = Some(Process {
             child,
             orders,
-            ears,
+            readers,
         });
     }
 
-    /// Starts a process on a host.
     fn run(&self, host: usize, identity: &Identity) -> ChildGuard {
         let role = serde_json::to_string(identity).expect("it encodes");
         let launcher = self.router.as_ref().map(|router| router.enter(host));
         let mut command = test_command(launcher, "member::member");
         command
             .env(ROLE, role)
-            .env("MOSAIK_RUNTIME_DIR", self.place.file("run"))
+            .env("MOSAIK_RUNTIME_DIR", self.directory.file("run"))
             .env_remove("MOSAIK_PRESET")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -305,17 +300,17 @@ impl Cluster {
         ChildGuard::spawn(&mut command)
     }
 
-    /// Starts the copy that was made of a member's data on the spare host.
+    /// Starts a process on the spare host from a member's backup.
     pub(crate) fn start_copy(&self, member: usize) -> Copy {
         let identity = Identity {
-            network: self.place.path().to_string_lossy().into_owned(),
+            network: self.directory.path().to_string_lossy().into_owned(),
             number: member as u8 + 1,
             members: self.len() as u32,
-            life: 1_000,
-            data: Some(self.place.file(format!("copy-{member}"))),
+            incarnation: 1_000,
+            data: Some(self.directory.file(format!("copy-{member}"))),
             damaged: false,
             routed: true,
-            cuts: self.cuts,
+            compacts: self.compacts,
             copy_on: Some(self.len()),
         };
         let mut child = self.run(self.len(), &identity);
@@ -324,7 +319,7 @@ impl Cluster {
         std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
         let (sender, said) = std::sync::mpsc::channel();
         for_each_line(stdout, move |line| {
-            if let Some((_, json)) = line.split_once(MARK)
+            if let Some((_, json)) = line.split_once(REPORT_PREFIX)
                 && let Ok(said) = serde_json::from_str(json)
             {
                 // The receiver is gone once the test has dropped the process.
@@ -337,130 +332,144 @@ impl Cluster {
         }
     }
 
-    /// How often the clients of all members were told that something failed.
+    /// Counts the failed operations of all members.
     pub(crate) fn failures(&self) -> usize {
-        let heard = self.heard.0.lock().expect("not poisoned");
-        heard.failures.iter().sum()
+        let observed = self.observed.0.lock().expect("not poisoned");
+        observed.failures.iter().sum()
     }
 
-    /// Takes down what a process says.
+    /// Records a member's output in the background.
     fn listen(&self, member: usize, lines: impl Read + Send + 'static) -> JoinHandle<()> {
-        let heard = Arc::clone(&self.heard);
+        let observed = Arc::clone(&self.observed);
         for_each_line(lines, move |line| {
-            heard.0.lock().expect("not poisoned").take(member, line);
-            heard.1.notify_all();
+            observed.0.lock().expect("not poisoned").take(member, line);
+            observed.1.notify_all();
         })
     }
 
-    /// Ends a member's process in the middle of whatever it does.
     pub(crate) fn kill(&mut self, member: usize) {
-        let mut process = self.processes[member].take().expect("it lives");
+        let mut process = self.processes[member]
+            .take()
+            .expect("the member is running");
         process.child.kill().expect("it is killed");
         process.ended();
     }
 
-    /// Lets a member leave in good order.
+    /// Shuts a member down gracefully and asserts that it exits successfully.
     pub(crate) fn quit(&mut self, member: usize) {
-        self.tell(member, Told::Quit);
-        let process = self.processes[member].as_mut().expect("it lives");
+        self.tell(member, Order::Quit);
+        let process = self.processes[member]
+            .as_mut()
+            .expect("the member is running");
         let ends = process.child.wait_timeout(seconds(60)).is_some();
-        assert!(ends, "member {member} does not end: {}", self.last_words());
-        let process = self.processes[member].take().expect("it lives");
+        assert!(ends, "member {member} does not end: {}", self.diagnostics());
+        let process = self.processes[member]
+            .take()
+            .expect("the member is running");
         let status = process.ended();
         assert!(
             status.success(),
             "member {member} ended badly: {}",
-            self.last_words()
+            self.diagnostics()
         );
     }
 
-    /// Lets a member's process stand still, or go on.
+    /// Suspends or resumes a member's process.
     pub(crate) fn pause(&self, member: usize, paused: bool) {
         use rustix::process::{Pid, Signal, kill_process};
-        let process = self.processes[member].as_ref().expect("it lives");
+        let process = self.processes[member]
+            .as_ref()
+            .expect("the member is running");
         let signal = if paused { Signal::STOP } else { Signal::CONT };
         let pid = Pid::from_child(&process.child);
         kill_process(pid, signal).expect("it is signalled");
     }
 
-    /// Tells `from`, which leads, to hand leadership to `to`.
-    fn hand_over(&mut self, from: usize, to: usize) {
-        self.tell(from, Told::HandOver(to as u8 + 1));
-    }
-
-    /// Makes a member the leader. Leadership stays where it is if whoever is to take it over is too slow.
+    /// Makes `member` the leader with at most one transfer request. Only for `timed_` tests,
+    /// because a leader abandons a transfer that takes too long.
     pub(crate) fn lead(&mut self, member: usize) {
-        let mut leader = self.wait_leader(None);
-        while leader != member {
-            self.hand_over(leader, member);
-            let asked = Instant::now();
-            while !self.state(member).leads && asked.elapsed() < seconds(2) {
-                std::thread::sleep(Duration::from_millis(20));
-            }
-            leader = self.wait_leader(None);
+        // A member whose operations succeed has caught up with the log.
+        self.wait_progress_of(&[member], PROGRESS_OPS / 10);
+        let leader = self.wait("exactly one member leads", |observed| {
+            observed.sole_leader()
+        });
+        if leader == member {
+            return;
         }
+        let requested = Instant::now();
+        self.tell(leader, Order::Transfer(member as u8 + 1));
+        let successor = self.wait("leadership moves", |observed| {
+            observed.sole_leader().filter(|next| *next != leader)
+        });
+        assert_eq!(successor, member);
+        // After ten election timeouts, the change would be due to an unrelated election.
+        assert!(requested.elapsed() < seconds(5), "the transfer was late");
     }
 
-    /// Tells a member to go on without the majority.
+    /// Makes a member continue without the majority.
     pub(crate) fn recover(&mut self, member: usize) {
-        self.tell(member, Told::Recover);
+        self.tell(member, Order::Recover);
     }
 
-    /// Ends the load, and waits until it has ended.
+    /// Stops the clients of all members and waits for them.
     pub(crate) fn stop(&mut self) {
         for member in 0..self.len() {
-            self.tell(member, Told::Stop);
+            self.tell(member, Order::Stop);
         }
         for member in 0..self.len() {
             self.wait_stopped(member);
         }
     }
 
-    /// Ends the load of one member, online or not yet.
+    /// Stops one member's clients, even if the member is not online yet.
     pub(crate) fn stop_member(&mut self, member: usize) {
-        self.tell(member, Told::Stop);
+        self.tell(member, Order::Stop);
         self.wait_stopped(member);
     }
 
     fn wait_stopped(&self, member: usize) {
         let what = format!("the clients of member {member} end");
-        self.wait(&what, |heard| heard.members[member].stopped.then_some(()));
+        self.wait(&what, |observed| {
+            observed.members[member].stopped.then_some(())
+        });
     }
 
-    /// What a member holds when it has everything that was committed.
+    /// Returns a member's applied commands, using strong reads.
     pub(crate) fn held(&mut self, member: usize) -> Vec<Id> {
-        self.tell(member, Told::Show);
+        self.tell(member, Order::Show);
         let what = format!("member {member} shows what it holds");
-        self.wait(&what, |heard| {
-            let state = &mut heard.members[member];
+        self.wait(&what, |observed| {
+            let state = &mut observed.members[member];
             let shown = std::mem::take(&mut state.shown);
             shown.then(|| std::mem::take(&mut state.held))
         })
     }
 
-    fn tell(&mut self, member: usize, told: Told) {
-        let process = self.processes[member].as_mut().expect("it lives");
-        let line = serde_json::to_string(&told).expect("it encodes");
+    fn tell(&mut self, member: usize, order: Order) {
+        let process = self.processes[member]
+            .as_mut()
+            .expect("the member is running");
+        let line = serde_json::to_string(&order).expect("it encodes");
         writeln!(process.orders, "{line}").expect("it listens");
     }
 
-    /// Waits until something holds of what was heard.
-    fn wait<T>(&self, what: &str, mut look: impl FnMut(&mut Heard) -> Option<T>) -> T {
+    /// Waits until `find` returns a value for the reports so far.
+    fn wait<T>(&self, what: &str, mut find: impl FnMut(&mut Observed) -> Option<T>) -> T {
         let deadline = Instant::now() + seconds(60);
-        let mut heard = self.heard.0.lock().expect("not poisoned");
+        let mut observed = self.observed.0.lock().expect("not poisoned");
         loop {
-            if let Some(found) = look(&mut heard) {
+            if let Some(found) = find(&mut observed) {
                 return found;
             }
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                drop(heard);
-                panic!("not in time: {what}; {}", self.last_words());
+                drop(observed);
+                panic!("not in time: {what}; {}", self.diagnostics());
             }
-            heard = self
-                .heard
+            observed = self
+                .observed
                 .1
-                .wait_timeout(heard, left)
+                .wait_timeout(observed, left)
                 .expect("not poisoned")
                 .0;
         }
@@ -468,71 +477,81 @@ impl Cluster {
 
     pub(crate) fn wait_voter(&self, member: usize) {
         let what = format!("member {member} is online and votes");
-        self.wait(&what, |heard| {
-            let state = &heard.members[member];
+        self.wait(&what, |observed| {
+            let state = &observed.members[member];
             (state.online && state.votes).then_some(())
         });
     }
 
-    /// Waits until a member can be expected to take commands, or knows that it cannot.
     pub(crate) fn wait_online(&self, member: usize, online: bool) {
         let what = format!("member {member} is online: {online}");
-        self.wait(&what, |heard| {
-            (heard.members[member].online == online).then_some(())
+        self.wait(&what, |observed| {
+            (observed.members[member].online == online).then_some(())
         });
     }
 
-    /// Waits until a member's log is cut.
-    pub(crate) fn wait_cut(&self, member: usize) {
-        let what = format!("the log of member {member} is cut");
-        self.wait(&what, |heard| heard.members[member].cut.then_some(()));
+    pub(crate) fn wait_compacted(&self, member: usize) {
+        let what = format!("the log of member {member} is compacted");
+        self.wait(&what, |observed| {
+            observed.members[member].compacted.then_some(())
+        });
     }
 
-    /// Fails when a member comes online, or any member is answered, within some elections' time.
+    /// Asserts that `member` is offline after several election timeouts, and no operation
+    /// succeeded.
     pub(crate) fn stays_offline(&self, member: usize) {
-        let answers = self.heard.0.lock().expect("not poisoned").answers.clone();
+        let answers = self
+            .observed
+            .0
+            .lock()
+            .expect("not poisoned")
+            .answers
+            .clone();
         std::thread::sleep(Duration::from_secs(4));
-        let heard = self.heard.0.lock().expect("not poisoned");
-        assert!(!heard.members[member].online, "it has no majority");
-        assert_eq!(heard.answers, answers, "nobody has one");
+        let observed = self.observed.0.lock().expect("not poisoned");
+        assert!(
+            !observed.members[member].online,
+            "online without a majority"
+        );
+        assert_eq!(observed.answers, answers, "progress without a majority");
     }
 
     /// Waits until an operation of a member's clients fails.
     pub(crate) fn wait_failure(&self, member: usize) {
-        let before = self.heard.0.lock().expect("not poisoned").failures[member];
-        self.wait(&format!("a client of member {member} fails"), |heard| {
-            (heard.failures[member] > before).then_some(())
+        let before = self.observed.0.lock().expect("not poisoned").failures[member];
+        self.wait(&format!("a client of member {member} fails"), |observed| {
+            (observed.failures[member] > before).then_some(())
         });
     }
 
-    /// Waits until so many more operations are answered.
+    /// Waits until this many more operations succeed.
     pub(crate) fn wait_progress(&self, operations: usize) {
         let all: Vec<_> = (0..self.len()).collect();
         self.wait_progress_of(&all, operations);
     }
 
-    /// Waits until so many more operations of these members' clients are answered.
+    /// Waits until this many more operations succeed on the given members.
     pub(crate) fn wait_progress_of(&self, members: &[usize], operations: usize) {
         let sum = |answers: &[usize]| members.iter().map(|at| answers[*at]).sum::<usize>();
-        let before = sum(&self.heard.0.lock().expect("not poisoned").answers);
-        self.wait(&format!("members {members:?} go on"), |heard| {
-            (sum(&heard.answers) >= before + operations).then_some(())
+        let before = sum(&self.observed.0.lock().expect("not poisoned").answers);
+        self.wait(&format!("members {members:?} go on"), |observed| {
+            (sum(&observed.answers) >= before + operations).then_some(())
         });
     }
 
-    /// Who leads: the first that says so, other than `not`.
+    /// Waits until a running member other than `not` claims to lead, and returns it.
     pub(crate) fn wait_leader(&self, not: Option<usize>) -> usize {
         let alive: Vec<_> = self.processes.iter().map(Option::is_some).collect();
-        self.wait("there is a leader", |heard| {
-            let members = heard.members.iter().zip(&alive).enumerate();
+        self.wait("there is a leader", |observed| {
+            let members = observed.members.iter().zip(&alive).enumerate();
             let mut leaders = members
                 .filter(|(member, (state, alive))| state.leads && **alive && Some(*member) != not);
             leaders.next().map(|(member, _)| member)
         })
     }
 
-    /// Ends the load, and holds what the clients saw against what the members hold. Returns how
-    /// many operations were asked and answered, and how many commands are held.
+    /// Stops the group and checks the history. Returns the numbers of started operations,
+    /// successful operations and applied commands.
     pub(crate) fn conclude(mut self) -> [usize; 3] {
         self.stop();
         let held: Vec<_> = (0..self.len()).map(|member| self.held(member)).collect();
@@ -542,24 +561,24 @@ impl Cluster {
         for member in 0..self.len() {
             self.quit(member);
         }
-        let heard = std::mem::take(&mut *self.heard.0.lock().expect("not poisoned"));
-        let history = History::of(heard.notes);
+        let observed = std::mem::take(&mut *self.observed.0.lock().expect("not poisoned"));
+        let history = History::of(observed.notes);
         let counts = [history.asked(), history.told(), held[0].len()];
         let [asked, told, commands] = counts;
         println!("{asked} operations asked, {told} answered, {commands} commands held");
         history.check(&held[0]);
         assert!(
-            heard.panics.is_empty(),
+            observed.panics.is_empty(),
             "a member has panicked: {:#?}",
-            heard.panics
+            observed.panics
         );
         counts
     }
 
-    /// What the processes said last that nobody listened to.
-    fn last_words(&self) -> String {
-        let heard = self.heard.0.lock().expect("not poisoned");
-        let members = heard.members.iter().enumerate();
+    /// Formats each member's state and latest output for a failure message.
+    fn diagnostics(&self) -> String {
+        let observed = self.observed.0.lock().expect("not poisoned");
+        let members = observed.members.iter().enumerate();
         let words = members.map(|(member, state)| {
             let State {
                 online,
@@ -575,32 +594,37 @@ impl Cluster {
     }
 }
 
-impl Heard {
+impl Observed {
+    fn sole_leader(&self) -> Option<usize> {
+        let mut leaders = (0..self.members.len()).filter(|member| self.members[*member].leads);
+        leaders.next().filter(|_| leaders.next().is_none())
+    }
+
     fn take(&mut self, member: usize, line: String) {
         let state = &mut self.members[member];
-        // The test runner's own words may stand before a line.
-        let said = line.split_once(MARK).map(|(_, said)| said);
+        // The test harness may print text before the prefix.
+        let said = line.split_once(REPORT_PREFIX).map(|(_, said)| said);
         match said.and_then(|said| serde_json::from_str(said).ok()) {
-            Some(Said::Online(online)) => {
+            Some(Report::Online(online)) => {
                 state.online = online;
                 state.worked |= online;
             }
-            Some(Said::Votes(votes)) => state.votes = votes,
-            Some(Said::Leads(leads)) => state.leads = leads,
-            Some(Said::SetAside) => self.set_aside += 1,
-            Some(Said::SharesKey(was_first)) => state.shares_key = Some(was_first),
-            Some(Said::Halted(why)) => state.other.push(format!("halted: {why}")),
-            Some(Said::Cut) => state.cut = true,
-            Some(Said::Failed) => self.failures[member] += 1,
-            Some(Said::Stopped) => state.stopped = true,
-            Some(Said::Held(held)) if held.is_empty() => state.shown = true,
-            Some(Said::Held(held)) => state.held.extend(held),
-            Some(Said::Noted(note)) => {
-                self.answers[member] += usize::from(matches!(note, Note::Told { .. }));
+            Some(Report::Votes(votes)) => state.votes = votes,
+            Some(Report::Leads(leads)) => state.leads = leads,
+            Some(Report::SetAside) => self.set_aside += 1,
+            Some(Report::SharesKey(was_first)) => state.shares_key = Some(was_first),
+            Some(Report::Halted(why)) => state.other.push(format!("halted: {why}")),
+            Some(Report::Compacted) => state.compacted = true,
+            Some(Report::Failed) => self.failures[member] += 1,
+            Some(Report::Stopped) => state.stopped = true,
+            Some(Report::Held(held)) if held.is_empty() => state.shown = true,
+            Some(Report::Held(held)) => state.held.extend(held),
+            Some(Report::Noted(note)) => {
+                self.answers[member] += usize::from(matches!(note, Note::Completed { .. }));
                 self.notes.push(note);
             }
             None => {
-                // Damaged tables are partly found by a panic, which the store makes an error.
+                // redb panics on some corruption, and the store turns that panic into an error.
                 let expected = state.damaged && line.contains("/redb-");
                 if line.contains("panicked at") && !expected {
                     self.panics.push(format!("member {member}: {line}"));

@@ -1,13 +1,12 @@
-//! Whatever comes: faults of every kind at random, one upon the other.
+//! Random, overlapping faults of every kind. `cargo xtask faults` runs this test for longer.
 //!
-//! As a part of the suite it is short. `cargo xtask faults` lets it go on for as long as it is told
-//! to, in rounds, each with a group of its own, so that what is remembered stays of a size that
-//! can be checked. The seed decides what is done and when; what the processes make of it is theirs.
+//! Each round uses a new group, which bounds the size of the history. The seed determines the
+//! faults and their times, but not how the processes react.
 
 use {
     super::{
         member::draw,
-        process::{Cluster, SOME},
+        process::{Cluster, PROGRESS_OPS},
         shapes::Shape,
     },
     core::time::Duration,
@@ -17,22 +16,18 @@ use {
     },
 };
 
-/// For how many minutes to go on.
+/// Environment variables that set the duration and the seed.
 const MINUTES: &str = "MOSAIK_FAULTS_MINUTES";
-/// What to begin with, where something is repeated.
 const SEED: &str = "MOSAIK_FAULTS_SEED";
 
 const MEMBERS: usize = 5;
-/// How long a round goes on, in which histories are kept.
-const ROUND: Duration = Duration::from_mins(2);
-/// How long it goes on as a part of the suite.
-const SHORT: Duration = Duration::from_secs(15);
-/// Longer than a connection lives that hears nothing.
-const FORGOTTEN: Duration = Duration::from_secs(35);
-/// Faults between two times at which everything has to work again.
-const BETWEEN_CALMS: u32 = 12;
-/// Faults at a time.
-const AT_ONCE: usize = 3;
+const ROUND_DURATION: Duration = Duration::from_mins(2);
+const DEFAULT_DURATION: Duration = Duration::from_secs(15);
+/// Longer than a connection's idle timeout.
+const LONG_PARTITION: Duration = Duration::from_secs(35);
+/// After this many faults, all are repaired and the group must recover.
+const FAULTS_PER_CHECK: u32 = 12;
+const MAX_CONCURRENT_FAULTS: usize = 3;
 
 // Guarantees: G1
 #[test]
@@ -47,7 +42,9 @@ fn whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again() {
         |text| text.parse().expect("a seed"),
     );
     println!("faults from seed {seed} ({SEED}={seed} repeats them)");
-    let whole = minutes.map_or(SHORT, |minutes| Duration::from_secs_f64(minutes * 60.0));
+    let whole = minutes.map_or(DEFAULT_DURATION, |minutes| {
+        Duration::from_secs_f64(minutes * 60.0)
+    });
     let deadline = Instant::now() + whole;
     let mut counts = BTreeMap::new();
     let mut totals = [0; 3];
@@ -57,10 +54,14 @@ fn whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again() {
             break;
         }
         let mut random = round;
-        // Every other round with a log that is cut.
-        let cuts = round % 2 == 0;
-        println!("round {}, logs are cut: {cuts}", round - seed);
-        let results = Storm::rage(draw(&mut random), cuts, left.min(ROUND), &mut counts);
+        let compacts = round % 2 == 0;
+        println!("round {}, logs are cut: {compacts}", round - seed);
+        let results = Injector::run(
+            draw(&mut random),
+            compacts,
+            left.min(ROUND_DURATION),
+            &mut counts,
+        );
         for (total, result) in totals.iter_mut().zip(results) {
             *total += result;
         }
@@ -74,68 +75,67 @@ fn whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again() {
     println!("{asked} operations asked, {told} answered, {held} commands held; seed {seed}");
 }
 
-/// What ends a fault.
+/// The action that ends a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum Repair {
     Spawn(usize),
-    GoOn(usize),
-    Mend,
+    Resume(usize),
+    Heal,
     Plug(usize),
 }
 
-impl End {
-    /// The member that it is about.
+impl Repair {
     const fn member(self) -> Option<usize> {
         match self {
-            Self::Spawn(member) | Self::GoOn(member) | Self::Plug(member) => Some(member),
-            Self::Mend => None,
+            Self::Spawn(member) | Self::Resume(member) | Self::Plug(member) => Some(member),
+            Self::Heal => None,
         }
     }
 }
 
-/// What strikes a group, and what is still to be ended of it.
-struct Storm<'a> {
+/// Injects faults into a cluster and schedules their repair.
+struct Injector<'a> {
     cluster: Cluster,
     random: u64,
-    ends: Vec<(Instant, End)>,
+    repairs: Vec<(Instant, Repair)>,
     counts: &'a mut BTreeMap<&'static str, u32>,
 }
 
-impl<'a> Storm<'a> {
-    /// A group and what strikes it, for so long, and what came of it.
-    fn rage(
+impl<'a> Injector<'a> {
+    /// Runs one round with a new group, and returns the counts of [`Cluster::conclude`].
+    fn run(
         random: u64,
-        cuts: bool,
-        long: Duration,
+        compacts: bool,
+        duration: Duration,
         counts: &'a mut BTreeMap<&'static str, u32>,
     ) -> [usize; 3] {
         let kept = || Cluster::routed(MEMBERS, true);
-        let cluster = if cuts {
-            Cluster::cutting(MEMBERS)
+        let cluster = if compacts {
+            Cluster::compacting(MEMBERS)
         } else {
             kept().unwrap_or_else(|| Cluster::start(MEMBERS, true))
         };
-        let mut storm = Self {
+        let mut injector = Self {
             cluster,
             random,
-            ends: Vec::new(),
+            repairs: Vec::new(),
             counts,
         };
-        let deadline = Instant::now() + long;
+        let deadline = Instant::now() + duration;
         let mut faults = 0;
         while Instant::now() < deadline {
-            storm.pass(50, 1_500);
-            if storm.ends.len() < AT_ONCE {
-                storm.strike();
+            injector.pass(50, 1_500);
+            if injector.repairs.len() < MAX_CONCURRENT_FAULTS {
+                injector.inject();
                 faults += 1;
             }
-            if faults % BETWEEN_CALMS == 0 {
-                storm.calm();
+            if faults % FAULTS_PER_CHECK == 0 {
+                injector.repair_all();
             }
         }
-        storm.calm();
-        *storm.counts.entry("of those set aside").or_default() += storm.cluster.set_aside();
-        storm.cluster.conclude()
+        injector.repair_all();
+        *injector.counts.entry("of those set aside").or_default() += injector.cluster.set_aside();
+        injector.cluster.conclude()
     }
 
     fn draw(&mut self, below: u64) -> u64 {
@@ -146,48 +146,48 @@ impl<'a> Storm<'a> {
         Duration::from_millis(least_ms + self.draw(most_ms - least_ms))
     }
 
-    /// Lets some time pass, and ends what has to end meanwhile.
+    /// Sleeps for a random time, and performs the repairs that become due.
     fn pass(&mut self, least_ms: u64, most_ms: u64) {
         let until = Instant::now() + self.draw_time(least_ms, most_ms);
         loop {
-            let due = self.ends.iter().map(|(at, _)| *at).min();
+            let due = self.repairs.iter().map(|(at, _)| *at).min();
             let next = due.map_or(until, |due| due.min(until));
             std::thread::sleep(next.saturating_duration_since(Instant::now()));
             if next == until {
                 return;
             }
-            let over = |(at, _): &mut (Instant, End)| *at <= next;
-            for (_, end) in self.ends.extract_if(.., over).collect::<Vec<_>>() {
-                self.end(end);
+            let over = |(at, _): &mut (Instant, Repair)| *at <= next;
+            for (_, repair) in self.repairs.extract_if(.., over).collect::<Vec<_>>() {
+                self.repair(repair);
             }
         }
     }
 
-    fn end(&mut self, end: End) {
-        match end {
-            End::Spawn(member) => self.cluster.spawn(member),
-            End::GoOn(member) => self.cluster.pause(member, false),
-            End::Mend => self.cluster.cut(&BTreeSet::new()),
-            End::Plug(member) => self.cluster.plug(member, true),
+    fn repair(&mut self, repair: Repair) {
+        match repair {
+            Repair::Spawn(member) => self.cluster.spawn(member),
+            Repair::Resume(member) => self.cluster.pause(member, false),
+            Repair::Heal => self.cluster.cut(&BTreeSet::new()),
+            Repair::Plug(member) => self.cluster.plug(member, true),
         }
     }
 
-    fn ends_in(&mut self, end: End, least_ms: u64, most_ms: u64) {
+    fn schedule(&mut self, repair: Repair, least_ms: u64, most_ms: u64) {
         let at = Instant::now() + self.draw_time(least_ms, most_ms);
-        self.ends.push((at, end));
+        self.repairs.push((at, repair));
     }
 
-    /// Ends every fault, and waits until all is well.
-    fn calm(&mut self) {
-        for (_, end) in std::mem::take(&mut self.ends) {
-            self.end(end);
+    /// Repairs all faults and waits until every member makes progress.
+    fn repair_all(&mut self) {
+        for (_, repair) in std::mem::take(&mut self.repairs) {
+            self.repair(repair);
         }
         let begun = Instant::now();
         for member in 0..MEMBERS {
             self.cluster.wait_voter(member);
         }
         for member in 0..MEMBERS {
-            self.cluster.wait_progress_of(&[member], SOME / 10);
+            self.cluster.wait_progress_of(&[member], PROGRESS_OPS / 10);
         }
         println!("  all is well after {:.1?}", begun.elapsed());
     }
@@ -197,41 +197,41 @@ impl<'a> Storm<'a> {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// One more fault, if the one that was drawn can be.
-    fn strike(&mut self) {
+    /// Picks a random fault and injects it, unless it is impossible in the current state.
+    fn inject(&mut self) {
         let member = self.draw(MEMBERS as u64) as usize;
-        let struck = |(_, end): &(Instant, End)| end.member() == Some(member);
-        let free = !self.ends.iter().any(struck);
-        let still = self.ends.is_empty();
+        let struck = |(_, repair): &(Instant, Repair)| repair.member() == Some(member);
+        let free = !self.repairs.iter().any(struck);
+        let still = self.repairs.is_empty();
         match self.draw(17) {
             0..=3 if free => {
                 self.count("killed");
                 self.cluster.kill(member);
-                self.ends_in(End::Spawn(member), 0, 4_000);
+                self.schedule(Repair::Spawn(member), 0, 4_000);
             }
             4..=5 if free => {
                 self.count("paused");
                 self.cluster.pause(member, true);
-                self.ends_in(End::GoOn(member), 50, 5_000);
+                self.schedule(Repair::Resume(member), 50, 5_000);
             }
             6..=10 if self.cluster.is_routed() => self.divide(),
             11 if free && self.cluster.is_routed() => {
                 self.count("unplugged");
                 self.cluster.plug(member, false);
-                self.ends_in(End::Plug(member), 50, 5_000);
+                self.schedule(Repair::Plug(member), 50, 5_000);
             }
             12 if free => {
                 self.count("left");
                 self.cluster.quit(member);
-                self.ends_in(End::Spawn(member), 0, 3_000);
+                self.schedule(Repair::Spawn(member), 0, 3_000);
             }
-            13 if still => self.rob(member, false),
-            16 if still => self.rob(member, true),
+            13 if still => self.destroy_data(member, false),
+            16 if still => self.destroy_data(member, true),
             14 if still => {
                 self.count("killed all");
                 for member in 0..MEMBERS {
                     self.cluster.kill(member);
-                    self.ends_in(End::Spawn(member), 0, 1_500);
+                    self.schedule(Repair::Spawn(member), 0, 1_500);
                 }
             }
             15 if still => {
@@ -261,22 +261,22 @@ impl<'a> Storm<'a> {
         };
         self.count(what);
         self.cluster.cut(&shape.cut(MEMBERS));
-        self.ends.retain(|(_, end)| *end != End::Mend);
-        self.ends_in(End::Mend, 50, 6_000);
+        self.repairs.retain(|(_, repair)| *repair != Repair::Heal);
+        self.schedule(Repair::Heal, 50, 6_000);
         if self.draw(20) == 0 {
             self.count("for long");
-            let at = Instant::now() + FORGOTTEN;
-            self.ends.retain(|(_, end)| *end != End::Mend);
-            self.ends.push((at, End::Mend));
+            let at = Instant::now() + LONG_PARTITION;
+            self.repairs.retain(|(_, repair)| *repair != Repair::Heal);
+            self.repairs.push((at, Repair::Heal));
         }
     }
 
-    /// Takes or damages a member's data, if all others have kept theirs and count: else what was
-    /// acknowledged might be nowhere any more.
-    fn rob(&mut self, member: usize, damages: bool) {
+    /// Wipes or corrupts a member's data, but only while all members are online voters. Otherwise
+    /// the last copy of an acknowledged command could be lost.
+    fn destroy_data(&mut self, member: usize, damages: bool) {
         let counts = |member| {
             let state = self.cluster.state(member);
-            self.cluster.lives(member) && state.online && state.votes
+            self.cluster.is_running(member) && state.online && state.votes
         };
         if !(0..MEMBERS).all(counts) {
             return;
@@ -290,6 +290,6 @@ impl<'a> Storm<'a> {
             self.count("wiped");
             self.cluster.wipe(member);
         }
-        self.ends_in(End::Spawn(member), 0, 3_000);
+        self.schedule(Repair::Spawn(member), 0, 3_000);
     }
 }

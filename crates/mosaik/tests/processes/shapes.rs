@@ -1,32 +1,31 @@
-//! The shapes in which a network is divided, and what a group does in each.
+//! Groups under network partitions of different shapes.
 
 use {
-    super::process::{Cluster, SOME},
+    super::process::{Cluster, PROGRESS_OPS},
     std::{collections::BTreeSet, time::Instant},
     testkit::router::Way,
 };
 
-/// Which ways between five members are cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// Nobody hears this one, which hears nobody.
+    /// The member can neither send nor receive.
     Alone(usize),
-    /// Nobody hears this one, which hears everybody.
+    /// The member can only receive.
     Mute(usize),
-    /// This one hears nobody, and everybody hears it.
+    /// The member can only send.
     Deaf(usize),
-    /// These two on one side, the others on the other.
+    /// Two members are separated from the rest.
     Minority(usize, usize),
-    /// What the first says does not reach the second.
+    /// Packets from the first member to the second are dropped.
     OneWay(usize, usize),
-    /// Everybody sees the next and the one before.
+    /// Each member reaches only its two neighbours.
     Ring,
     /// Two sides that do not see each other, and one member that sees both.
     Bridge(usize),
 }
 
 impl Shape {
-    /// The ways that are cut among so many members.
+    /// Returns the blocked directions in a group of this size.
     pub(crate) fn cut(self, members: usize) -> BTreeSet<Way> {
         let ways = (0..members).flat_map(|from| (0..members).map(move |to| (from, to)));
         ways.filter(|(from, to)| from != to && self.cuts(*from, *to, members))
@@ -48,7 +47,7 @@ impl Shape {
         }
     }
 
-    /// Members that cannot be online while this lasts.
+    /// Returns the members that must go offline during the partition.
     fn silent(self) -> Vec<usize> {
         match self {
             Self::Alone(one) | Self::Mute(one) | Self::Deaf(one) => vec![one],
@@ -57,7 +56,7 @@ impl Shape {
         }
     }
 
-    /// Members of which one at least must get its commands through, however long this lasts.
+    /// Returns the members of which at least one must make progress during the partition.
     pub(crate) fn working(self, members: usize) -> Vec<usize> {
         let all = 0..members;
         match self {
@@ -70,8 +69,8 @@ impl Shape {
     }
 }
 
-/// Divides the network, lets the group work in it, mends it, and waits until everybody works.
-fn endure(cluster: &mut Cluster, shape: Shape) {
+/// Checks that the group makes progress during a partition, and every member does afterwards.
+fn check_partition(cluster: &mut Cluster, shape: Shape) {
     let members = cluster.len();
     let begun = Instant::now();
     cluster.cut(&shape.cut(members));
@@ -80,11 +79,11 @@ fn endure(cluster: &mut Cluster, shape: Shape) {
         cluster.wait_online(*member, false);
         cluster.wait_failure(*member);
     }
-    // Nobody notices that only some do not see some: so many that heartbeats would be missed.
+    // If no member has to go offline, run long enough for heartbeats to be missed.
     let operations = if silent.is_empty() {
-        20 * SOME
+        20 * PROGRESS_OPS
     } else {
-        2 * SOME
+        2 * PROGRESS_OPS
     };
     cluster.wait_progress_of(&shape.working(members), operations);
     let divided = begun.elapsed();
@@ -92,7 +91,7 @@ fn endure(cluster: &mut Cluster, shape: Shape) {
     let mended = Instant::now();
     for member in 0..members {
         cluster.wait_online(member, true);
-        cluster.wait_progress_of(&[member], SOME / 10);
+        cluster.wait_progress_of(&[member], PROGRESS_OPS / 10);
     }
     println!(
         "{shape:?}: went on for {divided:.1?}, whole again in {:.1?}",
@@ -106,20 +105,20 @@ fn a_divided_group_goes_on_where_a_majority_is_and_is_one_again_afterwards() {
     let Some(mut cluster) = Cluster::routed(5, true) else {
         return;
     };
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     let next = |member| (member + 1) % 5;
     let leader = cluster.wait_leader(None);
-    endure(&mut cluster, Shape::Alone(next(leader)));
+    check_partition(&mut cluster, Shape::Alone(next(leader)));
     let leader = cluster.wait_leader(None);
-    endure(&mut cluster, Shape::Alone(leader));
+    check_partition(&mut cluster, Shape::Alone(leader));
     let leader = cluster.wait_leader(None);
-    endure(
+    check_partition(
         &mut cluster,
         Shape::Minority(next(leader), next(next(leader))),
     );
     let leader = cluster.wait_leader(None);
-    endure(&mut cluster, Shape::Minority(leader, next(leader)));
-    endure(&mut cluster, Shape::Ring);
+    check_partition(&mut cluster, Shape::Minority(leader, next(leader)));
+    check_partition(&mut cluster, Shape::Ring);
     cluster.conclude();
 }
 
@@ -129,16 +128,16 @@ fn a_group_goes_on_in_a_network_in_which_not_everybody_sees_everybody() {
     let Some(mut cluster) = Cluster::routed(5, true) else {
         return;
     };
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     let next = |member| (member + 1) % 5;
     let leader = cluster.wait_leader(None);
-    endure(&mut cluster, Shape::Bridge(next(leader)));
+    check_partition(&mut cluster, Shape::Bridge(next(leader)));
     let leader = cluster.wait_leader(None);
-    endure(&mut cluster, Shape::Mute(leader));
+    check_partition(&mut cluster, Shape::Mute(leader));
     let leader = cluster.wait_leader(None);
-    endure(&mut cluster, Shape::Deaf(leader));
+    check_partition(&mut cluster, Shape::Deaf(leader));
     let leader = cluster.wait_leader(None);
-    endure(&mut cluster, Shape::OneWay(next(leader), leader));
+    check_partition(&mut cluster, Shape::OneWay(next(leader), leader));
     for _ in 0..3 {
         let leader = cluster.wait_leader(None);
         let cut = Shape::Alone(leader).cut(5);
@@ -147,7 +146,7 @@ fn a_group_goes_on_in_a_network_in_which_not_everybody_sees_everybody() {
         cluster.cut(&BTreeSet::new());
     }
     for member in 0..5 {
-        cluster.wait_progress_of(&[member], SOME / 10);
+        cluster.wait_progress_of(&[member], PROGRESS_OPS / 10);
     }
     cluster.conclude();
 }
@@ -171,12 +170,12 @@ fn a_member_that_nobody_hears_leaves_all_the_same() {
     let Some(mut cluster) = Cluster::routed(3, true) else {
         return;
     };
-    cluster.wait_progress(SOME);
+    cluster.wait_progress(PROGRESS_OPS);
     for member in 0..2 {
         cluster.cut(&Shape::Alone(member).cut(3));
         cluster.quit(member);
         cluster.spawn(member);
-        // Nobody hears this life either, which is not online yet, and obeys all the same.
+        // The new process is isolated too. It must shut down without ever having been online.
         cluster.stop_member(member);
         cluster.quit(member);
         cluster.cut(&BTreeSet::new());

@@ -1,4 +1,4 @@
-//! Streams as programs use them, on loopback.
+//! Streams, tested through the public API on loopback.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 

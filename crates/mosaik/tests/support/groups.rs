@@ -1,4 +1,4 @@
-//! A counter that groups replicate, and how tests join them.
+//! A replicated counter, and helpers that form groups.
 
 use {
     super::{until, within},
@@ -11,10 +11,10 @@ use {
     std::{path::PathBuf, time::Duration},
 };
 
-/// The command at which counters panic.
+/// The command that makes a [`Counter`] panic.
 pub const POISON: i64 = i64::MIN;
 
-/// Adds up; also remembers how many commands it was given.
+/// Sums and counts its commands.
 #[derive(Default)]
 pub struct Counter {
     sum: i64,
@@ -51,7 +51,7 @@ impl StateMachine for Counter {
     }
 }
 
-/// Timing that suits loopback and tests.
+/// Returns a configuration with short election timeouts, for loopback.
 pub fn quick() -> ConsensusConfig {
     ConsensusConfig::builder()
         .with_heartbeat_interval(Duration::from_millis(100))
@@ -65,9 +65,8 @@ pub fn quick() -> ConsensusConfig {
         .expect("a configuration that works")
 }
 
-/// [`quick`], for so many voters that are started at the same time, and for whoever joins them
-/// later. None of them founds the group without all the others: on a machine that is slow enough,
-/// two could each found it before they see each other.
+/// Like [`quick`], for voters that start together and nodes that join them later. Bootstrapping
+/// requires all `voters`, so that the group cannot form twice on a slow machine.
 pub fn together(voters: usize) -> ConsensusConfig {
     ConsensusConfig {
         min_voters: u32::try_from(voters).expect("a few"),
@@ -75,8 +74,7 @@ pub fn together(voters: usize) -> ConsensusConfig {
     }
 }
 
-/// [`quick`], for whoever joins a group that is there. It founds none, however long it takes to see
-/// the group.
+/// Like [`quick`], for a node that must join an existing group and never bootstrap its own.
 pub fn late() -> ConsensusConfig {
     ConsensusConfig {
         bootstrap_delay: Duration::from_hours(1),
@@ -84,7 +82,7 @@ pub fn late() -> ConsensusConfig {
     }
 }
 
-/// A directory that is gone at the end of the test.
+/// The path of a temporary directory, which is removed on drop.
 pub struct Directory(pub PathBuf);
 
 impl Directory {
@@ -95,7 +93,7 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // Leaving it behind is no failure of what is tested.
+        // Cleanup is best effort.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
@@ -112,7 +110,7 @@ pub fn join_with(node: &Network, consensus: ConsensusConfig) -> Group<Counter> {
         .join()
 }
 
-/// A group of which every node is a member that takes commands. It forms once, of them all.
+/// Forms one group of all nodes, and waits until they are online and agree on the leader.
 pub async fn formed(nodes: &[Network]) -> Vec<Group<Counter>> {
     let consensus = together(nodes.len());
     let groups: Vec<_> = nodes
@@ -135,7 +133,7 @@ pub async fn formed(nodes: &[Network]) -> Vec<Group<Counter>> {
     groups
 }
 
-/// The groups' leader and one of its followers.
+/// Returns the indices of the leader and of one follower.
 pub fn roles(groups: &[Group<Counter>]) -> (usize, usize) {
     let leader = groups
         .iter()
@@ -149,7 +147,7 @@ pub async fn sum(group: &Group<Counter>) -> (i64, u64) {
     answer.expect("an answer").into()
 }
 
-/// The first event that `find` has something to say about.
+/// Waits for the first event for which `find` returns a value.
 pub async fn event<T>(
     events: &mut tokio::sync::broadcast::Receiver<Event>,
     find: impl Fn(Event) -> Option<T>,

@@ -1,4 +1,4 @@
-//! What the integration tests share: nodes on loopback, and waiting without sleeping blindly.
+//! Helpers that start nodes on loopback and wait for conditions.
 
 #![allow(
     dead_code,
@@ -18,7 +18,7 @@ use {
     testkit::seconds,
 };
 
-/// Awaits `future`, failing with `what` when that takes far too long.
+/// Awaits `future`, and panics with the description `what` on timeout.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     let deadline = tokio::time::timeout(seconds(60), future);
     deadline
@@ -36,11 +36,10 @@ pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     .await;
 }
 
-/// A network id that no other test uses. With `TEST_TRACE=debug` (any `RUST_LOG` filter) the
-/// test's log goes to its output.
+/// Returns a unique network id. Also enables logging if `TEST_TRACE` holds a `RUST_LOG` filter.
 pub fn network_id() -> Digest {
     if let Ok(filter) = std::env::var("TEST_TRACE") {
-        // The first test of the process sets it for all.
+        // Another test may have installed the subscriber already.
         let _ = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_test_writer()
@@ -49,12 +48,12 @@ pub fn network_id() -> Digest {
     Digest::random()
 }
 
-/// A builder of a node that talks to nobody but the peers it is given.
+/// Returns a builder for a node that does not search for peers on its own.
 pub fn isolated(network: Digest) -> NetworkBuilder {
     Network::builder(network).with_preset(Preset::Isolated)
 }
 
-/// A node that talks to nobody but the peers it is given.
+/// Starts a node without bootstrap peers.
 pub async fn node(network: Digest) -> Network {
     isolated(network)
         .build()
@@ -62,7 +61,7 @@ pub async fn node(network: Digest) -> Network {
         .expect("a node starts on loopback")
 }
 
-/// A node that is introduced to `peer`.
+/// Starts a node that bootstraps from `peer`.
 pub async fn node_knowing(network: Digest, peer: &Network) -> Network {
     let discovery = mosaik::discovery::Config::builder().with_bootstrap(peer.local().addr());
     isolated(network)
@@ -72,7 +71,7 @@ pub async fn node_knowing(network: Digest, peer: &Network) -> Network {
         .expect("a node starts on loopback")
 }
 
-/// As many nodes as asked for, the first of which all others are introduced to.
+/// Starts `count` nodes that bootstrap from the first one.
 pub async fn nodes(network: Digest, count: usize) -> Vec<Network> {
     let mut nodes = vec![node(network).await];
     for _ in 1..count {
@@ -82,7 +81,7 @@ pub async fn nodes(network: Digest, count: usize) -> Vec<Network> {
     nodes
 }
 
-/// A node that takes little of what its programs do not read.
+/// Starts a node with small consumer buffers.
 pub async fn reading_little(id: Digest, peer: &Network) -> Network {
     let mut limits = Limits::default();
     limits.consumer_items = 4;
@@ -96,7 +95,7 @@ pub async fn reading_little(id: Digest, peer: &Network) -> Network {
         .expect("a node starts on loopback")
 }
 
-/// A header as the links write it, of a sub-stream to nothing in particular.
+/// Encodes a sub-stream header whose target id is zero.
 pub fn header(protocol: u8, network: Digest, greeting: &[u8]) -> Vec<u8> {
     let mut body = b"mk\x01".to_vec();
     body.push(protocol);

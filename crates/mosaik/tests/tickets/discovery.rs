@@ -1,4 +1,4 @@
-//! A network whose discovery takes a ticket.
+//! A network whose discovery requires a ticket.
 
 use {
     crate::support::{isolated, network_id, until, within},
@@ -14,19 +14,19 @@ use {
     std::collections::BTreeSet,
 };
 
-struct Office {
+struct Issuer {
     key: EdDsaSigningKey,
     revoked: Revocations,
     network: Digest,
 }
 
-impl Office {
+impl Issuer {
     fn ticket(&self, node: &Network) -> Ticket {
         let tickets = JwtTicketBuilder::new(self.key.clone()).expires_in(ChronoDuration::hours(1));
         tickets.build(&node.local().id())
     }
 
-    /// A node that lets in only those with a ticket, and has none itself.
+    /// Starts a node that requires tickets from its peers but has none itself.
     async fn stranger(&self, others: &[&Network]) -> Network {
         let validator = Jwt::with_key(self.key.verifying_key());
         let config = others.iter().fold(Config::builder(), |config, node| {
@@ -53,7 +53,7 @@ fn ids(nodes: &[&Network]) -> BTreeSet<PeerId> {
     nodes.iter().map(|node| node.local().id()).collect()
 }
 
-/// Waits until these know each other and nobody else.
+/// Waits until the nodes know each other and no other peer.
 async fn until_among_themselves(what: &str, nodes: &[&Network]) {
     let all = ids(nodes);
     until(what, || {
@@ -69,27 +69,27 @@ async fn until_among_themselves(what: &str, nodes: &[&Network]) {
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_get_no_catalog_and_are_not_taken_into_it() {
-    let office = Office {
+    let issuer = Issuer {
         key: EdDsaSigningKey::random(),
         revoked: Revocations::new(),
         network: network_id(),
     };
-    let a = office.member(&[]).await;
-    let b = office.member(&[&a]).await;
-    let c = office.member(&[&a]).await;
+    let a = issuer.member(&[]).await;
+    let b = issuer.member(&[&a]).await;
+    let c = issuer.member(&[&a]).await;
     until_among_themselves("members", &[&a, &b, &c]).await;
 
-    // It knows the network's name and a node's address. What it learns of that node, the node itself says.
-    let eve = office.stranger(&[&a]).await;
-    // A thief of a ticket is a stranger as well.
-    eve.discovery().add_ticket(office.ticket(&a));
+    // Without a ticket, Eve learns at most the entry of the node that she contacts.
+    let eve = issuer.stranger(&[&a]).await;
+    // A stolen ticket does not help.
+    eve.discovery().add_ticket(issuer.ticket(&a));
     let refused = within("an answer", eve.discovery().sync_with(a.local().addr())).await;
     assert!(refused.is_err(), "there is nothing to compare with");
     assert!(known(&eve).is_subset(&ids(&[&a])));
     until_among_themselves("still members only", &[&a, &b, &c]).await;
 
-    // With a ticket, it is one of them, and what they do together works.
-    eve.discovery().replace_ticket(office.ticket(&eve));
+    // With her own ticket, Eve is admitted and can use streams.
+    eve.discovery().replace_ticket(issuer.ticket(&eve));
     until_among_themselves("four members", &[&a, &b, &c, &eve]).await;
     let mut producer = b.streams().produce::<u32>();
     let mut consumer = eve.streams().consume::<u32>();
@@ -98,11 +98,11 @@ async fn strangers_get_no_catalog_and_are_not_taken_into_it() {
         .expect("it is served");
     assert_eq!(within("received", consumer.recv()).await, Some(1));
 
-    // And until its ticket is revoked. It is told nothing of who comes next.
+    // After the revocation, Eve learns of no new peers.
     let revocation = Revocation::of(Revoked::Peer(*eve.local().id().as_bytes()));
-    assert!(office.revoked.add(revocation));
+    assert!(issuer.revoked.add(revocation));
     until_among_themselves("members without it", &[&a, &b, &c]).await;
-    let d = office.member(&[&b]).await;
+    let d = issuer.member(&[&b]).await;
     until_among_themselves("others", &[&a, &b, &c, &d]).await;
     let refused = within("an answer", eve.discovery().sync_with(a.local().addr())).await;
     assert!(refused.is_err(), "it is a stranger again");

@@ -1,4 +1,4 @@
-//! Tickets on everything that they protect, on loopback.
+//! Ticket checks in discovery, streams, groups and collections, on loopback.
 
 #![allow(unreachable_pub, reason = "modules of one test binary")]
 

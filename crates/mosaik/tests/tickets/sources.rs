@@ -1,4 +1,4 @@
-//! Where tickets and revocations come from.
+//! Ticket renewal, and revocation lists from files and sets.
 
 use {
     crate::support::{groups::quick, network_id, node, until, within},
@@ -23,12 +23,12 @@ fn is_revoked(list: &Revocations, token: &str) -> bool {
     list.check(&Revoked::Token(token.into()), None).is_err()
 }
 
-/// A file that is gone at the end of the test.
+/// A file that is removed on drop.
 struct File(PathBuf);
 
 impl Drop for File {
     fn drop(&mut self) {
-        // Leaving it behind is no failure of what is tested.
+        // Cleanup is best effort.
         let _ = fs::remove_file(&self.0);
     }
 }
@@ -86,9 +86,9 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
     let validator = NotRevoked::new(Anything, list);
     let ticket = Ticket::new(Anything.class(), "ticket".into());
     network.discovery().add_ticket(ticket.clone());
-    let is_good = || network.discovery().me().validate_ticket(&validator).is_ok();
-    assert!(!is_good(), "the set is not known yet");
-    until("it is known", is_good).await;
+    let is_valid = || network.discovery().me().validate_ticket(&validator).is_ok();
+    assert!(!is_valid(), "the set is not known yet");
+    until("it is known", is_valid).await;
     for revocation in [
         format!("token {}", ticket.id()),
         format!("peer {}", network.local().id()),
@@ -97,10 +97,10 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
             let written = within("a write", set.insert(text.to_owned())).await;
             written.expect("written");
         }
-        until(&revocation, || !is_good()).await;
+        until(&revocation, || !is_valid()).await;
         let written = within("a write", set.remove(&revocation)).await;
         written.expect("written");
-        until("it is good again", is_good).await;
+        until("it is good again", is_valid).await;
     }
 }
 
@@ -109,7 +109,7 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
 async fn a_ticket_is_renewed_before_it_ends_though_some_attempts_fail() {
     let network = node(network_id()).await;
     let lifetime = seconds(4);
-    // When each was asked for.
+    // The time of each renewal attempt.
     let asked = Arc::new(Mutex::new(Vec::new()));
     let renewal = Renewal::start(&network, {
         let asked = Arc::clone(&asked);

@@ -1,5 +1,4 @@
-//! Everything that asks for tickets lets in the right peer, and nobody else, for as long as its ticket is
-//! good.
+//! Streams, groups and collections admit a peer only while it has a valid ticket.
 
 use {
     crate::support::{
@@ -28,16 +27,15 @@ use {
     testkit::seconds,
 };
 
-/// What takes longer does not work now; it is tried again.
-const MOMENT: Duration = Duration::from_millis(250);
+/// A read or write that takes longer counts as denied for this attempt.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Issues tickets.
-struct Office {
+struct Issuer {
     key: SigningKey,
     public: String,
 }
 
-impl Office {
+impl Issuer {
     fn open(id: &str) -> Self {
         let key = EdDsaSigningKey::random();
         Self {
@@ -62,16 +60,16 @@ impl Office {
     }
 }
 
-/// What the guard goes by.
-struct Law {
+/// The keys and revocations that tickets are validated against.
+struct Policy {
     keys: KeySet,
     revoked: Revocations,
 }
 
-impl Law {
-    fn of(office: &Office) -> Self {
+impl Policy {
+    fn of(issuer: &Issuer) -> Self {
         Self {
-            keys: KeySet::new("office", &office.jwks()).expect("a key set"),
+            keys: KeySet::new("office", &issuer.jwks()).expect("a key set"),
             revoked: Revocations::new(),
         }
     }
@@ -88,29 +86,29 @@ impl Law {
     }
 }
 
-fn group(node: &Network, law: &Law, consensus: ConsensusConfig) -> Group<Counter> {
+fn group(node: &Network, policy: &Policy, consensus: ConsensusConfig) -> Group<Counter> {
     node.groups()
         .with_key("the key")
         .with_state_machine(Counter::default())
         .with_consensus_config(consensus)
-        .require_ticket(law.validator())
+        .require_ticket(policy.validator())
         .join()
 }
 
-fn members(law: &Law, consensus: ConsensusConfig) -> CollectionConfig {
+fn members(policy: &Policy, consensus: ConsensusConfig) -> CollectionConfig {
     let config = CollectionConfig::default().with_consensus(consensus);
-    config.require_ticket(law.validator())
+    config.require_ticket(policy.validator())
 }
 
-fn writers(law: &Law, consensus: ConsensusConfig) -> CollectionConfig {
+fn writers(policy: &Policy, consensus: ConsensusConfig) -> CollectionConfig {
     let config = CollectionConfig::default().with_consensus(consensus);
-    config.require_writer_ticket(law.validator())
+    config.require_writer_ticket(policy.validator())
 }
 
-/// One of each thing that asks for tickets.
+/// A node that requires tickets for a producer, a consumer, a group and two collections.
 struct Guard {
     node: Network,
-    law: Law,
+    policy: Policy,
     producer: Producer<u32>,
     consumer: Consumer<u64>,
     group: Group<Counter>,
@@ -119,19 +117,19 @@ struct Guard {
 }
 
 impl Guard {
-    async fn new(node: Network, office: &Office) -> Self {
-        let law = Law::of(office);
-        node.discovery().add_ticket(office.ticket(&node));
-        let producer = node.streams().producer().require_ticket(law.validator());
-        let consumer = node.streams().consumer().require_ticket(law.validator());
+    async fn new(node: Network, issuer: &Issuer) -> Self {
+        let policy = Policy::of(issuer);
+        node.discovery().add_ticket(issuer.ticket(&node));
+        let producer = node.streams().producer().require_ticket(policy.validator());
+        let consumer = node.streams().consumer().require_ticket(policy.validator());
         let guard = Self {
             producer: producer.build().expect("the first"),
             consumer: consumer.build(),
-            group: group(&node, &law, quick()),
-            set: SetWriter::writer_with_config(&node, "set", members(&law, quick())),
-            map: Map::writer_with_config(&node, "map", writers(&law, quick())),
+            group: group(&node, &policy, quick()),
+            set: SetWriter::writer_with_config(&node, "set", members(&policy, quick())),
+            map: Map::writer_with_config(&node, "map", writers(&policy, quick())),
             node,
-            law,
+            policy,
         };
         within("a group", guard.group.when().online()).await;
         within("a set", guard.set.when().online()).await;
@@ -145,14 +143,14 @@ impl Guard {
         guard
     }
 
-    /// Shows a ticket of this office, and no other.
-    fn show(&self, office: &Office) {
-        let ticket = office.ticket(&self.node);
+    /// Replaces the node's ticket with one from `issuer`.
+    fn show(&self, issuer: &Issuer) {
+        let ticket = issuer.ticket(&self.node);
         self.node.discovery().replace_ticket(ticket);
     }
 }
 
-/// A peer that wants to take part in all of it.
+/// A peer that tries to use everything that a [`Guard`] protects.
 struct Visitor {
     node: Network,
     _consumer: Consumer<u32>,
@@ -166,9 +164,9 @@ struct Visitor {
 
 impl Visitor {
     async fn new(guard: &Guard, ticket: impl FnOnce(PeerId) -> Option<Ticket>) -> Self {
-        let (node, law) = (
+        let (node, policy) = (
             node_knowing(*guard.node.network_id(), &guard.node).await,
-            &guard.law,
+            &guard.policy,
         );
         if let Some(ticket) = ticket(node.local().id()) {
             node.discovery().add_ticket(ticket);
@@ -178,16 +176,16 @@ impl Visitor {
             events: consumer.events(),
             _consumer: consumer,
             _producer: node.streams().produce(),
-            _group: group(&node, law, late()),
-            set: SetReader::reader_with_config(&node, "set", members(law, late())),
-            map: Map::writer_with_config(&node, "map", writers(law, late()).without_vote()),
+            _group: group(&node, policy, late()),
+            set: SetReader::reader_with_config(&node, "set", members(policy, late())),
+            map: Map::writer_with_config(&node, "map", writers(policy, late()).without_vote()),
             written: AtomicU32::new(2),
             node,
         }
     }
 
-    /// What it takes part in.
-    async fn takes_part(&self, guard: &Guard) -> [bool; 5] {
+    /// Returns whether the visitor is admitted as consumer, producer, member, reader and writer.
+    async fn admitted(&self, guard: &Guard) -> [bool; 5] {
         let id = self.node.local().id();
         let (reads, writes) = tokio::join!(self.reads(guard), self.writes());
         let consumes = guard
@@ -202,25 +200,25 @@ impl Visitor {
         [consumes, produces, is_member, reads, writes]
     }
 
-    /// Whether it gets what is written now.
+    /// Returns whether the visitor receives a new write.
     async fn reads(&self, guard: &Guard) -> bool {
         let number = self.written.fetch_add(1, Ordering::Relaxed);
         let written = within("a write", guard.set.insert(number)).await;
         let reached = self.set.when().reaches(written.expect("it is written"));
-        tokio::time::timeout(MOMENT, reached).await.is_ok()
+        tokio::time::timeout(PROBE_TIMEOUT, reached).await.is_ok()
     }
 
-    /// Whether what it writes is heeded.
+    /// Returns whether the visitor's write is accepted.
     async fn writes(&self) -> bool {
-        let written = tokio::time::timeout(MOMENT, self.map.insert(2, 2));
+        let written = tokio::time::timeout(PROBE_TIMEOUT, self.map.insert(2, 2));
         written.await.is_ok_and(|written| written.is_ok())
     }
 
-    async fn until(&self, guard: &Guard, what: &str, takes_part: bool, time: Duration) {
+    async fn until(&self, guard: &Guard, what: &str, admitted: bool, time: Duration) {
         let since = Instant::now();
         loop {
-            let now = self.takes_part(guard).await;
-            if now == [takes_part; 5] {
+            let now = self.admitted(guard).await;
+            if now == [admitted; 5] {
                 return;
             }
             assert!(
@@ -235,10 +233,10 @@ impl Visitor {
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() {
-    let (office, forger) = (Office::open("1"), Office::open("1"));
-    let guard = Guard::new(node(network_id()).await, &office).await;
+    let (issuer, forger) = (Issuer::open("1"), Issuer::open("1"));
+    let guard = Guard::new(node(network_id()).await, &issuer).await;
     let mut events = guard.consumer.events();
-    let alice = Visitor::new(&guard, |id| Some(office.tickets().build(&id))).await;
+    let alice = Visitor::new(&guard, |id| Some(issuer.tickets().build(&id))).await;
     alice.until(&guard, "the owner", true, seconds(60)).await;
     let stolen = alice
         .node
@@ -251,7 +249,7 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
 
     assert!(
         guard
-            .law
+            .policy
             .revoked
             .add(Revocation::of(Revoked::Token("7".into())))
     );
@@ -265,18 +263,18 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
         ),
         (
             "the issuer is",
-            Box::new(|id| Some(office.tickets().issuer("self").build(id))),
+            Box::new(|id| Some(issuer.tickets().issuer("self").build(id))),
         ),
         (
             "the subject is",
-            Box::new(|id| Some(office.tickets().subject("guest").build(id))),
+            Box::new(|id| Some(issuer.tickets().subject("guest").build(id))),
         ),
         ("does not belong to this peer", Box::new(|_| stolen.clone())),
         (
             "has expired",
             Box::new(|id| {
                 Some(
-                    office
+                    issuer
                         .tickets()
                         .issued_at(chrono::Utc::now() - hour * 2)
                         .build(id),
@@ -285,7 +283,7 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
         ),
         (
             "was revoked",
-            Box::new(|id| Some(office.tickets().token_id("7").build(id))),
+            Box::new(|id| Some(issuer.tickets().token_id("7").build(id))),
         ),
     ];
     let mut visitors = Vec::new();
@@ -295,7 +293,7 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
     let mut reasons = HashMap::new();
     for (why, visitor) in &mut visitors {
         let id = visitor.node.local().id();
-        // The guard says why, and the other side only learns that it is so.
+        // Only the guard learns the reason for the refusal.
         within(why, async {
             while !reasons.contains_key(&id) {
                 let event = events.next().await.expect("the consumer is there");
@@ -325,8 +323,8 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
-    let (old, new) = (Office::open("old"), Office::open("new"));
+async fn timed_what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
+    let (old, new) = (Issuer::open("old"), Issuer::open("new"));
     let guard = Guard::new(node(network_id()).await, &old).await;
     let alice = Visitor::new(&guard, |id| Some(old.tickets().build(&id))).await;
     let id = alice.node.local().id();
@@ -345,13 +343,13 @@ async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
         .await;
     assert!(
         guard
-            .law
+            .policy
             .revoked
             .add(Revocation::of(Revoked::Token("first".into())))
     );
     alice.until(&guard, "revoked", false, within_5_s).await;
 
-    // The next ticket takes the place of one that is good, so nothing ends before its time is over.
+    // Get admitted with a long-lived ticket first, so that only expiry can end the access.
     show(old.tickets());
     alice
         .until(&guard, "with another one", true, seconds(60))
@@ -365,18 +363,18 @@ async fn what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
     tokio::time::sleep_until(expires.into()).await;
     alice.until(&guard, "expired", false, within_5_s).await;
 
-    // Another key: first those who check learn it, and the old one goes last.
+    // Rotate the key: add the new one to the key set, then retire the old one.
     show(old.tickets());
     alice
         .until(&guard, "with another one", true, seconds(60))
         .await;
     let both = format!("{{\"keys\": [{}, {}]}}", old.public, new.public);
-    guard.law.keys.replace(&both).expect("two keys");
+    guard.policy.keys.replace(&both).expect("two keys");
     guard.show(&new);
     alice
         .until(&guard, "with both keys", true, Duration::ZERO)
         .await;
-    guard.law.keys.replace(&new.jwks()).expect("a key");
+    guard.policy.keys.replace(&new.jwks()).expect("a key");
     alice
         .until(&guard, "by a key that was retired", false, within_5_s)
         .await;

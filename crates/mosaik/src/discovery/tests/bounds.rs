@@ -1,7 +1,7 @@
 //! Tests of discovery's resource limits.
 
 use {
-    super::{close, fresh, node, node_with_peer, patience, until},
+    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until},
     crate::{
         Network,
         discovery::io::wire::Greeting,
@@ -19,7 +19,7 @@ fn with_limits(change: impl FnOnce(&mut Limits)) -> Limits {
 }
 
 #[tokio::test]
-async fn an_entry_that_is_too_large_is_not_published_and_the_last_one_stays() {
+async fn timed_an_entry_that_is_too_large_is_not_published_and_the_last_one_stays() {
     let id = fresh();
     let limited = Network::builder(id)
         .with_preset(Preset::Isolated)
@@ -29,7 +29,7 @@ async fn an_entry_that_is_too_large_is_not_published_and_the_last_one_stays() {
         .unwrap();
     let other = node_with_peer(id, &limited).await;
     let peer = limited.local().id();
-    until(other.discovery(), patience(), "met", |c| {
+    until(other.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -37,7 +37,7 @@ async fn an_entry_that_is_too_large_is_not_published_and_the_last_one_stays() {
     limited.discovery().add_tags("small");
     until(
         other.discovery(),
-        patience(),
+        seconds(5),
         "the small entry",
         |catalog| {
             catalog
@@ -53,7 +53,7 @@ async fn an_entry_that_is_too_large_is_not_published_and_the_last_one_stays() {
     limited.discovery().add_tags("still small");
     until(
         other.discovery(),
-        patience(),
+        seconds(5),
         "the entry once it fits again",
         |catalog| {
             catalog
@@ -80,7 +80,7 @@ async fn a_full_catalog_takes_no_more() {
         others.push(node_with_peer(id, &limited).await);
     }
     // The others are not limited, and still find each other through the limited one's links.
-    until(limited.discovery(), patience(), "as many as fit", |c| {
+    until(limited.discovery(), long_timeout(), "as many as fit", |c| {
         c.peers_count() >= 2
     })
     .await;
@@ -111,7 +111,7 @@ async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
 }
 
 /// Asserts that another peer's small and large messages are still accepted.
-async fn others_are_heard(victim: &Network) {
+async fn assert_accepts_others(victim: &Network) {
     let other = node(*victim.network_id()).await;
     let large = Ticket::new(Digest::from("class"), vec![0; 100 << 10].into());
     other.discovery().add_ticket(large);
@@ -120,7 +120,8 @@ async fn others_are_heard(victim: &Network) {
     let peer = other.local().id();
     until(
         victim.discovery(),
-        patience(),
+        // The attacker's messages time out after 10 s, which would free the budget anyway.
+        seconds(5),
         "the large entry",
         |catalog| {
             catalog
@@ -134,18 +135,18 @@ async fn others_are_heard(victim: &Network) {
 
 // Guarantees: D1
 #[tokio::test]
-async fn messages_that_are_promised_and_do_not_come_keep_nobody_elses_out() {
+async fn timed_messages_that_are_promised_and_do_not_come_keep_nobody_elses_out() {
     let id = fresh();
     let (victim, attacker) = (node(id).await, node(id).await);
     let promised = promise(&attacker, &victim).await;
-    others_are_heard(&victim).await;
+    assert_accepts_others(&victim).await;
     drop(promised);
     close([victim, attacker]).await;
 }
 
 // Guarantees: D1
 #[tokio::test]
-async fn messages_that_do_not_end_keep_nobody_elses_out() {
+async fn timed_messages_that_do_not_end_keep_nobody_elses_out() {
     let id = fresh();
     let (victim, attacker) = (node(id).await, node(id).await);
     let promised = promise(&attacker, &victim).await;
@@ -160,7 +161,7 @@ async fn messages_that_do_not_end_keep_nobody_elses_out() {
         })
     });
     let writing: Vec<_> = writing.collect();
-    others_are_heard(&victim).await;
+    assert_accepts_others(&victim).await;
     for task in writing {
         task.abort();
     }

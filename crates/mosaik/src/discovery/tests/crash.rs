@@ -1,15 +1,18 @@
 //! Nodes that crash without a leave message.
 
 use {
-    super::{close, fresh, known, node, node_with_peer, patience, until},
+    super::{close, fresh, known, long_timeout, node, node_with_peer, seconds, until},
     crate::{Network, NetworkId, discovery::Event},
     iroh::EndpointAddr,
     tokio::time::Instant,
 };
 
-/// A node in a runtime of its own. Ending the runtime ends all of the node's tasks at once,
-/// like killing its process.
-fn doomed(id: NetworkId, peer: EndpointAddr) -> (tokio::runtime::Runtime, Network) {
+/// Monitoring of a new peer starts within 10 s. The probe interval (0.5 s), the suspicion (1 s) and
+/// the wait for a refutation (2.75 s) follow. Connections would time out only after 30 s.
+const DETECTION_SECONDS: u32 = 15;
+
+/// Starts a node in its own runtime. Shutting the runtime down simulates a crash.
+fn crashable_node(id: NetworkId, peer: EndpointAddr) -> (tokio::runtime::Runtime, Network) {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
@@ -22,7 +25,7 @@ fn doomed(id: NetworkId, peer: EndpointAddr) -> (tokio::runtime::Runtime, Networ
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_ends_without_a_word_is_reported_by_all() {
+async fn timed_a_node_that_ends_without_a_word_is_reported_by_all() {
     let id = fresh();
     let first = node(id).await;
     let mut nodes = vec![];
@@ -31,13 +34,13 @@ async fn a_node_that_ends_without_a_word_is_reported_by_all() {
     }
     nodes.push(first);
     let addr = nodes[3].local().addr();
-    let (runtime, victim) = tokio::task::spawn_blocking(move || doomed(id, addr))
+    let (runtime, victim) = tokio::task::spawn_blocking(move || crashable_node(id, addr))
         .await
         .unwrap();
     let peer = victim.local().id();
     let mut events: Vec<_> = nodes.iter().map(|node| node.discovery().events()).collect();
     for node in &nodes {
-        until(node.discovery(), patience(), "met", |c| {
+        until(node.discovery(), long_timeout(), "met", |c| {
             c.peers_count() == 4
         })
         .await;
@@ -47,7 +50,7 @@ async fn a_node_that_ends_without_a_word_is_reported_by_all() {
     for (node, events) in nodes.iter().zip(&mut events) {
         until(
             node.discovery(),
-            patience(),
+            seconds(DETECTION_SECONDS).saturating_sub(started.elapsed()),
             "the dead peer is reported",
             |catalog| catalog.get(&peer).is_none(),
         )
@@ -60,7 +63,7 @@ async fn a_node_that_ends_without_a_word_is_reported_by_all() {
             "the living are still there"
         );
     }
-    // Its handle is of no use any more.
+    // The node cannot close without its runtime.
     std::mem::forget(victim);
     close(nodes).await;
 }

@@ -1,7 +1,7 @@
 //! Partial views in large networks must be transparent to applications.
 
 use {
-    super::{Catalog, Config, close, fresh, patience, until},
+    super::{Catalog, Config, close, fresh, long_timeout, until},
     crate::{Network, NetworkId, functions::Caller, network::Preset},
     futures::SinkExt,
     mosaik_primitives::{Limits, UniqueId},
@@ -39,7 +39,7 @@ async fn in_a_large_network_nodes_know_few_others_and_find_whom_they_need() {
     nodes.insert(0, first);
     for node in &nodes {
         let mates = NODES / TEAMS - 1;
-        let limit = patience();
+        let limit = long_timeout();
         until(node.discovery(), limit, "its own team", |catalog| {
             team_mates(catalog) == mates && catalog.peers_count() <= LIMIT
         })
@@ -55,7 +55,7 @@ async fn in_a_large_network_nodes_know_few_others_and_find_whom_they_need() {
     let _handler = handler
         .serve(|number, _| async move { Ok(2 * number) })
         .unwrap();
-    let answer = tokio::time::timeout(patience(), caller.call(21)).await;
+    let answer = tokio::time::timeout(long_timeout(), caller.call(21)).await;
     assert_eq!(answer.expect("a handler is found").unwrap(), 42);
 
     let (makes, takes) = (&nodes[7], &nodes[21]);
@@ -71,7 +71,7 @@ async fn in_a_large_network_nodes_know_few_others_and_find_whom_they_need() {
         .build()
         .unwrap();
     producer.send(7).await.unwrap();
-    let item = tokio::time::timeout(patience(), consumer.recv()).await;
+    let item = tokio::time::timeout(long_timeout(), consumer.recv()).await;
     assert_eq!(item.expect("a producer is found"), Some(7));
     close(nodes).await;
 }

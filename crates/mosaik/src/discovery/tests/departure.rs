@@ -1,7 +1,7 @@
 //! Leaving a network, including when peers are unreachable.
 
 use {
-    super::{close, fresh, node, node_with_peer, patience, seconds, until},
+    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until},
     crate::{
         SecretKey,
         discovery::{
@@ -19,7 +19,7 @@ use {
 /// A hanging dial makes the departure time out. That must not leak gossip or the endpoint.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_farewell_that_is_cut_short_leaves_no_task() {
+async fn timed_a_farewell_that_is_cut_short_leaves_no_task() {
     let metrics = tokio::runtime::Handle::current().metrics();
     let node = node(fresh()).await;
     let mute = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -38,7 +38,7 @@ async fn a_farewell_that_is_cut_short_leaves_no_task() {
         }
     };
     assert!(
-        tokio::time::timeout(patience(), gone).await.is_ok(),
+        tokio::time::timeout(seconds(20), gone).await.is_ok(),
         "{} tasks are left",
         metrics.num_alive_tasks()
     );
@@ -65,14 +65,14 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
     state.leave();
     let mut handed_on = state.handed_on();
     assert_eq!(handed_on.try_recv(), Err(TryRecvError::Empty));
-    let mut farewells = 0;
+    let mut leave_messages = 0;
     for action in state.take_actions() {
         match action {
             Action::Acknowledge(done) => {
-                assert_eq!(farewells, 1, "the farewell comes first");
+                assert_eq!(leave_messages, 1, "the farewell comes first");
                 done.send(()).unwrap();
             }
-            Action::Broadcast(_) => farewells += 1,
+            Action::Broadcast(_) => leave_messages += 1,
             other => panic!("{other:?}"),
         }
     }
@@ -82,14 +82,14 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
 /// Every node sees the departure, although the leaver waits only for acknowledgements.
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everyone_hears_a_farewell_before_its_node_is_gone() {
+async fn timed_everyone_hears_a_farewell_before_its_node_is_gone() {
     let id = fresh();
     let first = node(id).await;
     let mut others = Vec::new();
     for _ in 0..4 {
         others.push(node_with_peer(id, &first).await);
     }
-    super::until_complete(&others, patience()).await;
+    super::until_complete(&others, long_timeout()).await;
     let leaving = others.pop().unwrap();
     let peer = leaving.local().id();
     leaving.close().await;
@@ -106,24 +106,24 @@ async fn everyone_hears_a_farewell_before_its_node_is_gone() {
 
 /// The leave message must cover the latest entry, or peers mistake that entry for a rejoin.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_just_before_the_farewell_does_not_bring_a_node_back() {
+async fn timed_a_change_just_before_the_farewell_does_not_bring_a_node_back() {
     let id = fresh();
     let leaver = node(id).await;
     let other = node_with_peer(id, &leaver).await;
     let leaver_id = leaver.local().id();
-    until(other.discovery(), patience(), "met", |catalog| {
+    until(other.discovery(), long_timeout(), "met", |catalog| {
         catalog.get(&leaver_id).is_some()
     })
     .await;
     leaver.discovery().add_tags(["changed"]);
     leaver.discovery().leave().await;
-    until(other.discovery(), patience(), "departed", |catalog| {
+    until(other.discovery(), seconds(10), "departed", |catalog| {
         catalog.get(&leaver_id).is_none()
     })
     .await;
     assert!(!other.discovery().feed(leaver.discovery().me()));
     assert!(other.discovery().catalog().get(&leaver_id).is_none());
-    // Its links are still open, for what it has yet to deliver.
+    // The leaver refuses to sync, although its links stay open for pending deliveries.
     assert!(other.discovery().sync_with(leaver_id).await.is_err());
     close([leaver, other]).await;
 }

@@ -1,7 +1,7 @@
-//! What a program does to its catalog by hand.
+//! Manual changes to the catalog.
 
 use {
-    super::{close, fresh, node, node_with_peer, patience, until},
+    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until},
     crate::{
         NetworkId, SecretKey,
         discovery::{Event, PeerEntry},
@@ -21,7 +21,7 @@ async fn inserted_entries_are_local_and_unsigned() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
-    until(first.discovery(), patience(), "met", |c| {
+    until(first.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -54,7 +54,7 @@ async fn inserted_entries_are_local_and_unsigned() {
         Event::PeerUpdated(newer.clone())
     );
 
-    // A whole comparison later the other still does not know it.
+    // Even a full catalog sync does not share the unsigned entry.
     second
         .discovery()
         .sync_with(first.local().addr())
@@ -88,11 +88,11 @@ async fn inserted_entries_are_local_and_unsigned() {
 }
 
 #[tokio::test]
-async fn fed_entries_are_signed_and_shared() {
+async fn timed_fed_entries_are_signed_and_shared() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
-    until(first.discovery(), patience(), "met", |c| {
+    until(first.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -114,7 +114,7 @@ async fn fed_entries_are_signed_and_shared() {
         Some(&new)
     );
     assert_eq!(second.discovery().catalog().unsigned_peers().count(), 0);
-    until(first.discovery(), patience(), "what was fed", |catalog| {
+    until(first.discovery(), seconds(10), "what was fed", |catalog| {
         catalog.get_signed(&secret.public()) == Some(&new)
     })
     .await;
@@ -131,11 +131,11 @@ async fn fed_entries_are_signed_and_shared() {
 }
 
 #[tokio::test]
-async fn a_removed_peer_that_lives_comes_back() {
+async fn timed_a_removed_peer_that_lives_comes_back() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
-    until(second.discovery(), patience(), "met", |c| {
+    until(second.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -158,7 +158,7 @@ async fn a_removed_peer_that_lives_comes_back() {
         "the local peer stays"
     );
     first.discovery().add_tags("alive");
-    until(second.discovery(), patience(), "it is back", |c| {
+    until(second.discovery(), seconds(10), "it is back", |c| {
         c.peers_count() == 1
     })
     .await;

@@ -1,8 +1,9 @@
-//! Nodes find each other, and learn what changes.
+//! Nodes discover each other and propagate changes to their entries.
 
 use {
     super::{
-        close, fresh, known, node, node_with_peer, patience, seconds, start, until, until_complete,
+        close, fresh, known, long_timeout, node, node_with_peer, seconds, start, until,
+        until_complete,
     },
     crate::{
         Network, PeerId, Tag,
@@ -24,7 +25,7 @@ async fn nodes_given_one_peer_discover_each_other() {
     for _ in 0..4 {
         nodes.push(node_with_peer(id, &nodes[0]).await);
     }
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
     close(nodes).await;
 }
 
@@ -46,18 +47,18 @@ async fn a_bootstrap_peer_that_comes_late_is_found() {
         .await
         .unwrap();
     nodes.push(late);
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
     close(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_of_tags_and_tickets_reach_everyone() {
+async fn timed_changes_of_tags_and_tickets_reach_everyone() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
     let third = node_with_peer(id, &first).await;
     let nodes = [first, second, third];
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
 
     let me = nodes[1].local().id();
     let ticket = Ticket::new(Digest::from("class"), Bytes::from_static(b"data"));
@@ -65,7 +66,7 @@ async fn changes_of_tags_and_tickets_reach_everyone() {
     nodes[1].discovery().add_ticket(ticket.clone());
     assert!(nodes[1].discovery().me().tags().contains(&Tag::from("red")));
     for node in &nodes {
-        until(node.discovery(), patience(), "tags and ticket", |catalog| {
+        until(node.discovery(), seconds(5), "tags and ticket", |catalog| {
             catalog.get(&me).is_some_and(|entry| {
                 entry.tags().len() == 2 && entry.tickets().contains_key(&ticket.id())
             })
@@ -76,7 +77,7 @@ async fn changes_of_tags_and_tickets_reach_everyone() {
     nodes[1].discovery().remove_tags("red");
     nodes[1].discovery().replace_ticket(other.clone());
     for node in &nodes {
-        until(node.discovery(), patience(), "the changes", |catalog| {
+        until(node.discovery(), seconds(5), "the changes", |catalog| {
             catalog.get(&me).is_some_and(|entry| {
                 entry.tags().len() == 1 && entry.tickets().values().collect::<Vec<_>>() == [&other]
             })
@@ -88,13 +89,13 @@ async fn changes_of_tags_and_tickets_reach_everyone() {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_entry_is_seen_whole_by_all() {
+async fn timed_a_large_entry_is_seen_whole_by_all() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
     let third = node_with_peer(id, &first).await;
     let nodes = [first, second, third];
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
 
     let large = &nodes[2];
     for n in 0..2_000_u32 {
@@ -107,15 +108,18 @@ async fn a_large_entry_is_seen_whole_by_all() {
     }
     let wanted = large.discovery().me();
     for node in &nodes {
-        until(node.discovery(), patience(), "the whole entry", |catalog| {
-            catalog.get_signed(&large.local().id()) == Some(&wanted)
-        })
+        until(
+            node.discovery(),
+            seconds(10),
+            "the whole entry",
+            |catalog| catalog.get_signed(&large.local().id()) == Some(&wanted),
+        )
         .await;
     }
     let fourth = node_with_peer(id, &nodes[0]).await;
     until(
         fourth.discovery(),
-        patience(),
+        seconds(10),
         "the whole entry, later",
         |catalog| catalog.get_signed(&large.local().id()) == Some(&wanted),
     )
@@ -125,7 +129,7 @@ async fn a_large_entry_is_seen_whole_by_all() {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_departure_is_announced() {
+async fn timed_a_departure_is_announced() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
@@ -134,11 +138,11 @@ async fn a_departure_is_announced() {
     let leaver = third.local().id();
     let mut events = nodes[1].discovery().events();
     let mut announcements = nodes[1].discovery().announcements();
-    until(nodes[0].discovery(), patience(), "met", |c| {
+    until(nodes[0].discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 2
     })
     .await;
-    until(nodes[1].discovery(), patience(), "met", |c| {
+    until(nodes[1].discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 2
     })
     .await;
@@ -146,7 +150,7 @@ async fn a_departure_is_announced() {
     let started = tokio::time::Instant::now();
     third.close().await;
     for node in &nodes {
-        // Faster than any probe could find it.
+        // Sooner than failure detection would notice.
         until(node.discovery(), seconds(1.0), "the departure", |catalog| {
             catalog.get(&leaver).is_none()
         })
@@ -173,10 +177,10 @@ async fn dialled_peers_become_known() {
     let id = fresh();
     let nodes = [node(id).await, node(id).await, node(id).await];
     assert_eq!(nodes[0].discovery().catalog().peers_count(), 0);
-    // By id alone within one process, by address everywhere.
+    // Within one process, a peer id is enough to dial.
     nodes[0].discovery().dial([nodes[1].local().id()]).await;
     nodes[1].discovery().dial(nodes[2].local().addr()).await;
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
     close(nodes).await;
 }
 
@@ -188,14 +192,14 @@ async fn after_a_sync_the_peers_catalog_is_merged() {
         node_with_peer(id, &hub).await,
         node_with_peer(id, &hub).await,
     ];
-    until(hub.discovery(), patience(), "the others", |c| {
+    until(hub.discovery(), long_timeout(), "the others", |c| {
         c.peers_count() == 2
     })
     .await;
 
     let newcomer = node(id).await;
     let sync = newcomer.discovery().sync_with(hub.local().addr());
-    tokio::time::timeout(patience(), sync)
+    tokio::time::timeout(long_timeout(), sync)
         .await
         .unwrap()
         .unwrap();
@@ -207,7 +211,7 @@ async fn after_a_sync_the_peers_catalog_is_merged() {
     for unreachable in [nobody, foreign.local().addr(), newcomer.local().addr()] {
         let sync = newcomer.discovery().sync_with(unreachable);
         assert!(
-            tokio::time::timeout(patience(), sync)
+            tokio::time::timeout(long_timeout(), sync)
                 .await
                 .unwrap()
                 .is_err()
@@ -222,7 +226,7 @@ async fn networks_do_not_mix() {
     let second = node_with_peer(fresh(), &first).await;
     let third = node_with_peer(*second.network_id(), &second).await;
     for node in [&second, &third] {
-        until(node.discovery(), patience(), "its own network", |c| {
+        until(node.discovery(), long_timeout(), "its own network", |c| {
             c.peers_count() == 1
         })
         .await;
@@ -235,9 +239,9 @@ async fn networks_do_not_mix() {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_peer_comes_back_with_its_next_announcement() {
+async fn timed_a_silent_peer_comes_back_with_its_next_announcement() {
     let id = fresh();
-    // Both are more patient with themselves than with others.
+    // Entries are purged before the speaker's next announcement.
     let impatient = Config::builder().with_purge_after(Duration::from_millis(1_500));
     let quiet = impatient
         .clone()
@@ -245,33 +249,34 @@ async fn a_silent_peer_comes_back_with_its_next_announcement() {
         .with_announce_jitter(0.0);
     let speaker = start(id, quiet).await;
     let listener = start(id, impatient).await;
-    // Before they meet, or the first event may be missed.
+    // Subscribe before dialing, to catch the first event.
     let mut events = listener.discovery().events();
     let peer = speaker.local().id();
     listener.discovery().dial(speaker.local().addr()).await;
-    let story = async {
-        let mut story = Vec::new();
-        while story.len() < 3 {
+    let sequence = async {
+        let mut sequence = Vec::new();
+        while sequence.len() < 3 {
             match events.recv().await.unwrap() {
-                Event::PeerDiscovered(entry) if *entry.id() == peer => story.push("discovered"),
-                Event::PeerDeparted(departed) if departed == peer => story.push("departed"),
+                Event::PeerDiscovered(entry) if *entry.id() == peer => sequence.push("discovered"),
+                Event::PeerDeparted(departed) if departed == peer => sequence.push("departed"),
                 _ => {}
             }
         }
-        story
+        sequence
     };
-    let story = tokio::time::timeout(patience(), story).await.unwrap();
-    assert_eq!(story, ["discovered", "departed", "discovered"]);
+    let sequence = tokio::time::timeout(seconds(30), sequence).await.unwrap();
+    assert_eq!(sequence, ["discovered", "departed", "discovered"]);
     close([speaker, listener]).await;
 }
 
+/// The first measurement must not wait for `rtt_probe_interval` (30 s).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn round_trips_are_measured() {
+async fn timed_round_trips_are_measured() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
     let peer: PeerId = first.local().id();
-    until(second.discovery(), patience(), "met", |c| {
+    until(second.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -280,7 +285,7 @@ async fn round_trips_are_measured() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(patience(), measured).await.unwrap();
+    tokio::time::timeout(seconds(5), measured).await.unwrap();
     let info = second.discovery().entry(&peer).unwrap();
     assert!(info.rtt_below(Duration::from_secs(1)) && second.discovery().is_eligible(&info));
     close([first, second]).await;
@@ -295,14 +300,14 @@ async fn many_nodes_that_start_at_once_and_are_given_one_peer_know_each_other() 
     let rest = futures::future::join_all(rest).await;
     nodes.extend(rest);
     let started = tokio::time::Instant::now();
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
     println!("complete {:?} after the last start", started.elapsed());
     close(nodes).await;
 }
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gossip_subscription_that_lagged_is_replaced_by_one_that_knows_its_neighbours() {
+async fn timed_a_gossip_subscription_that_lagged_is_replaced_by_one_that_knows_its_neighbours() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
@@ -313,47 +318,47 @@ async fn a_gossip_subscription_that_lagged_is_replaced_by_one_that_knows_its_nei
         }
     };
     let there = second.local().id();
-    let met = tokio::time::timeout(patience(), neighbors(there));
+    let met = tokio::time::timeout(seconds(10), neighbors(there));
     met.await.expect("they are neighbours");
 
     gossip.lag(SecretKey::generate().public());
-    let again = tokio::time::timeout(patience(), neighbors(there));
+    let again = tokio::time::timeout(seconds(10), neighbors(there));
     again.await.expect("the one who has gone is forgotten");
     close([first, second]).await;
 }
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_nodes_with_one_key_both_learn_it_and_others_keep_to_the_first() {
+async fn timed_of_two_nodes_with_one_key_both_learn_it_and_others_keep_to_the_first() {
     let id = fresh();
     let hub = node(id).await;
     let key = SecretKey::generate();
-    let twin = || async {
+    let duplicate = || async {
         let config = Config::builder().with_bootstrap(hub.local().addr());
         let builder = Network::builder(id).with_preset(Preset::Isolated);
         let builder = builder.with_secret_key(key.clone()).with_discovery(config);
         builder.build().await.unwrap()
     };
-    let first = twin().await;
+    let first = duplicate().await;
     let known = |catalog: &Catalog| {
         let entry = catalog.get_signed(&key.public());
         entry.map(|entry| entry.address().clone())
     };
-    until(hub.discovery(), patience(), "the first", |c| {
+    until(hub.discovery(), seconds(30), "the first", |c| {
         known(c).is_some()
     })
     .await;
-    let second = twin().await;
+    let second = duplicate().await;
     for (node, other) in [(&first, &second), (&second, &first)] {
         let mut shared = node.discovery().shared_key();
         let told = shared.wait_for(Option::is_some);
-        let told = tokio::time::timeout(patience(), told).await;
+        let told = tokio::time::timeout(seconds(30), told).await;
         let told = told.expect("both are told").unwrap().clone().unwrap();
         assert_eq!(told.address, other.local().addr());
         assert_eq!(told.was_first, told.address == first.local().addr());
     }
     let address = first.local().addr();
-    until(hub.discovery(), patience(), "the first again", |catalog| {
+    until(hub.discovery(), seconds(30), "the first again", |catalog| {
         known(catalog).as_ref() == Some(&address)
     })
     .await;
@@ -373,12 +378,12 @@ async fn a_beacon_that_starts_again_is_found_by_those_who_are_there_and_those_wh
     let configured = first.local().addr();
     let join = || start(id, Config::builder().with_bootstrap(configured.clone()));
     let there = join().await;
-    until(there.discovery(), patience(), "the beacon", |c| {
+    until(there.discovery(), long_timeout(), "the beacon", |c| {
         c.peers_count() == 1
     })
     .await;
     first.close().await;
-    until(there.discovery(), patience(), "its end", |c| {
+    until(there.discovery(), long_timeout(), "its end", |c| {
         c.peers_count() == 0
     })
     .await;
@@ -386,6 +391,6 @@ async fn a_beacon_that_starts_again_is_found_by_those_who_are_there_and_those_wh
     let again = beacon().await;
     assert_eq!(again.local().addr(), configured, "it listens where it did");
     let nodes = [again, there, join().await];
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
     close(nodes).await;
 }

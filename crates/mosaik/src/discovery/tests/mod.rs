@@ -15,18 +15,12 @@ use {
     super::{Catalog, Config, ConfigBuilder, Discovery},
     crate::{Network, NetworkId, PeerId, network::Preset},
     std::{collections::BTreeSet, time::Duration},
+    testkit::seconds,
 };
 
-/// Scales a duration by `TIME_FACTOR`, for slow machines.
-fn seconds(seconds: f64) -> Duration {
-    let factor = std::env::var("TIME_FACTOR")
-        .ok()
-        .and_then(|factor| factor.parse().ok());
-    Duration::from_secs_f64(seconds * factor.unwrap_or(1.0_f64))
-}
-
-/// Timeout for events that are immediate on an idle machine.
-fn patience() -> Duration {
+/// Timeout for events that only have to happen eventually. It outlasts the periodic announcement
+/// (45 s), so `timed_` tests use shorter limits to show that a change spreads without one.
+fn long_timeout() -> Duration {
     seconds(90.0)
 }
 
@@ -52,7 +46,7 @@ async fn node_with_peer(id: NetworkId, peer: &Network) -> Network {
     start(id, Config::builder().with_bootstrap(peer.local().addr())).await
 }
 
-/// Waits until the catalog is as wanted.
+/// Waits until the catalog satisfies `wanted`.
 async fn until(
     discovery: &Discovery,
     limit: Duration,

@@ -1,8 +1,7 @@
-//! Processes of one machine: they find each other by the network's name, and a killed one is
-//! missed. Each process is this test's own binary, started again to run one node.
+//! Discovery between processes on one machine. Each runs one node in a copy of this test binary.
 
 use {
-    super::{patience, seconds},
+    super::{long_timeout, seconds},
     crate::{
         Network,
         discovery::{Config, Event, bootstrap::rendezvous::Scratch},
@@ -10,28 +9,28 @@ use {
         peer::version,
     },
     std::{
-        io::{BufRead, BufReader, Write},
-        process::{Child, Command, Stdio},
+        io::Write,
+        process::Stdio,
         sync::{
             atomic::Ordering,
             mpsc::{Receiver, channel},
         },
         time::Instant,
     },
+    testkit::{ChildGuard, for_each_line, test_command},
 };
 
 const NETWORK: &str = "MOSAIK_TEST_NODE";
-/// The node's key, as text that is hashed.
+/// Text that is hashed to derive the node's key.
 const KEY: &str = "MOSAIK_TEST_KEY";
 
-/// By how many microseconds its clock is ahead. It is set anew by lines on the standard input.
+/// The node's clock offset in microseconds. Each line on standard input sets a new offset.
 const CLOCK: &str = "MOSAIK_TEST_CLOCK";
 /// Id and address of the only peer that the node is given; it looks for no others.
 const PEER: &str = "MOSAIK_TEST_PEER";
 
-/// A node in another process, and what it reports.
 struct Process {
-    child: Child,
+    child: ChildGuard,
     id: String,
     reports: Receiver<String>,
 }
@@ -46,40 +45,31 @@ impl Process {
         network: &str,
         environment: impl IntoIterator<Item = (&'e str, &'e std::ffi::OsStr)>,
     ) -> Self {
-        let mut child = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--exact",
-                "discovery::tests::processes::node",
-                "--nocapture",
-            ])
+        let mut command = test_command(None, "discovery::tests::processes::node");
+        command
             .env(NETWORK, network)
             .env_remove("MOSAIK_RUNTIME_DIR")
             .env_remove("XDG_RUNTIME_DIR")
             .envs(environment)
             .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
+            .stdout(Stdio::piped());
+        let mut child = ChildGuard::spawn(&mut command);
         let (sender, reports) = channel();
-        std::thread::spawn(move || {
-            for line in output.lines().map_while(Result::ok) {
-                let report = match line.find("node: ") {
-                    Some(at) => line[at + 6..].to_owned(),
-                    None if line.contains("WARN") => format!("warned {line}"),
-                    None => continue,
-                };
-                if sender.send(report).is_err() {
-                    return;
-                }
-            }
+        for_each_line(child.stdout.take().unwrap(), move |line| {
+            let report = match line.find("node: ") {
+                Some(at) => line[at + 6..].to_owned(),
+                None if line.contains("WARN") => format!("warned {line}"),
+                None => return,
+            };
+            // The receiver is gone once the test has dropped the process.
+            let _ = sender.send(report);
         });
         let mut process = Self {
             child,
             id: String::new(),
             reports,
         };
-        let limit = Instant::now() + patience();
+        let limit = Instant::now() + long_timeout();
         process.id = process.report("id ", limit);
         process
     }
@@ -97,15 +87,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// One node that reports what it sees until its standard input ends; nothing unless asked for.
+/// The child's entry point: reports events until standard input closes. Does nothing as a test.
 #[test]
 fn node() {
     let Ok(network) = std::env::var(NETWORK) else {
@@ -161,7 +143,7 @@ fn node() {
         loop {
             tokio::select! {
                 _ = &mut input => break,
-                // It may have been noticed before this asked.
+                // The duplicate may have been detected before the subscription.
                 was_first = async {
                     let shared = shared_key.wait_for(Option::is_some).await.unwrap();
                     shared.as_ref().is_some_and(|other| !other.was_first)
@@ -188,7 +170,7 @@ fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
     let mut processes: Vec<_> = (0..3)
         .map(|_| Process::start(&network, &scratch.0))
         .collect();
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + long_timeout();
     for process in &processes {
         let mut found = [
             process.report("discovered ", limit),
@@ -212,9 +194,9 @@ fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
         println!("reported after {:?}", killed.elapsed());
     }
 
-    // The note of the killed process does not lead a newcomer astray, and is removed.
+    // A new node ignores and removes the killed process's rendezvous file.
     let newcomer = Process::start(&network, &scratch.0);
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + long_timeout();
     let found = [
         newcomer.report("discovered ", limit),
         newcomer.report("discovered ", limit),
@@ -223,10 +205,10 @@ fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
     let notes = scratch.0.join("mosaik").join(&network);
     assert!(!notes.join(&victim.id).exists());
 
-    // Each node removes its note on closing, and the last one removes the directory.
+    // Each node removes its file on closing, and the last one removes the directory.
     for mut process in processes.into_iter().chain([newcomer]) {
         drop(process.child.stdin.take());
-        process.report("closed", Instant::now() + patience());
+        process.report("closed", Instant::now() + long_timeout());
         assert!(!notes.join(&process.id).exists());
     }
     assert!(!notes.exists());
@@ -239,13 +221,13 @@ fn processes_of_one_user_meet_whatever_runtime_directory_they_were_told() {
     let session = scratch.0.join("session");
     std::fs::create_dir(&session).unwrap();
     let network = crate::NetworkId::random().to_string();
-    // As from a login shell, from cron, and from a service with temporary files of its own.
+    // The environments of a login shell, a cron job, and a service with a private `TMPDIR`.
     let processes = [
         Process::start_with(&network, [("XDG_RUNTIME_DIR", session.as_os_str())]),
         Process::start_with(&network, []),
         Process::start_with(&network, [("TMPDIR", scratch.0.as_os_str())]),
     ];
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + long_timeout();
     for process in &processes {
         for _ in 1..processes.len() {
             process.report("discovered ", limit);
@@ -253,13 +235,13 @@ fn processes_of_one_user_meet_whatever_runtime_directory_they_were_told() {
     }
     for mut process in processes {
         drop(process.child.stdin.take());
-        process.report("closed", Instant::now() + patience());
+        process.report("closed", Instant::now() + long_timeout());
     }
 }
 
 // Guarantees: D1
 #[test]
-fn of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
+fn timed_of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
     let scratch = Scratch::new();
     let network = crate::NetworkId::random().to_string();
     let start = || {
@@ -271,31 +253,31 @@ fn of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
     };
     let first = start();
     let note = scratch.0.join("mosaik").join(&network).join(&first.id);
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + long_timeout();
     while !note.exists() {
         assert!(Instant::now() < limit, "no note");
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     let mut second = start();
     assert_eq!(second.id, first.id);
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + seconds(20);
     assert_eq!(second.report("shares its key, was first: ", limit), "false");
     assert_eq!(first.report("shares its key, was first: ", limit), "true");
     // A new node finds the earlier process, even after the duplicate exits.
     drop(second.child.stdin.take());
-    second.report("closed", Instant::now() + patience());
+    second.report("closed", Instant::now() + long_timeout());
     let newcomer = Process::start(&network, &scratch.0);
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + long_timeout();
     assert_eq!(newcomer.report("discovered ", limit), first.id);
     assert_eq!(first.report("discovered ", limit), newcomer.id);
 }
 
 // Guarantees: D1
 #[test]
-fn processes_whose_clocks_differ_name_each_other_and_meet_once_the_clock_is_set() {
+fn timed_processes_whose_clocks_differ_name_each_other_and_meet_once_the_clock_is_set() {
     let network = crate::NetworkId::random().to_string();
     let right = Process::start_with(&network, [(CLOCK, "0".as_ref())]);
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + long_timeout();
     let peer = format!("{} {}", right.id, right.report("at ", limit));
     let wrong: Vec<_> = [600_000_000, -86_400_000_000_i64]
         .into_iter()
@@ -306,7 +288,7 @@ fn processes_whose_clocks_differ_name_each_other_and_meet_once_the_clock_is_set(
         })
         .collect();
     let short = |process: &Process| process.id[..10].to_owned();
-    let limit = Instant::now() + patience();
+    let limit = Instant::now() + long_timeout();
     for (process, differs) in wrong.iter().zip(["10 minutes behind", "24 hours ahead of"]) {
         let warning = process.report("warned ", limit);
         assert!(warning.contains(differs), "{warning}");
@@ -321,7 +303,7 @@ fn processes_whose_clocks_differ_name_each_other_and_meet_once_the_clock_is_set(
     for mut process in wrong {
         let input = process.child.stdin.as_mut().unwrap();
         writeln!(input, "0").unwrap();
-        let limit = Instant::now() + patience();
+        let limit = Instant::now() + seconds(30);
         process.report(&format!("discovered {}", right.id), limit);
         right.report(&format!("discovered {}", process.id), limit);
     }

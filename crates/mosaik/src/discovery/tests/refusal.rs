@@ -1,7 +1,7 @@
 //! Messages from hostile or broken peers must have no effect.
 
 use {
-    super::{close, fresh, known, node, node_with_peer, patience, seconds, until},
+    super::{close, fresh, known, long_timeout, node, node_with_peer, seconds, until},
     crate::{
         Network, SecretKey,
         discovery::{Config, PeerEntry, SignedPeerEntry, authority::node_key},
@@ -15,8 +15,7 @@ use {
     mosaik_protocol::catalog::{self, Carried, Gossip, Input, Item, Message, Range, RangeContent},
 };
 
-/// Hands the node messages as if `from` had sent them, and a valid entry last, so that it is
-/// known when all of them were handled.
+/// Delivers messages as if `from` had sent them. A final valid entry shows that all were handled.
 async fn send_all(node: &Network, from: &Network, messages: Vec<Message>) {
     let secret = SecretKey::generate();
     let address = EndpointAddr::new(secret.public());
@@ -30,9 +29,12 @@ async fn send_all(node: &Network, from: &Network, messages: Vec<Message>) {
         let bytes = message.to_versioned().unwrap();
         state.handle(Input::Message { from, bytes });
     }
-    until(node.discovery(), patience(), "the valid entry", |catalog| {
-        catalog.get(&secret.public()).is_some()
-    })
+    until(
+        node.discovery(),
+        long_timeout(),
+        "the valid entry",
+        |catalog| catalog.get(&secret.public()).is_some(),
+    )
     .await;
 }
 
@@ -49,7 +51,7 @@ fn entry_of(node: &Network, secret: &SecretKey) -> PeerEntry {
     PeerEntry::starting_now(*node.network_id(), EndpointAddr::new(secret.public()))
 }
 
-/// The entry with a signature of somebody else's.
+/// Signs the entry with the wrong key.
 fn forged(entry: &PeerEntry) -> Bytes {
     let signature = SecretKey::generate().sign(b"anything");
     mosaik_primitives::codec::try_serialize(&(entry, signature)).unwrap()
@@ -61,7 +63,7 @@ async fn entries_that_are_not_what_they_claim_are_refused() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
-    until(victim.discovery(), patience(), "met", |c| {
+    until(victim.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -89,12 +91,12 @@ async fn entries_that_are_not_what_they_claim_are_refused() {
 
 // Guarantees: D1
 #[tokio::test]
-async fn a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
+async fn timed_a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
     let peer = victim.local().id();
-    until(attacker.discovery(), patience(), "met", |c| {
+    until(attacker.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -121,16 +123,17 @@ async fn a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
     send_all(&victim, &attacker, vec![compare, Message::Offer(vec![lie])]).await;
     victim.discovery().add_tags("after the lie");
     assert_eq!(victim.discovery().me().tags().len(), 1);
-    until(attacker.discovery(), patience(), "the tag", |c| {
+    until(attacker.discovery(), seconds(10), "the tag", |c| {
         c.get(&peer).is_some_and(|entry| entry.tags().len() == 1)
     })
     .await;
     close([victim, attacker]).await;
 }
 
+/// The new entry must win before the clock catches up with the old one, which is 20 s ahead.
 // Guarantees: D1
 #[tokio::test]
-async fn a_node_goes_beyond_what_it_signed_before_its_clock_was_set_back() {
+async fn timed_a_node_goes_beyond_what_it_signed_before_its_clock_was_set_back() {
     let id = fresh();
     let secret = SecretKey::generate();
     let other = node(id).await;
@@ -146,7 +149,7 @@ async fn a_node_goes_beyond_what_it_signed_before_its_clock_was_set_back() {
         .build()
         .await
         .unwrap();
-    until(other.discovery(), patience(), "the newer entry", |c| {
+    until(other.discovery(), seconds(10), "the newer entry", |c| {
         c.get(&secret.public())
             .is_some_and(|entry| entry.update_version() > before.update_version())
     })
@@ -160,7 +163,7 @@ async fn replays_do_not_regress() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
-    until(victim.discovery(), patience(), "met", |c| {
+    until(victim.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -168,7 +171,7 @@ async fn replays_do_not_regress() {
     attacker.discovery().add_tags("new");
     let new: SignedPeerEntry = attacker.discovery().me();
     let peer = attacker.local().id();
-    until(victim.discovery(), patience(), "the new", |c| {
+    until(victim.discovery(), long_timeout(), "the new", |c| {
         c.get_signed(&peer) == Some(&new)
     })
     .await;
@@ -185,7 +188,7 @@ async fn replays_do_not_regress() {
 
     // A replayed entry does not bring back a peer that has left.
     attacker.close().await;
-    until(victim.discovery(), patience(), "gone", |c| {
+    until(victim.discovery(), long_timeout(), "gone", |c| {
         c.get(&peer).is_none()
     })
     .await;
@@ -228,7 +231,7 @@ async fn bytes_that_are_no_message_disturb_nothing() {
         drop(opened);
     }
     let third = node_with_peer(id, &victim).await;
-    until(victim.discovery(), patience(), "met", |c| {
+    until(victim.discovery(), long_timeout(), "met", |c| {
         c.peers_count() == 1
     })
     .await;
@@ -242,8 +245,9 @@ async fn bytes_that_are_no_message_disturb_nothing() {
     close([victim, attacker, third]).await;
 }
 
+/// Other peers must get through before the silent peer's handshake times out (10 s).
 #[tokio::test]
-async fn a_peer_that_says_nothing_disturbs_nobody() {
+async fn timed_a_peer_that_says_nothing_disturbs_nobody() {
     let id = fresh();
     let victim = node(id).await;
     let silent = iroh::Endpoint::builder(iroh::endpoint::presets::Minimal)
@@ -261,7 +265,7 @@ async fn a_peer_that_says_nothing_disturbs_nobody() {
         .connect(victim.local().addr(), iroh_gossip::ALPN)
         .await
         .unwrap();
-    // A message that is promised and never comes.
+    // Start a message and never finish it.
     let (mut send, _recv) = mosaik.open_bi().await.unwrap();
     send.write_all(&[0, 0]).await.unwrap();
 
@@ -271,7 +275,7 @@ async fn a_peer_that_says_nothing_disturbs_nobody() {
         node_with_peer(id, &victim).await,
     ];
     for node in others.iter().chain([&victim]) {
-        until(node.discovery(), patience(), "met", |c| {
+        until(node.discovery(), seconds(5), "met", |c| {
             c.peers_count() == 2
         })
         .await;

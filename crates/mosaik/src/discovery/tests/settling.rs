@@ -1,7 +1,7 @@
 //! A settled node knows the peers that started before it.
 
 use {
-    super::{close, fresh, node, node_with_peer, patience, seconds, until, until_complete},
+    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until, until_complete},
     crate::{Network, StreamId, discovery::Catalog},
     futures::FutureExt,
     std::time::Duration,
@@ -9,14 +9,14 @@ use {
 
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_has_settled_knows_who_consumed_before_it() {
+async fn timed_a_node_that_has_settled_knows_who_consumed_before_it() {
     let id = fresh();
     let stream = StreamId::from("readings");
     let mut nodes = vec![node(id).await];
     for _ in 0..5 {
         nodes.push(node_with_peer(id, &nodes[0]).await);
     }
-    until_complete(&nodes, patience()).await;
+    until_complete(&nodes, long_timeout()).await;
     for (consumers, node) in nodes.iter().enumerate().skip(1) {
         node.discovery().name_stream("readings");
         for _ in 0..consumers {
@@ -29,7 +29,7 @@ async fn a_node_that_has_settled_knows_who_consumed_before_it() {
         wanting
     };
     let hub = nodes[0].discovery();
-    until(hub, patience(), "all consumers", |catalog| {
+    until(hub, seconds(10), "all consumers", |catalog| {
         wanting(catalog) == [1, 2, 3, 4, 5]
     })
     .await;
@@ -45,7 +45,7 @@ async fn a_node_that_has_settled_knows_who_consumed_before_it() {
     let found = node(id).await;
     let peer = found.local().addr();
     let met = nodes[0].discovery().sync_with(peer);
-    tokio::time::timeout(patience(), met)
+    tokio::time::timeout(seconds(10), met)
         .await
         .unwrap()
         .unwrap();
@@ -55,7 +55,7 @@ async fn a_node_that_has_settled_knows_who_consumed_before_it() {
     for node in &nodes[2..] {
         node.discovery().unwant_stream(stream);
     }
-    until(hub, patience(), "fewer consumers", |catalog| {
+    until(hub, seconds(10), "fewer consumers", |catalog| {
         wanting(catalog) == [1, 1, 2, 3, 4]
     })
     .await;
@@ -74,7 +74,7 @@ async fn who_is_alone_is_settled_at_once_and_nobody_waits_for_a_peer_that_is_not
     let config = crate::discovery::Config::builder().with_bootstrap(absent);
     let waiting = super::start(id, config).await;
     let settled = waiting.discovery().settled();
-    // Three seconds after its start, and a machine may be slow.
+    // A node settles after 3 s at most. The rest is a margin for slow machines.
     tokio::time::timeout(seconds(3.0) + Duration::from_secs(3), settled)
         .await
         .expect("settled without the peer");
