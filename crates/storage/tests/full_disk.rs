@@ -238,12 +238,23 @@ fn a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_ro
         Err(_) => {
             let own = TempDir::new("full");
             let script = "mount -t tmpfs -o size=96m none \"$TMPDIR\" && exec \"$@\"";
-            let mut unshare = Command::new("unshare");
-            unshare
-                .args(["--user", "--map-root-user", "--mount"])
-                .args(["sh", "-c", script, "sh"]);
-            let status = test_command(Some(unshare), TEST)
-                .env("TMPDIR", own.path())
+            let unshare = || {
+                let mut command = Command::new("unshare");
+                command
+                    .args(["--user", "--map-root-user", "--mount"])
+                    .args(["sh", "-c", script, "sh"])
+                    .env("TMPDIR", own.path());
+                command
+            };
+            let mounted = match unshare().arg("true").output() {
+                Ok(output) if output.status.success() => Ok(()),
+                Ok(output) => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+                Err(error) => Err(error.to_string()),
+            };
+            if testkit::or_skip("user and mount namespaces", mounted).is_none() {
+                return;
+            }
+            let status = test_command(Some(unshare()), TEST)
                 .env(ROLE, "disk")
                 .status();
             assert!(status.expect("there is unshare").success());

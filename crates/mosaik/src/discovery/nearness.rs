@@ -117,10 +117,7 @@ mod tests {
 
     /// Awaits `future` for a minute, or longer on a machine that `TIME_FACTOR` says is slow.
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
-        let factor = std::env::var("TIME_FACTOR").ok();
-        let factor = factor.and_then(|factor| factor.parse().ok());
-        let patience = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0_f64).max(0.1));
-        let ended = tokio::time::timeout(patience, future).await;
+        let ended = tokio::time::timeout(testkit::seconds(60), future).await;
         ended.unwrap_or_else(|_| panic!("not in time: {what}"));
     }
 

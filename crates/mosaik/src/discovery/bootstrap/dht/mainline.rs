@@ -281,10 +281,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        let factor = std::env::var("TIME_FACTOR").ok();
-        let factor = factor.and_then(|factor| factor.parse::<f64>().ok());
-        let patience = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0));
-        timeout(patience, met).await.expect("they meet");
+        timeout(testkit::seconds(60), met).await.expect("they meet");
         for node in nodes {
             node.close().await;
         }
