@@ -9,11 +9,19 @@ use {
     },
 };
 
-const TEST: &str = "random::whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again";
+const TEST: &str =
+    "processes::random::whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again";
 
 pub(crate) fn run(root: &Path, minutes: f64) -> Result<()> {
     let status = soak::extend_timeouts(&mut cargo_test(root))
-        .args(["--test", "processes", "--", "--exact", TEST, "--nocapture"])
+        .args([
+            "--test",
+            "integration",
+            "--",
+            "--exact",
+            TEST,
+            "--nocapture",
+        ])
         .env("MOSAIK_FAULTS_MINUTES", minutes.to_string())
         .status()?;
     if status.success() {

@@ -1,7 +1,7 @@
 //! Machines that lose their interface, change their address, or sleep.
 
 use {
-    crate::{
+    super::{
         nat::{end, pair},
         process::Process,
         world::Site,

@@ -1,7 +1,7 @@
 //! NAT between two nodes, and links that lose and delay packets.
 
 use {
-    crate::{
+    super::{
         process::Process,
         program::{Node, Report},
         world::{Site, World},
@@ -12,9 +12,9 @@ use {
 /// Relays and two machines, for a sender and a receiver that knows only the sender's id.
 pub(crate) struct Pair {
     pub(crate) world: World,
-    pub(crate) machines: [crate::world::Machine; 2],
+    pub(crate) machines: [super::world::Machine; 2],
     pub(crate) relays: Vec<Process>,
-    pub(crate) relay_machines: Vec<crate::world::Machine>,
+    pub(crate) relay_machines: Vec<super::world::Machine>,
 }
 
 pub(crate) fn pair(sites: [Site; 2], relays: u8) -> Option<Pair> {

@@ -1,7 +1,7 @@
 //! Controls a child process that runs a node or a relay.
 
 use {
-    crate::{
+    super::{
         program::{Node, ORDER, Order, REPORT_PREFIX, Report},
         world::Machine,
     },
@@ -29,7 +29,7 @@ impl Process {
     pub(crate) fn start(machine: &Machine, order: &Order) -> Self {
         let directory = TempDir::new("networks");
         let log = std::fs::File::create(directory.file("log")).expect("a log");
-        let mut command = test_command(Some(machine.host.enter()), "program::process");
+        let mut command = test_command(Some(machine.host.enter()), "networks::program::process");
         command
             .env(ORDER, serde_json::to_string(order).expect("plain data"))
             // A shared runtime directory would let the nodes discover each other through files.

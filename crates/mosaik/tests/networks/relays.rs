@@ -1,7 +1,7 @@
 //! Nodes that reach each other through relays only.
 
 use {
-    crate::{
+    super::{
         nat::{end, pair},
         process::Process,
         program::Report,

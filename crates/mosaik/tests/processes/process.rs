@@ -289,7 +289,7 @@ impl Cluster {
     fn run(&self, host: usize, identity: &Identity) -> ChildGuard {
         let role = serde_json::to_string(identity).expect("it encodes");
         let launcher = self.router.as_ref().map(|router| router.enter(host));
-        let mut command = test_command(launcher, "member::member");
+        let mut command = test_command(launcher, "processes::member::member");
         command
             .env(ROLE, role)
             .env("MOSAIK_RUNTIME_DIR", self.directory.file("run"))

@@ -1,7 +1,5 @@
 //! A node's admission checks, resource limits, startup and shutdown.
 
-#![allow(unreachable_pub, reason = "modules of one test binary")]
-
 mod admission;
 mod damage;
 mod declare;
@@ -12,6 +10,6 @@ mod lifecycle;
 #[cfg(target_os = "linux")]
 mod offline;
 mod substreams;
-#[path = "../support/mod.rs"]
-mod support;
 mod tokens;
+
+use crate::support;

@@ -1,7 +1,5 @@
 //! Pins the signatures and trait bounds of the public API: this code must keep compiling.
 
-#![allow(unreachable_pub, reason = "modules of one test binary")]
-
 /// Asserts at compile time that a type satisfies the bounds.
 macro_rules! implements {
     ($type:ty: $($bound:tt)+) => {{
@@ -28,6 +26,4 @@ mod network;
 mod primitives;
 mod streams;
 mod streams_builders;
-#[path = "../support/mod.rs"]
-mod support;
 mod tickets;

@@ -1,16 +1,13 @@
 //! Nodes that know only their network's name find each other through a DHT on loopback.
 
-#[path = "../support/mod.rs"]
-mod support;
-
 use {
+    crate::support::{isolated, network_id, until},
     mosaik::{
         Digest, Network,
         discovery::{Config, ConfigBuilder},
     },
     n0_mainline::Testnet,
     std::time::{Duration, Instant},
-    support::{isolated, network_id, until},
     testkit::seconds,
 };
 

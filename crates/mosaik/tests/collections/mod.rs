@@ -1,7 +1,5 @@
 //! Collections, tested through the public API on loopback.
 
-#![allow(unreachable_pub, reason = "modules of one test binary")]
-
 mod apart;
 mod content;
 mod durable;
@@ -9,6 +7,7 @@ mod expiry;
 mod handles;
 mod kinds;
 mod lifecycle;
+#[cfg(target_os = "linux")]
 mod linearizable;
 mod locks;
 mod named_locks;
@@ -16,14 +15,15 @@ mod outcomes;
 mod permits;
 mod processes;
 mod refusals;
-#[path = "../support/mod.rs"]
-mod support;
 mod transactions;
 mod types;
 mod watching;
 
 use {
-    crate::support::groups::{late, quick, together},
+    crate::support::{
+        self,
+        groups::{late, quick, together},
+    },
     mosaik::{collections::CollectionConfig, groups::ConsensusConfig},
 };
 

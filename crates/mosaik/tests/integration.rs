@@ -1,0 +1,19 @@
+//! The library's integration tests, in one binary so that they are compiled and linked once.
+
+#![allow(unreachable_pub, reason = "modules of one test binary")]
+
+#[cfg(all(feature = "tdx", feature = "tee-testing"))]
+mod attestation;
+mod collections;
+mod compaction;
+mod contract;
+mod dht;
+mod functions;
+mod groups;
+mod networks;
+mod node;
+#[cfg(target_os = "linux")]
+mod processes;
+mod streams;
+mod support;
+mod tickets;
