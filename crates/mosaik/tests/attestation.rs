@@ -1,9 +1,8 @@
 //! Peers that are admitted by what their hardware says. The hardware is in software, so that every machine
 //! can run this; nothing else is different.
 
-mod support;
-
 use {
+    crate::support::{groups::quick, isolated, network_id, node, node_knowing, until, within},
     chrono::{TimeDelta, Utc},
     futures::{SinkExt, StreamExt},
     mosaik::{
@@ -29,7 +28,6 @@ use {
         },
         time::Duration,
     },
-    support::{groups::quick, isolated, network_id, node, node_knowing, until, within},
     testkit::seconds,
 };
 

@@ -1,7 +1,7 @@
 //! Collections that began twice, because their writers could not see each other.
 
 use {
-    crate::{
+    super::{
         alone, among,
         durable::restart,
         support::{

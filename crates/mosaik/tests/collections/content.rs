@@ -1,7 +1,7 @@
 //! What is read of a collection: ranges of its keys, single ones, and by many at once.
 
 use {
-    crate::{
+    super::{
         alone, later,
         support::{network_id, node, node_knowing, within},
     },

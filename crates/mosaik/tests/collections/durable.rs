@@ -1,7 +1,7 @@
 //! Collections of nodes that keep their data on disk.
 
 use {
-    crate::{
+    super::{
         among,
         support::{groups::Directory, isolated, network_id, within},
     },

@@ -1,7 +1,7 @@
 //! Entries that stay for a while.
 
 use {
-    crate::{
+    super::{
         alone, among,
         support::{groups::Directory, isolated, network_id, node, nodes, until, within},
     },

@@ -1,7 +1,7 @@
 //! Several handles, on one node and on many.
 
 use {
-    crate::{
+    super::{
         alone, among, later,
         support::{network_id, node, node_knowing, nodes, until, within},
     },

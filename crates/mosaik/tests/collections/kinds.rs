@@ -2,7 +2,7 @@
 //! standard library elsewhere.
 
 use {
-    crate::{
+    super::{
         alone,
         support::{network_id, node, within},
     },

@@ -1,7 +1,7 @@
 //! Stalls, and leaving, deleting and recovering collections.
 
 use {
-    crate::{
+    super::{
         alone, config, later,
         support::{
             groups::{Directory, late},

@@ -625,7 +625,7 @@ impl Members {
         self.lives[member] += 1;
         self.heard.0.lock().expect("not poisoned").answers[member] = 0;
         let launcher = self.router.as_ref().map(|router| router.enter(member));
-        let mut command = test_command(launcher, "linearizable::member");
+        let mut command = test_command(launcher, "collections::linearizable::member");
         command
             .env(ROLE, serde_json::to_string(&identity).expect("it encodes"))
             .env("MOSAIK_RUNTIME_DIR", self.place.0.join("run"))

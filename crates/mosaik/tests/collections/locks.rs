@@ -1,7 +1,7 @@
 //! Locks, and claims of jobs.
 
 use {
-    crate::{
+    super::{
         alone, among,
         permits::Clerks,
         support::{network_id, node, nodes, within},

@@ -1,7 +1,7 @@
 //! Programs that need a lock for each of many names.
 
 use {
-    crate::{
+    super::{
         alone, among, later,
         lifecycle::{durable, stored_groups},
         support::{groups::Directory, network_id, node_knowing, nodes, until, within},

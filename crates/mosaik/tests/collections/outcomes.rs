@@ -1,7 +1,7 @@
 //! What writers are told of their writes.
 
 use {
-    crate::{
+    super::{
         alone, among, config, later,
         support::{
             groups::{late, quick},

@@ -1,7 +1,7 @@
 //! Who may write.
 
 use {
-    crate::{
+    super::{
         alone, later,
         support::{groups::late, network_id, node, node_knowing, until, within},
     },
@@ -80,7 +80,7 @@ async fn a_declaration_says_who_may_write() {
 /// For whoever joins a single writer, and does not wait long for it.
 fn impatient() -> CollectionConfig {
     let forward_timeout = Duration::from_secs(1);
-    crate::config(ConsensusConfig {
+    super::config(ConsensusConfig {
         forward_timeout,
         ..late()
     })

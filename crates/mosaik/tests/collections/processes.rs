@@ -53,7 +53,7 @@ async fn what_one_process_writes_is_read_in_others() {
     let network = crate::support::node(id).await;
     let squares = Map::<String, u64>::writer(&network, "squares");
     let address = serde_json::to_string(&network.local().addr()).expect("an address");
-    let mut command = test_command(None, "processes::reader");
+    let mut command = test_command(None, "collections::processes::reader");
     piped(&mut command)
         .env(READER, format!("{id} {address}"))
         .stdin(Stdio::piped());

@@ -1,7 +1,7 @@
 //! Nodes that the members of a collection do not admit.
 
 use {
-    crate::{
+    super::{
         alone, config,
         permits::Clerks,
         support::{groups::quick, network_id, node, node_knowing, nodes, until, within},
@@ -105,6 +105,6 @@ async fn waiting_for_a_lock_without_a_ticket_fails() {
     };
     nodes[0].discovery().add_ticket(Clerks::ticket(b"clerk"));
     let _kept = open(&nodes[0], alone());
-    let refused = within("an answer", open(&nodes[1], crate::later()).acquire()).await;
+    let refused = within("an answer", open(&nodes[1], super::later()).acquire()).await;
     assert!(matches!(refused, Err(Error::NotAllowed(()))), "{refused:?}");
 }

@@ -1,7 +1,7 @@
 //! Several changes at once.
 
 use {
-    crate::{
+    super::{
         among,
         support::{network_id, nodes, within},
     },

@@ -1,7 +1,7 @@
 //! Types of values that differ from program to program, and from version to version.
 
 use {
-    crate::{
+    super::{
         alone, later,
         support::{network_id, node, node_knowing, until, within},
     },

@@ -1,7 +1,7 @@
 //! Watching collections.
 
 use {
-    crate::{
+    super::{
         alone, later,
         support::{network_id, node, node_knowing, within},
     },

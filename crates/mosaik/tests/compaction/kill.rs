@@ -24,8 +24,8 @@ use {
 /// Where a process keeps what it has; set in its environment only.
 const PLACE: &str = "MOSAIK_TEST_LEDGER";
 /// The processes.
-const PROCESS: &str = "kill::process";
-const PAIR: &str = "kill::pair";
+const PROCESS: &str = "compaction::kill::process";
+const PAIR: &str = "compaction::kill::pair";
 /// What begins the lines that are meant for the test.
 const MARK: &str = "@ ";
 /// Bytes of the state: several chunks.

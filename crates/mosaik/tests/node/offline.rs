@@ -47,7 +47,7 @@ fn node() {
 
 fn start_node(machine: &Namespace, place: &Path, network: &str) -> Process {
     std::fs::create_dir_all(place).expect("a runtime directory");
-    let mut command = test_command(Some(machine.enter()), "offline::node");
+    let mut command = test_command(Some(machine.enter()), "node::offline::node");
     piped(&mut command)
         .env(NETWORK, network)
         .env("MOSAIK_RUNTIME_DIR", place)

@@ -1,7 +1,7 @@
 //! JSON Web Tokens let peers into streams and groups, for as long as they are good.
 
 use {
-    crate::{
+    super::{
         admission::ended,
         support::{
             groups::{Counter, together},
