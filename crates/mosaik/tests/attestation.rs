@@ -1,8 +1,7 @@
 //! Tests admission by hardware attestation. Only the hardware is simulated.
 
-mod support;
-
 use {
+    crate::support::{groups::quick, isolated, network_id, node, node_knowing, until, within},
     chrono::{TimeDelta, Utc},
     futures::{SinkExt, StreamExt},
     mosaik::{
@@ -28,7 +27,6 @@ use {
         },
         time::Duration,
     },
-    support::{groups::quick, isolated, network_id, node, node_knowing, until, within},
     testkit::seconds,
 };
 

@@ -1,7 +1,7 @@
 //! Tests merging collections that were bootstrapped twice by disconnected writers.
 
 use {
-    crate::{
+    super::{
         alone, among,
         durable::restart,
         support::{

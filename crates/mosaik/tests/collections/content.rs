@@ -1,7 +1,7 @@
 //! Tests reading collections: key ranges, single keys, and many concurrent readers.
 
 use {
-    crate::{
+    super::{
         alone, later,
         support::{network_id, node, node_knowing, within},
     },

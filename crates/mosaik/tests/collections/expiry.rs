@@ -1,7 +1,7 @@
 //! Tests entries with a time to live (TTL).
 
 use {
-    crate::{
+    super::{
         alone, among,
         support::{groups::Directory, isolated, network_id, node, nodes, until, within},
     },

@@ -1,7 +1,7 @@
 //! Tests multiple handles to a collection, on one node and across nodes.
 
 use {
-    crate::{
+    super::{
         alone, among, later,
         support::{network_id, node, node_knowing, nodes, until, within},
     },

@@ -1,7 +1,7 @@
 //! Tests each collection type on one node. Unit tests compare the state machines with `std`.
 
 use {
-    crate::{
+    super::{
         alone,
         support::{network_id, node, within},
     },

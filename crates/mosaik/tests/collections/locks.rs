@@ -1,7 +1,7 @@
 //! Tests locks and job claims.
 
 use {
-    crate::{
+    super::{
         alone, among,
         permits::Clerks,
         support::{network_id, node, nodes, within},

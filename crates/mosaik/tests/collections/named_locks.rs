@@ -1,7 +1,7 @@
 //! Tests using many short-lived locks, one per name.
 
 use {
-    crate::{
+    super::{
         alone, among, later,
         lifecycle::{durable, stored_groups},
         support::{groups::Directory, network_id, node_knowing, nodes, until, within},

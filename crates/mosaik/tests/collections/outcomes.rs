@@ -1,7 +1,7 @@
 //! Tests the results and errors of writes.
 
 use {
-    crate::{
+    super::{
         alone, among, config, later,
         support::{
             groups::{late, quick},

@@ -1,7 +1,7 @@
 //! Tests write permissions (`require_writer_ticket`).
 
 use {
-    crate::{
+    super::{
         alone, later,
         support::{groups::late, network_id, node, node_knowing, until, within},
     },
@@ -80,7 +80,7 @@ async fn a_declaration_says_who_may_write() {
 /// Returns the configuration for a late joiner whose forwarded writes time out quickly.
 fn short_timeout() -> CollectionConfig {
     let forward_timeout = Duration::from_secs(1);
-    crate::config(ConsensusConfig {
+    super::config(ConsensusConfig {
         forward_timeout,
         ..late()
     })

@@ -1,7 +1,7 @@
 //! Tests atomic multi-key transactions.
 
 use {
-    crate::{
+    super::{
         among,
         support::{network_id, nodes, within},
     },

@@ -1,7 +1,7 @@
 //! Tests collections whose value type differs between programs or versions.
 
 use {
-    crate::{
+    super::{
         alone, later,
         support::{network_id, node, node_knowing, until, within},
     },

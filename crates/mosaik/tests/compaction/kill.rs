@@ -24,8 +24,8 @@ use {
 /// Environment variable that holds the child's data directory.
 const DATA_DIR_VAR: &str = "MOSAIK_TEST_LEDGER";
 /// The tests that serve as entry points of child processes.
-const PROCESS: &str = "kill::process";
-const PAIR: &str = "kill::pair";
+const PROCESS: &str = "compaction::kill::process";
+const PAIR: &str = "compaction::kill::pair";
 /// The prefix of the output lines that the parent parses.
 const MARK: &str = "@ ";
 /// The state's size in bytes, large enough for several chunks.

@@ -1,7 +1,7 @@
 //! Checks that JSON Web Tokens admit peers to streams and groups only while they are valid.
 
 use {
-    crate::{
+    super::{
         admission::ended,
         support::{
             groups::{Counter, together},

@@ -217,10 +217,7 @@ mod tests {
 
     /// Panics unless `future` completes within a minute, scaled by `TIME_FACTOR`.
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
-        let factor = std::env::var("TIME_FACTOR").ok();
-        let factor = factor.and_then(|factor| factor.parse().ok());
-        let max_wait = Duration::from_mins(1).mul_f64(factor.unwrap_or(1.0_f64).max(0.1));
-        let ended = tokio::time::timeout(max_wait, future).await;
+        let ended = tokio::time::timeout(testkit::seconds(60), future).await;
         ended.unwrap_or_else(|_| panic!("not in time: {what}"));
     }
 }

@@ -1,6 +1,4 @@
-//! Collections as programs use them, on loopback.
-
-#![allow(unreachable_pub, reason = "modules of one test binary")]
+//! Collections, tested through the public API on loopback.
 
 mod apart;
 mod content;
@@ -9,6 +7,7 @@ mod expiry;
 mod handles;
 mod kinds;
 mod lifecycle;
+#[cfg(target_os = "linux")]
 mod linearizable;
 mod locks;
 mod named_locks;
@@ -16,14 +15,15 @@ mod outcomes;
 mod permits;
 mod processes;
 mod refusals;
-#[path = "../support/mod.rs"]
-mod support;
 mod transactions;
 mod types;
 mod watching;
 
 use {
-    crate::support::groups::{late, quick, together},
+    crate::support::{
+        self,
+        groups::{late, quick, together},
+    },
     mosaik::{collections::CollectionConfig, groups::ConsensusConfig},
 };
 
@@ -31,17 +31,17 @@ fn config(consensus: ConsensusConfig) -> CollectionConfig {
     CollectionConfig::default().with_consensus(consensus)
 }
 
-/// For the only writer of a test.
+/// Returns the configuration for a test's only writer.
 fn alone() -> CollectionConfig {
     config(quick())
 }
 
-/// For several writers that start at the same time. Their readers need it too.
+/// Returns the configuration for writers that start together, and for their readers.
 fn among(writers: usize) -> CollectionConfig {
     config(together(writers))
 }
 
-/// For whoever joins a single writer.
+/// Returns the configuration for a node that joins a single writer.
 fn later() -> CollectionConfig {
     config(late())
 }

@@ -1,0 +1,13 @@
+//! Groups, tested through the public API on loopback.
+
+mod apart;
+mod bonds;
+mod endings;
+mod hostile;
+mod machines;
+mod meeting;
+mod sync;
+mod together;
+mod traffic;
+mod types;
+mod writers;

@@ -1,0 +1,15 @@
+//! A node's admission checks, resource limits, startup and shutdown.
+
+mod admission;
+mod damage;
+mod declare;
+mod ending;
+mod hostile;
+mod hostile_limits;
+mod lifecycle;
+#[cfg(target_os = "linux")]
+mod offline;
+mod substreams;
+mod tokens;
+
+use crate::support;

@@ -1,0 +1,11 @@
+//! Streams, tested through the public API on loopback.
+
+mod closing;
+mod consumer;
+mod delivery;
+mod endings;
+mod flow;
+mod pace;
+mod places;
+mod rtt;
+mod tickets;

@@ -1,9 +1,0 @@
-//! Tickets on everything that they protect, on loopback.
-
-#![allow(unreachable_pub, reason = "modules of one test binary")]
-
-mod discovery;
-mod sources;
-#[path = "../support/mod.rs"]
-mod support;
-mod surfaces;
