@@ -6,10 +6,8 @@
 
 use {
     crate::{
-        access::Admission,
         server::Shared,
-        session::{Socket, next, write},
-        share::QuotaPermit,
+        session::{Client, Socket, next, write},
     },
     bytes::{BufMut, Bytes, BytesMut},
     iroh_base::{PublicKey, Signature},
@@ -55,7 +53,7 @@ const ANSWER: u8 = 1;
 const CONFIRMED: u8 = 2;
 const DENIED: u8 = 3;
 /// BLAKE3 contexts for deriving the message that the client signs.
-const CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
+pub(crate) const CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
 const CONTEXT_WITH_URL: &str = "iroh-relay handshake v3 challenge signature";
 /// Size of the client's response: message type, key, signature length and signature.
 const ANSWER_BYTES: usize = 1 + 32 + 1 + 64;
@@ -75,8 +73,9 @@ pub(crate) enum HandshakeError {
 pub(crate) async fn handshake(
     socket: &mut Socket,
     shared: &Shared,
-    token: Option<&str>,
-) -> Result<([u8; 32], Admission, QuotaPermit), HandshakeError> {
+    token: Option<String>,
+    version: Version,
+) -> Result<Client, HandshakeError> {
     let challenge = mosaik_primitives::Digest::random();
     let challenge = &challenge.as_bytes()[..16];
     let mut question = BytesMut::with_capacity(1 + challenge.len());
@@ -91,7 +90,9 @@ pub(crate) async fn handshake(
         deny(socket, "signature invalid").await;
         return Err(HandshakeError::Failed);
     };
-    let admitted = shared.admit(token, &peer).and_then(|admission| {
+    // Read the count first, so that the session notices a revocation that races with admission.
+    let changes = shared.access.changes().count();
+    let admitted = shared.admit(token.as_deref(), &peer).and_then(|admission| {
         let share = shared.quotas.enter(admission.network);
         let share = share.ok_or("this relay serves too many nodes of the network already")?;
         Ok((admission, share))
@@ -100,7 +101,14 @@ pub(crate) async fn handshake(
         Ok((admission, share)) => {
             let told = write(socket, Bytes::from_static(&[CONFIRMED])).await;
             told.map_err(|_| HandshakeError::Failed)?;
-            Ok((peer, admission, share))
+            Ok(Client {
+                key: peer,
+                admission,
+                changes,
+                token,
+                version,
+                share,
+            })
         }
         Err(why) => {
             deny(socket, &why).await;

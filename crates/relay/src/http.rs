@@ -193,14 +193,6 @@ async fn enter(
     let upgraded = TokioIo::new(upgraded.map_err(|_| HandshakeError::Failed)?);
     let limits = Limits::default().max_payload_len(Some(MESSAGE_BYTES));
     let mut socket = ServerBuilder::new().limits(limits).serve(upgraded);
-    let token = asked.token.as_deref();
-    let (key, admission, share) = handshake(&mut socket, shared, token).await?;
-    let client = Client {
-        key,
-        admission,
-        token: asked.token,
-        version: asked.version,
-        share,
-    };
+    let client = handshake(&mut socket, shared, asked.token, asked.version).await?;
     Ok((socket, client))
 }

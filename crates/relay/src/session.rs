@@ -85,6 +85,8 @@ pub(crate) async fn write(socket: &mut Socket, message: Bytes) -> Result<(), Err
 pub(crate) struct Client {
     pub(crate) key: [u8; 32],
     pub(crate) admission: Admission,
+    /// The access policy's change count when the client was last validated.
+    pub(crate) changes: u64,
     pub(crate) token: Option<String>,
     pub(crate) version: Version,
     pub(crate) share: QuotaPermit,
@@ -96,7 +98,6 @@ pub(crate) async fn serve(mut socket: Socket, client: Client, shared: Arc<Shared
     let name = (client.admission.network, client.key);
     let session = Session {
         registration: shared.registry.enter(name),
-        changes: shared.access.changes().count(),
         rate: shared
             .limits
             .bytes_per_second
@@ -136,8 +137,6 @@ struct Session<'s> {
     client: Client,
     shared: &'s Shared,
     registration: Registration,
-    /// The access policy's change count when the client was last validated.
-    changes: u64,
     rate: Option<TokenBucket>,
     sent_to: HashSet<[u8; 32]>,
     heard: Instant,
@@ -192,8 +191,8 @@ impl Session<'_> {
             .admission
             .until
             .is_some_and(|end| end <= Utc::now());
-        if ended || changes != self.changes {
-            self.changes = changes;
+        if ended || changes != self.client.changes {
+            self.client.changes = changes;
             let token = self.client.token.as_deref();
             match self.shared.admit(token, &self.client.key) {
                 Ok(admission) if admission.network == self.client.admission.network => {
