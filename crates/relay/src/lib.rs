@@ -16,6 +16,9 @@
 
 mod access;
 mod config;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzzing;
 mod handshake;
 mod http;
 mod metrics;

@@ -58,6 +58,21 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    pub(crate) fn new(access: Access, limits: Limits, urls: Vec<String>) -> Arc<Self> {
+        Arc::new(Self {
+            access,
+            limits,
+            urls,
+            registry: Arc::default(),
+            quotas: Arc::new(Quotas::new(limits)),
+            tickets: Tickets::new(limits.connections),
+            metrics: Arc::default(),
+            closing: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            per_address: Mutex::default(),
+        })
+    }
+
     /// Admits a client by the token that it connected with, or else by its renewed ticket.
     pub(crate) fn admit(
         &self,
@@ -89,18 +104,7 @@ impl Relay {
     /// Starts a relay and returns once it is listening.
     pub async fn start(config: Config) -> Result<Self, Error> {
         let urls: Result<Vec<_>, _> = config.urls.iter().map(|url| canonical(url)).collect();
-        let shared = Arc::new(Shared {
-            access: config.access,
-            limits: config.limits,
-            urls: urls?,
-            registry: Arc::default(),
-            quotas: Arc::new(Quotas::new(config.limits)),
-            tickets: Tickets::new(config.limits.connections),
-            metrics: Arc::default(),
-            closing: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-            per_address: Mutex::default(),
-        });
+        let shared = Shared::new(config.access, config.limits, urls?);
         let certificate = config.tls.map(Certificate::load).transpose()?;
         let tls = certificate.as_ref().map(Certificate::config).transpose()?;
         let (listener, address) = listen(config.address).await?;
@@ -202,7 +206,7 @@ pub(crate) struct ConnectionPermit {
 
 impl ConnectionPermit {
     /// Acquires a permit, or returns `None` if `from` has reached its connection limit.
-    fn take(
+    pub(crate) fn take(
         from: IpAddr,
         shared: &Arc<Shared>,
         permit: OwnedSemaphorePermit,
@@ -299,7 +303,7 @@ async fn serve(
 }
 
 /// Serves a single HTTP request on the connection.
-async fn serve_http<S>(stream: S, shared: Arc<Shared>, permit: SharedPermit)
+pub(crate) async fn serve_http<S>(stream: S, shared: Arc<Shared>, permit: SharedPermit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
