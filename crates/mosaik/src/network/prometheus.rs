@@ -1,14 +1,16 @@
-//! Serves the process' metrics over HTTP, in Prometheus' text format.
+//! Serves the process's metrics over HTTP, in the Prometheus text format.
 //!
-//! Metrics are the process': there is one recorder, which the first network that serves them
-//! installs and which stays, and a thread that keeps it small, which stays as long. A listener is
-//! each network's, at its address, and ends with the network.
-//!
-//! Not here: anything of HTTP that a scraper does not need. Each connection is for one request.
+//! The first network that exports metrics installs a global recorder and starts its upkeep thread.
+//! Both last until the process exits. Each network has its own listener, which closes with it.
 
 use {
     crate::{transport::tasks::Tasks, util::late},
     core::time::Duration,
+    hyper::{
+        Method, Request, Response, StatusCode, body::Incoming, server::conn::http1,
+        service::service_fn,
+    },
+    hyper_util::rt::TokioIo,
     metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle},
     mosaik_primitives::{Digest, ShortFmtExt},
     parking_lot::Mutex,
@@ -19,28 +21,27 @@ use {
         thread,
     },
     tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
+        io::{AsyncRead, AsyncWrite},
         net::{TcpListener, TcpStream},
         sync::{OwnedSemaphorePermit, Semaphore},
     },
 };
 
-/// Scrapers served at one time; others wait.
-const CONNECTIONS: usize = 16;
-/// What a request may take, from its first byte to the last one of the answer.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// A request line and its headers, bytes.
+/// Maximum number of concurrent scrapes. Further connections wait.
+const MAX_CONNECTIONS: usize = 16;
+/// Time allowed for reading a request and writing its response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum size of a request line and its headers.
 const HEAD_BYTES: usize = 16 << 10;
-/// How often what histograms have recorded is summed up, scraped or not. Until then each value
-/// takes room.
-const UPKEEP: Duration = Duration::from_secs(5);
-/// Pause when no connection can be accepted, for want of file descriptors.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+/// Interval at which histogram samples are aggregated, to bound memory use between scrapes.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay after `accept` fails, usually for lack of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What the process' recorder shows, once there is one.
+/// The handle of the global recorder, once installed.
 static RECORDER: Mutex<Option<PrometheusHandle>> = Mutex::new(None);
 
-/// An address at which the process' metrics are going to be served.
+/// A metrics endpoint that is bound but not yet serving.
 #[derive(Debug)]
 pub(crate) struct Exporter {
     listener: TcpListener,
@@ -48,7 +49,7 @@ pub(crate) struct Exporter {
 }
 
 impl Exporter {
-    /// Binds the address, and installs the process' recorder if there is none.
+    /// Binds the address, and installs the global recorder if necessary.
     pub(crate) async fn bind(address: SocketAddr, network_id: &Digest) -> Result<Self, String> {
         let listener = TcpListener::bind(address).await;
         let listener = listener.map_err(|error| format!("{address}: {error}"))?;
@@ -63,23 +64,23 @@ impl Exporter {
     }
 
     async fn run(self, tasks: &Tasks) {
-        let places = Arc::new(Semaphore::new(CONNECTIONS));
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
-            match self.accept(&places).await {
-                Ok((stream, place)) => {
+            match self.accept(&permits).await {
+                Ok((stream, permit)) => {
                     let answer = answer(stream, self.metrics.clone());
                     tasks.spawn(async move {
-                        match tokio::time::timeout(PATIENCE, answer).await {
+                        match tokio::time::timeout(REQUEST_TIMEOUT, answer).await {
                             Ok(Ok(())) => {}
-                            Ok(Err(error)) => tracing::debug!(%error, "scraper not answered"),
-                            Err(_) => tracing::debug!("scraper is too slow"),
+                            Ok(Err(error)) => tracing::debug!(%error, "metrics request failed"),
+                            Err(_) => tracing::debug!("metrics request timed out"),
                         }
-                        drop(place);
+                        drop(permit);
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "no scraper can connect");
-                    tokio::time::sleep(ACCEPT_AGAIN).await;
+                    tracing::warn!(%error, "failed to accept a metrics connection");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
@@ -87,15 +88,15 @@ impl Exporter {
 
     async fn accept(
         &self,
-        places: &Arc<Semaphore>,
+        permits: &Arc<Semaphore>,
     ) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
-        let place = Arc::clone(places).acquire_owned().await;
-        let place = place.expect("is never closed");
-        Ok((self.listener.accept().await?.0, place))
+        let permit = Arc::clone(permits).acquire_owned().await;
+        let permit = permit.expect("is never closed");
+        Ok((self.listener.accept().await?.0, permit))
     }
 }
 
-/// The process' recorder, which is installed where there is none.
+/// Returns the global recorder's handle, installing the recorder on first use.
 fn recorder(network_id: &Digest) -> Result<PrometheusHandle, String> {
     let mut known = RECORDER.lock();
     if let Some(handle) = &*known {
@@ -105,19 +106,19 @@ fn recorder(network_id: &Digest) -> Result<PrometheusHandle, String> {
         .add_global_label("network", network_id.short().to_string())
         .build_recorder();
     let handle = recorder.handle();
-    // Before the recorder, which cannot be taken back.
-    let upkeep = keep_up(handle.clone(), UPKEEP).map_err(|error| error.to_string())?;
+    // Spawn the thread first: spawning can fail, and a recorder cannot be uninstalled.
+    let upkeep =
+        spawn_upkeep(handle.clone(), UPKEEP_INTERVAL).map_err(|error| error.to_string())?;
     metrics::set_global_recorder(recorder).map_err(|error| error.to_string())?;
-    // The thread waits for this.
+    // Cannot fail: the thread is waiting for this message.
     let _ = upkeep.send(());
     late::hand_over();
     Ok(known.insert(handle).clone())
 }
 
-/// A thread that sums up what histograms have recorded, from the moment it is told to, and for as
-/// long as the process lives: programs record in it whether or not a network is there. It ends when
-/// nobody is left to tell it.
-fn keep_up(metrics: PrometheusHandle, every: Duration) -> io::Result<mpsc::SyncSender<()>> {
+/// Spawns a thread that aggregates histogram samples until the process exits. The thread starts
+/// work on a message from the returned sender, and ends if the sender is dropped without one.
+fn spawn_upkeep(metrics: PrometheusHandle, every: Duration) -> io::Result<mpsc::SyncSender<()>> {
     let (installed, wait) = mpsc::sync_channel(1);
     let upkeep = move || {
         if wait.recv().is_ok() {
@@ -127,94 +128,78 @@ fn keep_up(metrics: PrometheusHandle, every: Duration) -> io::Result<mpsc::SyncS
             }
         }
     };
-    // Short enough for systems that show 15 characters.
+    // Linux truncates thread names to 15 bytes.
     let thread = thread::Builder::new().name("mosaik-metrics".to_owned());
     thread.spawn(upkeep)?;
     Ok(installed)
 }
 
-/// Answers one request.
-async fn answer(mut stream: TcpStream, metrics: PrometheusHandle) -> io::Result<()> {
-    let head = read_head(&mut stream).await?;
-    let (status, body) = match wanted(&head) {
-        Wanted::Metrics => {
-            let rendering = tokio::task::spawn_blocking(move || metrics.render());
-            ("200 OK", rendering.await.map_err(io::Error::other)?)
-        }
-        Wanted::Health => ("200 OK", "OK".to_owned()),
-        Wanted::Other => ("405 Method Not Allowed", String::new()),
-        Wanted::Nothing => ("400 Bad Request", String::new()),
+/// Serves one request and closes the connection.
+async fn answer(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    metrics: PrometheusHandle,
+) -> hyper::Result<()> {
+    let service = service_fn(move |request| respond(request, metrics.clone()));
+    http1::Builder::new()
+        .keep_alive(false)
+        .half_close(true)
+        // `REQUEST_TIMEOUT` covers the headers too.
+        .header_read_timeout(None)
+        .max_buf_size(HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), service)
+        .await
+}
+
+async fn respond(
+    request: Request<Incoming>,
+    metrics: PrometheusHandle,
+) -> io::Result<Response<String>> {
+    let (status, body) = if request.method() != Method::GET {
+        (StatusCode::METHOD_NOT_ALLOWED, String::new())
+    } else if request.uri().path() == "/health" {
+        (StatusCode::OK, "OK".to_owned())
+    } else {
+        let rendering = tokio::task::spawn_blocking(move || metrics.render());
+        (StatusCode::OK, rendering.await?)
     };
-    let head = format!(
-        "HTTP/1.1 {status}\r\ncontent-type: text/plain; version=0.0.4\r\n\
-         content-length: {}\r\nconnection: close\r\n\r\n",
-        body.len()
-    );
-    stream.write_all(head.as_bytes()).await?;
-    stream.write_all(body.as_bytes()).await?;
-    stream.shutdown().await
-}
-
-/// Reads a request up to the empty line at its head's end, or to where the scraper stops or says
-/// too much.
-async fn read_head(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut head = Vec::new();
-    let mut part = [0; 1024];
-    while head.len() < HEAD_BYTES && !head.windows(4).any(|end| end == b"\r\n\r\n") {
-        let read = stream.read(&mut part).await?;
-        if read == 0 {
-            break;
-        }
-        head.extend_from_slice(&part[..read]);
-    }
-    Ok(head)
-}
-
-/// What a request asks for.
-#[derive(Debug, PartialEq, Eq)]
-enum Wanted {
-    Metrics,
-    Health,
-    /// Something that is not for the asking.
-    Other,
-    /// No request at all, or one that is too long.
-    Nothing,
-}
-
-fn wanted(head: &[u8]) -> Wanted {
-    if !head.windows(4).any(|end| end == b"\r\n\r\n") {
-        return Wanted::Nothing;
-    }
-    let line = head.split(|byte| *byte == b'\r').next();
-    let mut words = line
-        .into_iter()
-        .flat_map(|line| line.split(|byte| *byte == b' '));
-    match (words.next(), words.next()) {
-        (Some(b"GET"), Some(b"/health")) => Wanted::Health,
-        (Some(b"GET"), Some(path)) if path.starts_with(b"/") => Wanted::Metrics,
-        (Some(_), Some(path)) if path.starts_with(b"/") => Wanted::Other,
-        _ => Wanted::Nothing,
-    }
+    let response = Response::builder().header("content-type", "text/plain; version=0.0.4");
+    response.status(status).body(body).map_err(io::Error::other)
 }
 
 #[cfg(test)]
 mod tests {
     use {super::*, proptest::prelude::*};
 
+    /// Returns the response to `request`, and whether the request was well-formed.
+    #[tokio::main(flavor = "current_thread")]
+    async fn exchange(request: &[u8]) -> (String, bool) {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || metrics::counter!("hits").increment(1));
+        let mut response = Vec::new();
+        let served = answer(tokio::io::join(request, &mut response), recorder.handle()).await;
+        (String::from_utf8(response).unwrap(), served.is_ok())
+    }
+
     #[test]
     fn what_a_scraper_asks_for_is_told_from_what_is_no_request() {
-        let asked = |line: &str| wanted(format!("{line}\r\nhost: here\r\n\r\n").as_bytes());
-        assert_eq!(asked("GET /metrics HTTP/1.1"), Wanted::Metrics);
-        assert_eq!(asked("GET /health HTTP/1.1"), Wanted::Health);
-        assert_eq!(asked("POST /metrics HTTP/1.1"), Wanted::Other);
-        assert_eq!(asked("junk"), Wanted::Nothing);
-        assert_eq!(wanted(b"GET /metrics HTTP/1.1\r\n"), Wanted::Nothing);
+        let oversized = format!("GET / HTTP/1.1\r\nx: {}", "x".repeat(4 * HEAD_BYTES));
+        for (line, expected) in [
+            ("GET /metrics HTTP/1.1", "\nhits 1\n"),
+            ("GET /health HTTP/1.1", "\r\n\r\nOK"),
+            ("POST /metrics HTTP/1.1", "HTTP/1.1 405"),
+            ("junk", "HTTP/1.1 400"),
+            (&oversized, "HTTP/1.1 431"),
+        ] {
+            let (response, _) = exchange(format!("{line}\r\nhost: here\r\n\r\n").as_bytes());
+            assert!(response.contains(expected), "{expected}: {response}");
+        }
+        assert!(!exchange(b"GET /metrics HTTP/1.1\r\n").1);
     }
 
     proptest! {
         #[test]
         fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = wanted(&bytes);
+            exchange(&bytes);
         }
     }
 }

@@ -9,6 +9,7 @@ use {
 
 /// Maximum size of a request's headers.
 const HEAD_BYTES: usize = 8 << 10;
+const MAX_HEADERS: usize = 64;
 /// The user name for proxy authentication.
 pub(super) const USER: &str = "mosaik";
 
@@ -39,42 +40,38 @@ impl Request {
     }
 
     fn parse(head: &[u8], password: &str) -> Option<Self> {
-        let head = str::from_utf8(head).ok()?.strip_suffix("\r\n\r\n")?;
-        let (first, headers) = head.split_once("\r\n")?;
-        let mut first = first.split(' ');
-        let (method, target) = (first.next()?, first.next()?);
-        let shown = headers.split("\r\n").find_map(|line| {
-            let (name, value) = line.split_once(':')?;
-            let is_it = name.eq_ignore_ascii_case("proxy-authorization");
-            is_it.then(|| value.trim())
-        })?;
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        let mut request = httparse::Request::new(&mut headers);
+        if request.parse(head).ok()?.is_partial() {
+            return None;
+        }
+        let (method, target, headers) = (request.method?, request.path?, &*request.headers);
+        let find = |name| headers.iter().find(|h| h.name.eq_ignore_ascii_case(name));
+        let credentials = find("proxy-authorization")?.value.strip_prefix(b"Basic ")?;
         let expected = BASE64.encode(format!("{USER}:{password}").as_bytes());
-        if shown.strip_prefix("Basic ")? != expected {
+        // `blake3::Hash` compares in constant time.
+        if blake3::hash(credentials) != blake3::hash(expected.as_bytes()) {
             return None;
         }
         if method == "CONNECT" {
             // Only this header distinguishes lasting connections from probes.
-            let is_lasting = headers.to_ascii_lowercase().contains("proxy-connection:");
+            let is_lasting = find("proxy-connection").is_some();
             let to = format!("https://{target}").parse().ok()?;
             return Some(Self::Connect { to, is_lasting });
         }
         let target = target.strip_prefix("http://")?;
-        let (server, place) = target.split_at(target.find('/').unwrap_or(target.len()));
+        let (server, path) = target.split_at(target.find('/').unwrap_or(target.len()));
         let to = format!("http://{server}").parse().ok()?;
-        let place = if place.is_empty() { "/" } else { place };
-        let mut forwarded = format!("{method} {place} HTTP/1.1\r\n");
-        for line in headers.split("\r\n") {
-            let name = line.split(':').next()?.to_ascii_lowercase();
+        let path = if path.is_empty() { "/" } else { path };
+        let mut head = format!("{method} {path} HTTP/1.1\r\n").into_bytes();
+        for header in headers {
+            let name = header.name.to_ascii_lowercase();
             if !name.starts_with("proxy-") && name != "connection" {
-                forwarded.push_str(line);
-                forwarded.push_str("\r\n");
+                head.extend([header.name.as_bytes(), b": ", header.value, b"\r\n"].concat());
             }
         }
-        forwarded.push_str("Connection: close\r\n\r\n");
-        Some(Self::Other {
-            to,
-            head: forwarded.into_bytes(),
-        })
+        head.extend(b"Connection: close\r\n\r\n");
+        Some(Self::Other { to, head })
     }
 }
 
