@@ -14,6 +14,7 @@ pub mod limits;
 pub mod prng;
 pub mod relay;
 pub mod shape;
+pub mod text;
 pub mod time;
 
 pub use {

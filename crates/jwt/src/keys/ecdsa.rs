@@ -4,6 +4,8 @@ use {
     super::{SigningAlgorithm, SigningKey, VerifyingAlgorithm, VerifyingKey, hex, random},
     core::fmt,
     p256::ecdsa::signature::{Signer, Verifier},
+    pkcs8::DecodePrivateKey,
+    spki::DecodePublicKey,
 };
 
 macro_rules! ecdsa {
@@ -123,7 +125,25 @@ macro_rules! ecdsa {
                 f.debug_tuple(stringify!($signing)).field(&self.verifying_key()).finish()
             }
         }
-    )* };
+    )*
+
+        /// Parses a PKCS #8 secret key on any supported curve.
+        pub(super) fn from_pkcs8(der: &[u8]) -> Option<SigningKey> {
+            $(if let Ok(key) = $curve::SecretKey::from_pkcs8_der(der) {
+                return Some($signing(key.into()).into());
+            })*
+            None
+        }
+
+        /// Parses a `SubjectPublicKeyInfo` on any supported curve.
+        pub(super) fn from_spki(der: &[u8]) -> Option<VerifyingKey> {
+            $(if let Ok(key) = $curve::PublicKey::from_public_key_der(der) {
+                let point = $curve::ecdsa::VerifyingKey::from(key).to_sec1_point(true);
+                return Some($public(point.as_bytes().try_into().ok()?).into());
+            })*
+            None
+        }
+    };
 }
 
 ecdsa! {

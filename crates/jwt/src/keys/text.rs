@@ -3,18 +3,16 @@
 use {
     super::{
         EdDsa, EdDsaSigningKey, Es256, Es256SigningKey, Es256k, Es256kSigningKey, Es384,
-        Es384SigningKey, Es512, Es512SigningKey, SigningKey, VerifyingKey, hmac::signing_secret,
+        Es384SigningKey, Es512, Es512SigningKey, SigningKey, VerifyingKey, ecdsa,
+        hmac::signing_secret,
     },
     crate::{json, key_set},
     data_encoding::{BASE64, BASE64URL_NOPAD, HEXLOWER_PERMISSIVE},
+    mosaik_primitives::text::strip_bom,
+    pkcs8::DecodePrivateKey,
     serde_json::{Map, Value},
+    spki::DecodePublicKey,
 };
-
-/// DER prefix of the 32 bytes of an Ed25519 public key (RFC 8410, section 4).
-const PUBLIC: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
-/// DER bytes between the version and the 32 bytes of a secret key (RFC 8410, section 7). Optional
-/// fields may follow the key.
-const SECRET: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
 /// An error while parsing a key. The message never quotes the input, which may be secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,21 +20,25 @@ const SECRET: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 pub struct KeyError(&'static str);
 
 const NO_KEY: KeyError = KeyError("expected a JWK, PEM or 64 hexadecimal digits");
-const PART: KeyError = KeyError("a field is missing or is not valid base64url");
-const RANGE: KeyError = KeyError("the secret scalar is out of range for the curve");
-const PAIR: KeyError = KeyError("the secret and public parts do not match");
+const BAD_DER: KeyError = KeyError("the PEM block is not a valid Ed25519 or ECDSA key");
+const BAD_FIELD: KeyError = KeyError("a field is missing or is not valid base64url");
+const OUT_OF_RANGE: KeyError = KeyError("the secret scalar is out of range for the curve");
+const MISMATCHED_PAIR: KeyError = KeyError("the secret and public parts do not match");
 
 impl SigningKey {
-    /// Parses a secret key: a JWK of any supported algorithm, or an Ed25519 key as 64 hexadecimal
-    /// digits or in PEM (from `openssl genpkey -algorithm ed25519`).
+    /// Parses a secret key: a JWK of any supported algorithm, an Ed25519 or ECDSA key in PKCS #8
+    /// PEM (from `openssl genpkey`), or an Ed25519 key as 64 hexadecimal digits.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
-        let text = trimmed(text);
-        if !text.starts_with('{') {
-            let key = pem_or_hex(text, "PRIVATE KEY", |bytes| match bytes {
-                [0x30, _, 0x02, 0x01, _, rest @ ..] => rest.strip_prefix(SECRET),
-                _ => None,
-            })?;
+        let text = strip_bom(text).trim();
+        if let Some(key) = hex(text) {
             return Ok(EdDsaSigningKey::from_bytes(key).into());
+        }
+        if !text.starts_with('{') {
+            let der = pem(text, "PRIVATE KEY")?;
+            return match ed25519_dalek::SigningKey::from_pkcs8_der(&der) {
+                Ok(key) => Ok(EdDsaSigningKey::from_bytes(key.to_bytes()).into()),
+                Err(_) => ecdsa::from_pkcs8(&der).ok_or(BAD_DER),
+            };
         }
         let fields = json::object(text.as_bytes()).map_err(|_| KeyError("not a JSON object"))?;
         let key = secret(&fields)?;
@@ -49,13 +51,19 @@ impl SigningKey {
 }
 
 impl VerifyingKey {
-    /// Parses a verifying key: a JWK with a public key or an HMAC secret, or an Ed25519 public key
-    /// as 64 hexadecimal digits or in PEM.
+    /// Parses a verifying key: a JWK with a public key or an HMAC secret, an Ed25519 or ECDSA
+    /// public key in PEM, or an Ed25519 public key as 64 hexadecimal digits.
     pub fn from_text(text: &str) -> Result<Self, KeyError> {
-        let text = trimmed(text);
-        if !text.starts_with('{') {
-            let key = pem_or_hex(text, "PUBLIC KEY", |bytes| bytes.strip_prefix(PUBLIC))?;
+        let text = strip_bom(text).trim();
+        if let Some(key) = hex(text) {
             return Ok(EdDsa::new(key).into());
+        }
+        if !text.starts_with('{') {
+            let der = pem(text, "PUBLIC KEY")?;
+            return match ed25519_dalek::VerifyingKey::from_public_key_der(&der) {
+                Ok(key) => Ok(EdDsa::new(key.to_bytes()).into()),
+                Err(_) => ecdsa::from_spki(&der).ok_or(BAD_DER),
+            };
         }
         let fields = json::object(text.as_bytes()).map_err(|_| KeyError("not a JSON object"))?;
         key_set::one(&fields).map_err(|why| KeyError(why.text()))
@@ -72,20 +80,14 @@ impl EdDsaSigningKey {
     }
 }
 
-/// Strips a byte order mark and surrounding whitespace.
-fn trimmed(text: &str) -> &str {
-    text.trim_start_matches('\u{feff}').trim()
+fn hex(text: &str) -> Option<[u8; 32]> {
+    let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?;
+    bytes.try_into().ok()
 }
 
-/// Decodes an Ed25519 key from hexadecimal or PEM. `key` locates the key in the DER bytes.
-fn pem_or_hex(
-    text: &str,
-    label: &str,
-    key: impl Fn(&[u8]) -> Option<&[u8]>,
-) -> Result<[u8; 32], KeyError> {
-    if let Ok(key) = HEXLOWER_PERMISSIVE.decode(text.as_bytes()) {
-        return key.try_into().map_err(|_| NO_KEY);
-    }
+/// Decodes the first PEM block. Unlike the strict decoder in `pkcs8`, this accepts keys that were
+/// indented or rewrapped, as happens in configuration files.
+fn pem(text: &str, label: &str) -> Result<Vec<u8>, KeyError> {
     let (_, rest) = text.split_once("-----BEGIN ").ok_or(NO_KEY)?;
     let (found, rest) = rest.split_once("-----").ok_or(NO_KEY)?;
     if found != label {
@@ -98,11 +100,7 @@ fn pem_or_hex(
     }
     let (body, _) = rest.split_once("-----END ").ok_or(NO_KEY)?;
     let body: String = body.split_whitespace().collect();
-    let bytes = BASE64.decode(body.as_bytes()).map_err(|_| NO_KEY)?;
-    let key = key(&bytes).and_then(|key| key.get(..32)?.try_into().ok());
-    key.ok_or(KeyError(
-        "in PEM, only Ed25519 keys are read; write it as a JWK",
-    ))
+    BASE64.decode(body.as_bytes()).map_err(|_| NO_KEY)
 }
 
 /// Parses a secret JWK (RFC 7518, section 6; RFC 8037, section 2).
@@ -110,7 +108,7 @@ fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
     let text = |name: &str| fields.get(name).and_then(Value::as_str);
     let bytes = |name: &str| {
         let decoded = text(name).and_then(|text| BASE64URL_NOPAD.decode(text.as_bytes()).ok());
-        decoded.ok_or(PART)
+        decoded.ok_or(BAD_FIELD)
     };
     if fields.contains_key("keys") {
         return Err(KeyError(
@@ -124,10 +122,10 @@ fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
     let is_for = |algorithm: &str| text("alg").is_none_or(|named| named == algorithm);
     macro_rules! curve {
         ($signing:ident, $public:ident, $name:literal) => {{
-            let key = $signing::from_secret(&bytes("d")?).ok_or(RANGE)?;
+            let key = $signing::from_secret(&bytes("d")?).ok_or(OUT_OF_RANGE)?;
             let public = $public::from_coordinates(&bytes("x")?, &bytes("y")?);
             if public != Some(key.verifying_key()) {
-                return Err(PAIR);
+                return Err(MISMATCHED_PAIR);
             }
             (key.into(), is_for($name))
         }};
@@ -140,10 +138,10 @@ fn secret(fields: &Map<String, Value>) -> Result<SigningKey, KeyError> {
             (key.ok_or(short)?, true)
         }
         ("OKP", Some("Ed25519")) => {
-            let key = bytes("d")?.try_into().map_err(|_| PART)?;
+            let key = bytes("d")?.try_into().map_err(|_| BAD_FIELD)?;
             let key = EdDsaSigningKey::from_bytes(key);
             if bytes("x")? != key.verifying_key().to_bytes() {
-                return Err(PAIR);
+                return Err(MISMATCHED_PAIR);
             }
             (key.into(), is_for("EdDSA") || is_for("Ed25519"))
         }

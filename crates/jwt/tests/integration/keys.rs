@@ -84,3 +84,24 @@ fn what_is_no_key_is_refused_without_a_word_of_it() {
         assert!(refused.to_string().contains(why), "{refused}");
     }
 }
+
+#[test]
+fn ecdsa_keys_are_read_from_pem() {
+    use {pkcs8::EncodePrivateKey, spki::EncodePublicKey};
+    let pem = |kind: &str, der: &[u8]| {
+        let body = data_encoding::BASE64.encode(der);
+        format!("-----BEGIN {kind} KEY-----\n{body}\n-----END {kind} KEY-----")
+    };
+    macro_rules! check {
+        ($($curve:ident: $len:literal),*) => {$(
+            let key = $curve::SecretKey::from_slice(&[1; $len]).unwrap();
+            let der = key.to_pkcs8_der().unwrap();
+            let secret = SigningKey::from_text(&pem("PRIVATE", der.as_bytes())).unwrap();
+            assert!(SigningKey::from_text(&pem("PRIVATE", &der.as_bytes()[..80])).is_err());
+            let der = key.public_key().to_public_key_der().unwrap();
+            let public = VerifyingKey::from_text(&pem("PUBLIC", der.as_bytes())).unwrap();
+            assert!(belong_together(&secret, public));
+        )*};
+    }
+    check!(p256: 32, k256: 32, p384: 48, p521: 66);
+}
