@@ -123,7 +123,7 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
         return Err(KeySetError::TooLarge(jwks.len()));
     }
     // Some editors add a byte order mark.
-    let text = jwks.trim_start_matches('\u{feff}').trim();
+    let text = mosaik_primitives::text::strip_bom(jwks).trim();
     if !text.starts_with(['{', '[']) && !text.is_empty() {
         let key = VerifyingKey::from_text(text);
         return match key {

@@ -16,6 +16,7 @@ pub mod relay;
 pub mod shape;
 pub mod text;
 pub mod time;
+pub mod varint;
 
 pub use {
     codec::{DecodeError, EncodeError},

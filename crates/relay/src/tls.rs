@@ -3,6 +3,7 @@
 use {
     crate::config::{Error, TlsFiles},
     core::time::Duration,
+    mosaik_primitives::text::strip_bom_bytes,
     parking_lot::RwLock,
     rustls::{
         ServerConfig,
@@ -102,19 +103,15 @@ fn parse(
     (certificates, key): &Contents,
     provider: &CryptoProvider,
 ) -> Result<Arc<CertifiedKey>, Error> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(plain(certificates)).collect();
+    let chain: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(strip_bom_bytes(certificates)).collect();
     let chain = chain.map_err(|error| wrong(&files.certificates, &error))?;
     if chain.is_empty() {
         let why = "there is no certificate in PEM (-----BEGIN CERTIFICATE-----)";
         return Err(wrong(&files.certificates, why));
     }
-    let key = PrivateKeyDer::from_pem_slice(plain(key));
+    let key = PrivateKeyDer::from_pem_slice(strip_bom_bytes(key));
     let key = key.map_err(|error| wrong(&files.key, &format!("no private key in PEM: {error}")))?;
     let key = CertifiedKey::from_der(chain, key, provider);
     key.map(Arc::new).map_err(|error| wrong(&files.key, &error))
-}
-
-/// Strips a UTF-8 byte order mark.
-fn plain(text: &[u8]) -> &[u8] {
-    text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
 }

@@ -3,6 +3,8 @@
 //! Not for secrets. Streams are split by label rather than shared, so that drawing one number
 //! more in one place does not change what another place draws.
 
+use mosaik_primitives::prng::Prng;
+
 /// A deterministic generator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rng {
@@ -11,21 +13,14 @@ pub struct Rng {
 
 /// One step of splitmix64: the next output for a state.
 pub const fn splitmix64(state: u64) -> u64 {
-    let mut z = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
+    Prng::new(state).next()
 }
 
 impl Rng {
     /// The generator of `seed`.
     pub fn new(seed: u64) -> Self {
-        let mut state = [0; 4];
-        let mut word = seed;
-        for slot in &mut state {
-            *slot = splitmix64(word);
-            word = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        }
+        let mut seeds = Prng::new(seed);
+        let state = core::array::from_fn(|_| seeds.next());
         Self { state }
     }
 

@@ -139,7 +139,7 @@ impl Splitter {
             return line;
         }
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        line.strip_prefix(BOM).unwrap_or(line)
+        mosaik::primitives::text::strip_bom_bytes(line)
     }
 }
 

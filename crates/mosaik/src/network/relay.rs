@@ -71,7 +71,7 @@ pub(super) fn mode(config: &NetworkConfig) -> RelayMode {
 
 /// Parses a relay token, which may have been read from a file.
 pub(super) fn token(text: &str) -> Result<String, Error> {
-    let token = text.trim_start_matches('\u{feff}').trim();
+    let token = mosaik_primitives::text::strip_bom(text).trim();
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         let why = "a relay token must be one word of printable ASCII".to_owned();
         return Err(Error::RelayConfig(why));
@@ -81,7 +81,7 @@ pub(super) fn token(text: &str) -> Result<String, Error> {
 
 /// Parses the certificates in a PEM file.
 pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
+    let pem = mosaik_primitives::text::strip_bom_bytes(pem);
     let wrong = |why: String| Error::RelayConfig(format!("relay certificates: {why}"));
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let read = read.map_err(|error| wrong(error.to_string()))?;

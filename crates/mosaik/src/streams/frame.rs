@@ -12,36 +12,16 @@
 //!
 //! Varints are LEB128, at most five bytes. The length is bounded before anything is allocated.
 
-use bytes::{BufMut, BytesMut};
+use {
+    bytes::{BufMut, BytesMut},
+    mosaik_primitives::varint,
+};
 
 /// The longest prefix of an item.
 pub(super) const MAX_PREFIX: usize = 5;
 
 const MISSED: u8 = 1;
 const END: u8 = 2;
-
-/// Writes a varint right-aligned into `space`; returns where it starts.
-fn varint_right_aligned(mut value: u32, space: &mut [u8; MAX_PREFIX]) -> usize {
-    let mut len = 1;
-    let mut rest = value >> 7;
-    while rest > 0 {
-        len += 1;
-        rest >>= 7;
-    }
-    let start = MAX_PREFIX - len;
-    for byte in &mut space[start..] {
-        *byte = (value & 0x7f) as u8 | 0x80;
-        value >>= 7;
-    }
-    space[MAX_PREFIX - 1] &= 0x7f;
-    start
-}
-
-fn put_varint(value: u32, buffer: &mut BytesMut) {
-    let mut space = [0; MAX_PREFIX];
-    let start = varint_right_aligned(value, &mut space);
-    buffer.put_slice(&space[start..]);
-}
 
 /// Reserves room for an item's prefix; encode the item behind it, then call [`finish_item`].
 pub(super) fn begin_item(buffer: &mut BytesMut) {
@@ -52,10 +32,9 @@ pub(super) fn begin_item(buffer: &mut BytesMut) {
 /// Fills the prefix of the item that follows [`begin_item`]'s reserve; the frame starts at the
 /// returned offset. The caller has bounded the item's length below `u32::MAX`.
 pub(super) fn finish_item(buffer: &mut BytesMut) -> usize {
-    let len = buffer.len() - MAX_PREFIX;
-    let mut space = [0; MAX_PREFIX];
-    let start = varint_right_aligned(len as u32 + 1, &mut space);
-    buffer[..MAX_PREFIX].copy_from_slice(&space);
+    let prefix = (buffer.len() - MAX_PREFIX) as u64 + 1;
+    let start = MAX_PREFIX - varint::len(prefix);
+    varint::encode(prefix, &mut buffer[start..]);
     start
 }
 
@@ -83,7 +62,7 @@ impl Control {
         };
         buffer.put_u8(0);
         buffer.put_u8(kind);
-        put_varint(value, &mut buffer);
+        varint::put(&mut buffer, value.into());
         buffer
     }
 }
@@ -157,21 +136,10 @@ pub(super) enum FrameError {
 
 /// A varint at the front of `bytes` and its length; `None` when it is incomplete.
 fn varint(bytes: &[u8]) -> Result<Option<(u32, usize)>, FrameError> {
-    let mut value = 0u32;
-    for (i, byte) in bytes.iter().take(MAX_PREFIX).enumerate() {
-        let part = u32::from(byte & 0x7f);
-        if i == MAX_PREFIX - 1 && part > 0x0f {
-            return Err(FrameError::Varint);
-        }
-        value |= part << (7 * i);
-        if byte & 0x80 == 0 {
-            return Ok(Some((value, i + 1)));
-        }
-    }
-    if bytes.len() >= MAX_PREFIX {
-        Err(FrameError::Varint)
-    } else {
-        Ok(None)
+    match varint::decode(bytes) {
+        Ok(decoded) => Ok(Some(decoded)),
+        Err(varint::Error::Truncated) => Ok(None),
+        Err(varint::Error::Overflow) => Err(FrameError::Varint),
     }
 }
 

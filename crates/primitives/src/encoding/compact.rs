@@ -5,7 +5,10 @@
 
 use {
     super::byte::byte_of,
-    crate::codec::{self, EncodeError},
+    crate::{
+        codec::{self, EncodeError},
+        varint,
+    },
     bytes::{BufMut, BytesMut},
     core::any::Any,
     serde::ser::{
@@ -82,17 +85,11 @@ impl Compact<'_> {
 
     /// Writes an unsigned LEB128 varint.
     #[inline]
-    fn varint(&mut self, mut value: u64) {
+    fn varint(&mut self, value: u64) {
         if self.len > BUFFER_BYTES - MAX_VARINT_BYTES {
             self.append();
         }
-        while value >= 0x80 {
-            self.buffer[self.len] = value as u8 | 0x80;
-            self.len += 1;
-            value >>= 7;
-        }
-        self.buffer[self.len] = value as u8;
-        self.len += 1;
+        self.len += varint::encode(value, &mut self.buffer[self.len..]);
     }
 
     fn slice(&mut self, bytes: &[u8]) {
@@ -112,27 +109,6 @@ impl Compact<'_> {
     }
 }
 
-/// Appends an unsigned LEB128 varint.
-pub(super) fn put_varint(out: &mut BytesMut, mut value: u64) {
-    let mut bytes = [0u8; 10];
-    let mut len = 0;
-    while value >= 0x80 {
-        bytes[len] = value as u8 | 0x80;
-        value >>= 7;
-        len += 1;
-    }
-    bytes[len] = value as u8;
-    out.put_slice(&bytes[..=len]);
-}
-
-pub(super) fn put_wide(out: &mut BytesMut, mut value: u128) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
-}
-
 pub(super) const fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)) as u64
 }
@@ -142,7 +118,7 @@ pub(super) const fn zigzag_wide(value: i128) -> u128 {
 }
 
 pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
+    varint::put(out, bytes.len() as u64);
     out.put_slice(bytes);
 }
 

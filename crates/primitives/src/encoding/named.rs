@@ -6,8 +6,9 @@
 //! preallocates for an untrusted one. A name is written in full once, and by index afterwards.
 
 use {
-    super::compact::{put_bytes, put_varint, put_wide, zigzag, zigzag_wide},
+    super::compact::{put_bytes, zigzag, zigzag_wide},
     crate::codec::EncodeError,
+    crate::varint,
     bytes::{BufMut, BytesMut},
     serde::{
         Serialize,
@@ -108,10 +109,10 @@ impl<'b> Named<'b> {
 
     fn name(&mut self, name: &'static str) {
         if let Some(known) = self.names.iter().position(|known| *known == name) {
-            put_varint(self.out, FIRST_NAME + known as u64);
+            varint::put(self.out, FIRST_NAME + known as u64);
             return;
         }
-        put_varint(self.out, NEW_NAME);
+        varint::put(self.out, NEW_NAME);
         put_bytes(self.out, name.as_bytes());
         if self.names.len() < NUMBERED_NAMES {
             self.names.push(name);
@@ -153,13 +154,13 @@ impl Serializer for &mut Named<'_> {
 
     fn serialize_i64(self, value: i64) -> Result<()> {
         self.tag(Tag::Signed);
-        put_varint(self.out, zigzag(value));
+        varint::put(self.out, zigzag(value));
         Ok(())
     }
 
     fn serialize_i128(self, value: i128) -> Result<()> {
         self.tag(Tag::Signed);
-        put_wide(self.out, zigzag_wide(value));
+        varint::put_wide(self.out, zigzag_wide(value));
         Ok(())
     }
 
@@ -181,7 +182,7 @@ impl Serializer for &mut Named<'_> {
             return Ok(());
         }
         self.tag(Tag::Unsigned);
-        put_varint(self.out, value);
+        varint::put(self.out, value);
         Ok(())
     }
 
@@ -190,7 +191,7 @@ impl Serializer for &mut Named<'_> {
             return self.serialize_u64(value);
         }
         self.tag(Tag::Unsigned);
-        put_wide(self.out, value);
+        varint::put_wide(self.out, value);
         Ok(())
     }
 
@@ -360,7 +361,7 @@ macro_rules! fields {
             }
 
             fn end(self) -> Result<()> {
-                put_varint(self.out, NO_NAME);
+                varint::put(self.out, NO_NAME);
                 Ok(())
             }
         }

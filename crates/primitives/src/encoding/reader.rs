@@ -7,7 +7,10 @@
 
 use {
     super::named::{FIRST_NAME, NEW_NAME, NO_NAME, NUMBERED_NAMES, SMALL, Tag},
-    crate::shape::{Field, Id, Node, Number, Shape},
+    crate::{
+        shape::{Field, Id, Node, Number, Shape},
+        varint,
+    },
     core::{fmt, slice},
     serde::{
         Deserialize,
@@ -122,18 +125,11 @@ impl<'de> Input<'de> {
     }
 
     fn wide(&mut self) -> Result<u128> {
-        let mut value = 0u128;
-        for shift in (0..).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u128::from(byte & 0x7f);
-            if shift >= 128 || (bits << shift) >> shift != bits {
-                return Err(Unreadable::new("varint overflow"));
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                break;
-            }
-        }
+        let (value, len) = varint::decode(self.rest).map_err(|error| match error {
+            varint::Error::Truncated => ends_early(),
+            varint::Error::Overflow => Unreadable::new("varint overflow"),
+        })?;
+        self.rest = &self.rest[len..];
         Ok(value)
     }
 

@@ -1,23 +1,21 @@
 //! [`SplitMix`]: random numbers for faults and for the conformance tests.
 
+use mosaik_primitives::prng::Prng;
+
 /// The `SplitMix64` generator (Steele, Lea, Flood: "Fast Splittable Pseudorandom Number
 /// Generators", 2014). The same seed gives the same numbers on every machine and in every version.
 #[derive(Clone, Debug)]
-pub struct SplitMix(u64);
+pub struct SplitMix(Prng);
 
 impl SplitMix {
     /// A generator that starts at `seed`.
     pub const fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(Prng::new(seed))
     }
 
     /// The next 64 bits.
     pub const fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^ (bits >> 31)
+        self.0.next()
     }
 
     /// A number below `bound`, which must not be 0.

@@ -6,7 +6,10 @@
 use {
     crate::consensus::ids::{LogIndex, Member, PeerKey, Position, Term},
     bytes::{Buf, BufMut, Bytes, BytesMut},
+    mosaik_primitives::varint,
 };
+
+pub(crate) use varint::{len as varint_len, put as put_varint};
 
 /// Why bytes from a peer or a file were refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,19 +45,6 @@ pub enum WireError {
     /// The input is well-formed but violates an invariant.
     #[error("{0}")]
     Invalid(&'static str),
-}
-
-pub(crate) fn put_varint(buf: &mut BytesMut, mut value: u64) {
-    while value >= 0x80 {
-        buf.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    buf.put_u8(value as u8);
-}
-
-/// Returns the number of bytes that [`put_varint`] writes for `value`.
-pub(crate) const fn varint_len(value: u64) -> usize {
-    (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
 pub(crate) fn put_bytes(buf: &mut BytesMut, bytes: &[u8]) {
@@ -128,22 +118,12 @@ impl Reader {
     }
 
     pub(crate) fn varint(&mut self) -> Result<u64, WireError> {
-        let mut value = 0u64;
-        for (at, byte) in self.0.iter().take(10).enumerate() {
-            let bits = u64::from(byte & 0x7f);
-            if at == 9 && bits > 1 {
-                return Err(WireError::Invalid("varint exceeds 64 bits"));
-            }
-            value |= bits << (7 * at);
-            if byte & 0x80 == 0 {
-                self.0.advance(at + 1);
-                return Ok(value);
-            }
-        }
-        match self.0.len() {
-            0..10 => Err(WireError::Truncated),
-            _ => Err(WireError::Invalid("varint exceeds 64 bits")),
-        }
+        let (value, len) = varint::decode(&self.0).map_err(|error| match error {
+            varint::Error::Truncated => WireError::Truncated,
+            varint::Error::Overflow => WireError::Invalid("varint exceeds 64 bits"),
+        })?;
+        self.0.advance(len);
+        Ok(value)
     }
 
     /// Reads the number of items, each at least `min_bytes` long. Fails if it exceeds `max` or the
