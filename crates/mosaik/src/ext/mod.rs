@@ -2,6 +2,7 @@
 //!
 //! The module that a feature extends re-exports its public items.
 
+#[cfg(feature = "bench")]
 pub(crate) mod bench;
 pub(crate) mod functions;
 pub(crate) mod renewal;

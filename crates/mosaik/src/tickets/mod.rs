@@ -25,6 +25,8 @@ mod validator;
 #[path = "../peer/ticket.rs"]
 pub(crate) mod ticket;
 
+#[cfg(feature = "bench")]
+pub use crate::ext::bench::{admitted_of, time_of_known_verdicts};
 /// The signed duration of the `chrono` crate, under the name programs use.
 pub use chrono::Duration;
 /// The signed duration of the `chrono` crate, where `std::time::Duration` is also in scope.
@@ -34,7 +36,6 @@ pub use mosaik_attest::tdx::Tdx;
 pub use {
     crate::{
         ext::{
-            bench::{admitted_of, time_of_known_verdicts},
             renewal::Renewal,
             revocations::{Unreadable, revocations_from_file, revocations_from_set},
         },

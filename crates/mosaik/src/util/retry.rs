@@ -1,9 +1,8 @@
 //! [`Backoff`]: the delays between the library's own retries.
 //!
-//! Callers add their own jitter, because some must draw it from a seeded generator. The policy that
-//! programs configure for consumers is in [`backoff`](super::backoff).
+//! The policy that programs configure for consumers is in [`backoff`](super::backoff).
 
-use core::time::Duration;
+use {core::time::Duration, mosaik_primitives::Digest};
 
 /// A delay that doubles from a minimum up to a maximum.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +31,13 @@ impl Backoff {
         self.min
             .saturating_mul(2_u32.saturating_pow(doublings))
             .min(self.max)
+    }
+
+    /// Returns the current delay plus up to 100% of random jitter, and doubles the next delay.
+    pub(crate) fn next_jittered(&mut self) -> Duration {
+        let delay = self.delay();
+        self.double();
+        delay + delay * u32::from(Digest::random().as_bytes()[0]) / 256
     }
 
     pub(crate) const fn double(&mut self) {

@@ -10,9 +10,8 @@ use {
         },
         peer::{PeerInfo, SignedPeerEntry},
         transport::{links::LinkError, tasks::Tasks},
-        util::PeerId,
+        util::{Backoff, PeerId},
     },
-    backon::{BackoffBuilder, ExponentialBuilder},
     iroh::EndpointAddr,
     parking_lot::Mutex,
     std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration},
@@ -50,10 +49,9 @@ impl Introducer {
         self.state.attempts.begin(&address, FoundBy::Address);
         let mut first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            let patience = patience().without_max_times();
             let mut catalog = introducer.state.watch();
             loop {
-                introducer.reach(&address, patience, first.take()).await;
+                introducer.reach(&address, usize::MAX, first.take()).await;
                 if !introducer.state.knows(&address.id) {
                     // It was met, but its entry was refused, because the clocks differ for example.
                     tokio::time::sleep(RETRY_MAX).await;
@@ -74,8 +72,7 @@ impl Introducer {
         self.state.attempts.begin(&address, FoundBy::Address);
         let first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            let patience = patience().with_max_times(ATTEMPTS);
-            introducer.reach(&address, patience, first).await;
+            introducer.reach(&address, ATTEMPTS, first).await;
         });
     }
 
@@ -99,24 +96,19 @@ impl Introducer {
         self.state.attempts.begin(&address, by);
         let first = Some(self.settling.begin());
         self.tasks.spawn(async move {
-            let patience = patience().with_max_times(ATTEMPTS_AT_A_TIME);
-            introducer.reach(&address, patience, first).await;
+            introducer.reach(&address, ATTEMPTS_AT_A_TIME, first).await;
             introducer.pending.lock().remove(&peer);
         });
         true
     }
 
     /// Contacts an unknown peer, with retries. `first` is dropped after the first attempt.
-    async fn reach(
-        &self,
-        address: &EndpointAddr,
-        patience: ExponentialBuilder,
-        mut first: Option<Step>,
-    ) {
+    async fn reach(&self, address: &EndpointAddr, max_retries: usize, mut first: Option<Step>) {
         if address.id == self.transport.links().local_id() {
             return self.look_at_own(address);
         }
-        let mut delays = patience.build();
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+        let mut retries = 0;
         let mut chances = self.transport.links().chances();
         while !self.state.knows(&address.id) {
             let met = self.meet(address.clone()).await;
@@ -127,12 +119,15 @@ impl Introducer {
                     tracing::debug!(peer = %address.id.fmt_short(), %error, "not reached");
                 }
             }
-            match delays.next() {
-                Some(delay) => tokio::select! {
-                    () = tokio::time::sleep(delay) => {}
-                    Ok(()) = chances.changed() => delays = patience.build(),
-                },
-                None => return,
+            if retries == max_retries {
+                return;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(backoff.next_jittered()) => retries += 1,
+                Ok(()) = chances.changed() => {
+                    backoff.reset();
+                    retries = 0;
+                }
             }
         }
     }
@@ -200,12 +195,4 @@ impl Introducer {
         admitted.map_err(|why| Error::Other(Box::new(why)))?;
         Ok(entry)
     }
-}
-
-fn patience() -> ExponentialBuilder {
-    ExponentialBuilder::new()
-        .with_min_delay(RETRY_MIN)
-        .with_max_delay(RETRY_MAX)
-        .with_factor(2.0)
-        .with_jitter()
 }

@@ -11,9 +11,8 @@ use {
             close::NotAllowed,
             links::{AlpnServer, Links},
         },
-        util::PeerId,
+        util::{Backoff, PeerId},
     },
-    backon::{BackoffBuilder, ExponentialBuilder},
     bytes::Bytes,
     futures::StreamExt,
     iroh::{Endpoint, endpoint::ApplicationClose},
@@ -210,12 +209,7 @@ impl Gossip {
 
 impl Task {
     async fn run(mut self) {
-        let patient = ExponentialBuilder::new()
-            .with_min_delay(Duration::from_millis(100))
-            .with_max_delay(Duration::from_secs(10))
-            .without_max_times()
-            .with_jitter();
-        let mut delays = patient.build();
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
         // The layer leaves the topic when nobody holds a subscription: one that lagged is kept
         // until the next has taken its place.
         let mut lagged: Option<GossipSender> = None;
@@ -224,7 +218,7 @@ impl Task {
             match subscribed.await {
                 Ok(topic) => {
                     drop(lagged.take());
-                    delays = patient.build();
+                    backoff.reset();
                     self.forget_neighbors().await;
                     let (sender, receiver) = topic.split();
                     match self.run_topic(&sender, receiver).await {
@@ -246,9 +240,7 @@ impl Task {
                 }
                 Err(error) => tracing::warn!(%error, "gossip topic refused"),
             }
-            if let Some(delay) = delays.next() {
-                tokio::time::sleep(delay).await;
-            }
+            tokio::time::sleep(backoff.next_jittered()).await;
         }
     }
 
