@@ -16,7 +16,7 @@ fn decode(bytes: Vec<u8>) -> Option<String> {
         [0xfe, 0xff, ..] => u16::from_be_bytes,
         _ => {
             let text = String::from_utf8(bytes).ok()?;
-            return Some(mosaik::primitives::text::strip_bom(text).to_owned());
+            return Some(mosaik::primitives::text::strip_bom(&text).to_owned());
         }
     };
     let (units, []) = bytes[2..].as_chunks() else {

@@ -73,7 +73,7 @@ fn known_key(args: &KeyArgs) -> Result<(), Failure> {
         let id = key.id().unwrap_or_default();
         return Err(failed(&format!("its key has the id {id:?}")));
     }
-    let fields = serde_json::from_str(mosaik::primitives::text::strip_bom(text));
+    let fields = serde_json::from_str(mosaik::primitives::text::strip_bom(&text));
     let Ok(Value::Object(mut fields)) = fields else {
         return Err(failed("its key is not in JSON"));
     };
@@ -176,7 +176,7 @@ fn token(given: Option<&str>) -> Result<String, Failure> {
         None => text(io::stdin())?,
     };
     // Mail programs and terminals break long lines.
-    let parts = mosaik::primitives::text::strip_bom(token).split_whitespace();
+    let parts = mosaik::primitives::text::strip_bom(&token).split_whitespace();
     Ok(parts.collect())
 }
 

@@ -23,7 +23,7 @@ pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
         Err(error) => tracing::debug!(%error, "known DHT nodes cannot be read"),
     }
     let text = String::from_utf8_lossy(&text);
-    let lines = mosaik_primitives::text::strip_bom(text).lines();
+    let lines = mosaik_primitives::text::strip_bom(&text).lines();
     let addresses = lines.filter_map(|line| line.trim().parse().ok());
     addresses.take(MOST).collect()
 }
