@@ -322,7 +322,7 @@ impl Links {
     }
 
     fn accept_stream(&self, conn: &Arc<Conn>, mut send: SendStream, recv: RecvStream) {
-        let Some(permit) = conn.share().substream() else {
+        let Some(permit) = self.0.substreams.try_acquire(conn.peer(), [1]) else {
             let reason = TooManyConnections::REASON;
             self.0.meter.refused_substream(reason.text);
             let answer = Answer::Refused(reason).encode();

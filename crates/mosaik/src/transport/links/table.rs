@@ -15,7 +15,7 @@ use {
     },
     crate::{
         transport::{PeerPath, close, tasks::Tasks},
-        util::{NetworkId, PeerId},
+        util::{NetworkId, PeerId, Quota},
     },
     bytes::{BufMut, Bytes, BytesMut},
     core::{future::Future, time::Duration},
@@ -90,6 +90,7 @@ pub(super) struct Inner {
     pub(super) limits: Limits,
     pub(super) tasks: Tasks,
     pub(super) table: Mutex<Table>,
+    pub(super) substreams: Arc<Quota<1>>,
     pub(super) dials: Dials,
     servers: RwLock<HashMap<Protocol, Server>>,
     pub(super) alpns: RwLock<HashMap<Vec<u8>, Arc<AlpnServer>>>,
@@ -129,6 +130,7 @@ impl Links {
             local_id: endpoint.id(),
             endpoint: RwLock::new(Some(endpoint)),
             network_id,
+            substreams: Quota::new([limits.substreams_per_peer as usize], [usize::MAX]),
             limits,
             tasks: tasks.clone(),
             table: Mutex::default(),
@@ -407,7 +409,7 @@ impl Links {
             close(&connection, close::TooManyConnections::REASON);
             return None;
         }
-        let share = table.shares.of(peer, limits.substreams_per_peer);
+        let share = table.shares.of(peer);
         let conn = Conn::new(connection, dialled, share, limits.substream_window_bytes);
         let is_back = table.links.is_empty() && std::mem::replace(&mut table.has_met, true);
         // A peer's first connection is served at once.
