@@ -66,10 +66,10 @@ impl TokenFloor {
         let staged = path.with_extension("new");
         let mut file = File::create(&staged)?;
         writeln!(file, "{wanted}")?;
-        file.sync_all()?;
+        mosaik_storage::sync_file(&file)?;
         fs::rename(staged, path)?;
         if cfg!(unix) {
-            File::open(&self.directory)?.sync_all()?;
+            mosaik_storage::sync_file(&File::open(&self.directory)?)?;
         }
         self.stored.store(wanted, Ordering::Release);
         Ok(())

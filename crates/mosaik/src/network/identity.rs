@@ -49,7 +49,7 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     let mut file = options.open(&new)?;
     file.write_all(&key.to_bytes())?;
     file.write_all(key.public().as_bytes())?;
-    file.sync_all()?;
+    mosaik_storage::sync_file(&file)?;
     // Linking publishes the complete file atomically.
     let named = fs::hard_link(&new, &path);
     let named = match named {
@@ -87,7 +87,7 @@ pub(super) fn check(directory: &Path) -> io::Result<()> {
 fn sync_up(directory: &Path) -> io::Result<()> {
     #[cfg(unix)]
     for directory in directory.canonicalize()?.ancestors() {
-        match File::open(directory).and_then(|directory| directory.sync_all()) {
+        match File::open(directory).and_then(|directory| mosaik_storage::sync_file(&directory)) {
             // We cannot have created anything in a directory that we may not open.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
             // Some file systems cannot sync directories.

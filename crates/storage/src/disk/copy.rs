@@ -221,7 +221,7 @@ fn copy_beside(from: &Path, to: &Path, beside: &[&str]) -> Result<(), StoreError
             Err(error) => return Err(failed(&from, "open", &error)),
         };
         let file = copy_file(&mut source, &to).map_err(|error| failed(&to, "copy", &error))?;
-        let synced = file.sync_all();
+        let synced = super::sync_file(&file);
         synced.map_err(|error| failed(&to, "fsync", &error))?;
     }
     Ok(())

@@ -325,7 +325,7 @@ pub(super) fn media(directory: &Path, tables: &str, access: Access) -> Result<Me
 pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
     // Sync the ancestors too, because the directory and its parents may have just been created.
     for (above, directory) in directory.canonicalize()?.ancestors().enumerate() {
-        match File::open(directory).and_then(|directory| directory.sync_all()) {
+        match File::open(directory).and_then(|directory| super::sync_file(&directory)) {
             // We did not create anything in an ancestor that we cannot open.
             Err(error) if above > 0 && error.kind() == io::ErrorKind::PermissionDenied => break,
             // An ancestor may be on a file system that does not support syncing directories.

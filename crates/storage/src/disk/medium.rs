@@ -145,6 +145,8 @@ pub(super) const UNSYNCED: &str = "unsynced";
 #[derive(Debug)]
 pub struct FileMedium {
     file: FileBackend,
+    /// On Apple systems, a second handle for [`super::sync_file`].
+    sync_handle: Option<File>,
     unsynced: PathBuf,
 }
 
@@ -167,9 +169,16 @@ impl FileMedium {
     }
 
     fn of(file: File, path: &Path) -> io::Result<Self> {
+        let sync_handle = cfg!(target_vendor = "apple")
+            .then(|| file.try_clone())
+            .transpose()?;
         let file = FileBackend::new(file).map_err(io::Error::other)?;
         let unsynced = path.with_file_name(UNSYNCED);
-        Ok(Self { file, unsynced })
+        Ok(Self {
+            file,
+            sync_handle,
+            unsynced,
+        })
     }
 }
 
@@ -191,7 +200,11 @@ impl Medium for FileMedium {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.file.sync_data().inspect_err(|_| {
+        let synced = match &self.sync_handle {
+            Some(file) => super::sync_file(file),
+            None => self.file.sync_data(),
+        };
+        synced.inspect_err(|_| {
             // Best effort: a file system that cannot create the marker rejects other writes too.
             let _ = File::create(&self.unsynced);
         })

@@ -30,6 +30,7 @@ mod record;
 mod reserve;
 mod shared;
 mod store;
+mod sync;
 mod view;
 mod writer;
 
@@ -38,4 +39,5 @@ pub use {
     lock::{OpenError, create_private},
     medium::{FileMedium, Media, Medium, SyncObserver},
     store::{DiskOptions, DiskStore},
+    sync::sync_file,
 };

@@ -54,12 +54,13 @@ impl Birth {
         }
     }
 
-    /// Returns `true` if both may describe the same file. Inode numbers are only a fallback,
-    /// because they are reused, and some file systems reassign them on every mount.
-    fn matches(&self, other: &Self) -> bool {
+    /// Returns `true` if both may describe the same file. Unless `check_inode` is set, inode
+    /// numbers are only a fallback, because some file systems reassign them on every mount.
+    fn matches(&self, other: &Self, check_inode: bool) -> bool {
+        let same_inode = self.inode.is_none() || other.inode.is_none() || self.inode == other.inode;
         match (self.nanos, other.nanos) {
-            (Some(one), Some(other)) => one == other,
-            _ => self.inode.is_none() || other.inode.is_none() || self.inode == other.inode,
+            (Some(one), Some(other)) => one == other && (same_inode || !check_inode),
+            _ => same_inode,
         }
     }
 
@@ -126,10 +127,21 @@ fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let number = lines.next()?.strip_prefix("place ")?;
     let number = u64::from_str_radix(number, 16).ok()?;
     let mut found = births(directory, PLACE).ok()?.into_iter();
+    // Finder preserves creation times, but Apple's own file systems have stable inode numbers.
+    #[cfg(target_os = "macos")]
+    let check_inode = {
+        let kind = rustix::fs::statfs(directory)
+            .ok()?
+            .f_fstypename
+            .map(|byte| byte as u8);
+        kind.starts_with(b"apfs\0") || kind.starts_with(b"hfs\0")
+    };
+    #[cfg(not(target_os = "macos"))]
+    let check_inode = false;
     let mut matches = 0;
     for line in lines {
         let ((name, birth), (known, marked)) = (found.next()?, Birth::read(line)?);
-        if name != known || !birth.matches(&marked) {
+        if name != known || !birth.matches(&marked, check_inode) {
             return None;
         }
         matches += 1;
@@ -159,7 +171,7 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
             birth.write(name, &mut text);
         }
         file.write_all(text.as_bytes())?;
-        file.sync_all()
+        super::sync_file(&file)
     };
     if let Err(error) = write() {
         // Free the partial marker's space. If this fails, the next attempt removes the file.
@@ -242,6 +254,16 @@ mod tests {
         assert_ne!(settle(&original).expect("marked"), second);
         fs::remove_dir_all(&original).expect("removed");
         fs::remove_dir_all(&backup).expect("removed");
+    }
+
+    #[test]
+    fn a_copy_that_keeps_its_creation_time_is_detected_by_its_inode() {
+        let [original, copy] = [1, 2].map(|inode| Birth {
+            nanos: Some(7),
+            inode: Some(inode),
+        });
+        assert!(original.matches(&original, true) && !original.matches(&copy, true));
+        assert!(original.matches(&copy, false), "inodes may be unstable");
     }
 
     #[test]

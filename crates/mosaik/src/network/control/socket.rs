@@ -1,81 +1,89 @@
-//! A control socket: its place, and how it is reached where its path is too long
-//! for a socket's name.
+//! Creates and connects to control sockets, even if their path is too long for a socket address.
 
 use std::{
     fs::{self, DirBuilder, File, Permissions},
     io,
     os::unix::{
-        fs::{DirBuilderExt, PermissionsExt},
+        fs::{DirBuilderExt, PermissionsExt, symlink},
+        io::AsRawFd,
         net::{SocketAddr, UnixListener},
     },
     path::{Path, PathBuf},
 };
 
 pub(super) const NAME: &str = "control.sock";
-/// Where the socket is made, so that nobody can connect before it is its owner's only.
-const UNFINISHED: &str = "control.new";
+/// A private directory that holds the socket until its permissions are restricted.
+const STAGING: &str = "control.new";
 
-/// A directory under a name that is short enough for the sockets in it.
-struct Reached {
-    path: PathBuf,
-    /// What the short name stands for.
-    _directory: Option<File>,
+/// A path to a directory that is short enough for socket addresses, which hold about 100 bytes.
+enum ShortPath {
+    Direct(PathBuf),
+    /// An open directory, reached through Linux's `/proc`.
+    Descriptor(File),
+    /// A temporary directory that holds a symbolic link to the target.
+    Link(tempfile::TempDir),
 }
 
-impl Reached {
+impl ShortPath {
     fn new(directory: &Path) -> io::Result<Self> {
-        let longest = directory.join(UNFINISHED).join(NAME);
-        match SocketAddr::from_pathname(longest) {
-            Ok(_) => Ok(Self {
-                path: directory.to_owned(),
-                _directory: None,
-            }),
-            // A name has room for about a hundred bytes. Linux has a short one for each open file.
-            Err(error) if cfg!(target_os = "linux") => {
-                let opened = File::open(directory)?;
-                let number = std::os::fd::AsRawFd::as_raw_fd(&opened);
-                let path = PathBuf::from(format!("/proc/self/fd/{number}"));
-                if !path.exists() {
-                    return Err(error);
-                }
-                Ok(Self {
-                    path,
-                    _directory: Some(opened),
-                })
+        if SocketAddr::from_pathname(directory.join(STAGING).join(NAME)).is_ok() {
+            Ok(Self::Direct(directory.to_owned()))
+        } else if cfg!(target_os = "linux") && Path::new("/proc/self/fd").exists() {
+            File::open(directory).map(Self::Descriptor)
+        } else {
+            Self::link(directory)
+        }
+    }
+
+    fn link(directory: &Path) -> io::Result<Self> {
+        // `TMPDIR` may itself be too long.
+        let parent = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in("/tmp")?;
+        symlink(std::path::absolute(directory)?, parent.path().join("link"))?;
+        Ok(Self::Link(parent))
+    }
+
+    /// Returns a path to `name` that is valid until `self` is dropped.
+    fn join(&self, name: impl AsRef<Path>) -> PathBuf {
+        match self {
+            Self::Direct(path) => path.join(name),
+            Self::Descriptor(file) => {
+                Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd())).join(name)
             }
-            Err(error) => Err(error),
+            Self::Link(parent) => parent.path().join("link").join(name),
         }
     }
 }
 
-/// A listening socket; its name goes with it.
+/// The file of a listening socket, removed on drop.
 #[derive(Debug)]
 pub(super) struct Socket {
     path: PathBuf,
 }
 
 impl Socket {
-    /// Listens in a directory whose store this process has open: a socket that is there is left over.
+    /// Listens in a data directory. The caller holds its lock, so any existing socket is stale.
     pub(super) fn listen(directory: &Path) -> io::Result<(Self, UnixListener)> {
-        // The program may go elsewhere before it ends.
+        // The working directory may change before the socket is removed.
         let directory = std::path::absolute(directory)?;
         let path = directory.join(NAME);
-        let unfinished = directory.join(UNFINISHED);
+        let staging = directory.join(STAGING);
         remove(&path)?;
-        remove(&unfinished.join(NAME))?;
-        match DirBuilder::new().mode(0o700).create(&unfinished) {
+        remove(&staging.join(NAME))?;
+        match DirBuilder::new().mode(0o700).create(&staging) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
-        let reached = Reached::new(&directory)?;
-        let made = reached.path.join(UNFINISHED).join(NAME);
+        let short = ShortPath::new(&directory)?;
+        let made = short.join(STAGING).join(NAME);
         let listener = UnixListener::bind(&made).and_then(|listener| {
             fs::set_permissions(&made, Permissions::from_mode(0o600))?;
             fs::rename(&made, &path)?;
             Ok(listener)
         });
-        // Empty, unless binding has failed half way; the next start sees to that.
-        let _ = fs::remove_dir(&unfinished);
+        // Best effort: the next start removes any leftovers.
+        let _ = fs::remove_dir(&staging);
         Ok((Self { path }, listener?))
     }
 
@@ -84,12 +92,12 @@ impl Socket {
         directory: &Path,
         name: &str,
     ) -> io::Result<(Self, UnixListener)> {
-        let reached = Reached::new(directory)?;
-        // It gets its name once it accepts connections, or it would look left over.
-        let unfinished = reached.path.join(format!(".{name}"));
-        let listener = UnixListener::bind(&unfinished)?;
+        let short = ShortPath::new(directory)?;
+        // Bind under a hidden name, because a socket that is not yet listening looks stale.
+        let staging = short.join(format!(".{name}"));
+        let listener = UnixListener::bind(&staging)?;
         let path = directory.join(name);
-        fs::rename(unfinished, &path)?;
+        fs::rename(staging, &path)?;
         Ok((Self { path }, listener))
     }
 
@@ -97,14 +105,14 @@ impl Socket {
     pub(super) async fn connect(path: &Path) -> io::Result<tokio::net::UnixStream> {
         let parts = path.parent().zip(path.file_name());
         let (directory, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;
-        let reached = Reached::new(directory)?;
-        tokio::net::UnixStream::connect(reached.path.join(name)).await
+        let short = ShortPath::new(directory)?;
+        tokio::net::UnixStream::connect(short.join(name)).await
     }
 }
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // Where it cannot be removed, the next start does it, and until then nobody answers there.
+        // Best effort: a stale socket refuses connections, and the next start removes it.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -113,5 +121,22 @@ fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_with_a_long_path_is_bound_through_a_temporary_link() {
+        let directory = tempfile::TempDir::with_prefix("long".repeat(40)).unwrap();
+        let short = ShortPath::link(directory.path()).unwrap();
+        let alias = short.join(NAME);
+        let _listener = UnixListener::bind(&alias).unwrap();
+        Socket::connect(&alias).await.unwrap();
+        drop(short);
+        assert!(!alias.exists());
+        Socket::connect(&directory.path().join(NAME)).await.unwrap();
     }
 }

@@ -80,6 +80,6 @@ fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = fs::File::create(&new)?;
     io::Write::write_all(&mut file, content)?;
-    file.sync_all()?;
+    mosaik_storage::sync_file(&file)?;
     fs::rename(&new, path)
 }
