@@ -195,14 +195,13 @@ mod tests {
     /// A mock of the kernel's interface for one request. Reading `outblob` computes the response
     /// from `inblob`.
     struct Kernel {
-        root: PathBuf,
+        root: tempfile::TempDir,
         writes: u64,
     }
 
     impl Kernel {
         fn new(name: &str) -> Self {
-            let root = std::env::temp_dir().join(format!("tsm-{}-{name}", process::id()));
-            fs::create_dir_all(&root).unwrap();
+            let root = tempfile::TempDir::with_prefix(name).unwrap();
             Self { root, writes: 1 }
         }
 
@@ -213,7 +212,7 @@ mod tests {
         ) -> Result<(Platform, Vec<u8>), Error> {
             let writes = self.writes;
             let mut kernel = None;
-            let answered = Reader::at(&self.root).evidence_after(data, |request| {
+            let answered = Reader::at(self.root.path()).evidence_after(data, |request| {
                 fs::write(request.join("provider"), "tdx_guest\n").unwrap();
                 fs::write(request.join("generation"), "0\n").unwrap();
                 fs::write(request.join("inblob"), "").unwrap();
@@ -231,12 +230,6 @@ mod tests {
             });
             kernel.unwrap().join().unwrap();
             answered
-        }
-    }
-
-    impl Drop for Kernel {
-        fn drop(&mut self) {
-            fs::remove_dir_all(&self.root).unwrap();
         }
     }
 
@@ -272,7 +265,7 @@ mod tests {
         let refused = Reader::at("/nowhere").platform().unwrap_err();
         assert!(matches!(refused, Error::Unsupported(_)), "{refused}");
         let kernel = Kernel::new("other");
-        let refused = Reader::at(&kernel.root).evidence_after(&[0; 64], |request| {
+        let refused = Reader::at(kernel.root.path()).evidence_after(&[0; 64], |request| {
             fs::write(request.join("provider"), "abacus\n").unwrap();
         });
         let refused = refused.unwrap_err();

@@ -18,20 +18,11 @@ use {
 };
 
 /// A directory of a test's own, removed with this value.
-struct Workshop(PathBuf);
-
-impl Drop for Workshop {
-    fn drop(&mut self) {
-        // What is left disturbs nobody.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
+struct Workshop(tempfile::TempDir);
 
 impl Workshop {
     fn open(name: &str) -> Self {
-        let name = format!("mosaik-image-{name}-{}", std::process::id());
-        let shop = Self(env::temp_dir().join(name));
-        fs::create_dir_all(&shop.0).unwrap();
+        let shop = Self(tempfile::TempDir::with_prefix(name).unwrap());
         shop.file("vmlinuz", &guest::kernel());
         shop.file("OVMF.fd", &guest::firmware());
         shop.file("busybox", b"#!/bin/sh\n");
@@ -39,7 +30,7 @@ impl Workshop {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.0.path().join(name)
     }
 
     fn file(&self, name: &str, content: &[u8]) -> PathBuf {
@@ -188,7 +179,7 @@ fn a_guest_has_the_program_its_libraries_and_a_distributions_files() {
 fn what_was_downloaded_needs_its_published_digest() {
     let shop = Workshop::open("digest");
     let name = "ubuntu-base-24.04.4-base-amd64.tar.gz";
-    let image = || shop.fit(ubuntu(), "ubuntu").with_downloads(&shop.0);
+    let image = || shop.fit(ubuntu(), "ubuntu").with_downloads(shop.0.path());
     let refused = image().try_build().unwrap_err();
     assert!(matches!(refused, Error::NoRoot { .. }), "{refused}");
     assert!(refused.to_string().contains(name));
@@ -260,7 +251,7 @@ fn packages_are_downloaded_once_and_checked() {
         fs::metadata(&index).unwrap().len()
     );
     shop.file("Release", release.as_bytes());
-    let list = format!("deb [trusted=yes] file:{} ./\n", shop.0.display());
+    let list = format!("deb [trusted=yes] file:{} ./\n", shop.0.path().display());
     let list = shop.file("own.list", list.as_bytes());
     let image = || shop.fit(debian(), "out").with_apt_sources(&list);
     let first = files(&built(image().try_build()));
@@ -379,7 +370,7 @@ fn a_build_script_builds_its_own_package() {
     let run = |more: &[(&str, &str)]| {
         let mut command = test_command(None, "the_build_script");
         command
-            .env("TEST_WORKSHOP", &shop.0)
+            .env("TEST_WORKSHOP", shop.0.path())
             .env("HOST", "here")
             .env("TARGET", "here")
             .env("PROFILE", "debug")

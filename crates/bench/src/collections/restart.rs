@@ -2,7 +2,6 @@
 
 use {
     super::maps::{MANY, Maps, key, value, within},
-    mosaik::primitives::Digest,
     std::{path::Path, process::Stdio, time::Instant},
     tokio::{
         io::{AsyncBufReadExt, AsyncReadExt, BufReader},
@@ -16,12 +15,11 @@ const WRITERS: usize = 3;
 
 /// Measures the seconds from restarting three killed nodes until all serve the map again.
 pub(super) async fn restarting() -> f64 {
-    let directory = std::env::temp_dir().join(format!("mosaik-bench-{}", Digest::random()));
-    std::fs::create_dir_all(&directory).expect("a directory can be made");
+    let directory = tempfile::tempdir().expect("a directory can be made");
     let program = std::env::current_exe().expect("the executable's path is available");
     let mut keeper = Command::new(program)
         .arg(KEEPER)
-        .arg(&directory)
+        .arg(directory.path())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .kill_on_drop(true)
@@ -36,7 +34,7 @@ pub(super) async fn restarting() -> f64 {
     );
     keeper.kill().await.expect("killed");
     let started = Instant::now();
-    let maps = Maps::open(WRITERS, 0, Some(&directory)).await;
+    let maps = Maps::open(WRITERS, 0, Some(directory.path())).await;
     let written = maps.maps[0].insert(key(0), value()).await;
     maps.reach(written.expect("written")).await;
     let took = started.elapsed().as_secs_f64();
@@ -44,8 +42,6 @@ pub(super) async fn restarting() -> f64 {
         assert_eq!(map.len() as u64, MANY, "nothing is lost");
     }
     maps.close().await;
-    // Removing the temporary directory is best effort.
-    let _ = std::fs::remove_dir_all(directory);
     took
 }
 

@@ -8,10 +8,7 @@ use {
         report::Outcome,
     },
     core::time::Duration,
-    mosaik::{
-        groups::{Consistency, Group},
-        primitives::Digest,
-    },
+    mosaik::groups::{Consistency, Group},
     std::{
         fs::File,
         io::{Seek, Write},
@@ -153,10 +150,9 @@ impl Running {
 /// Measures a durable group's commands per second, relative to the fsync rate times the
 /// concurrency.
 pub(super) async fn durable(window: Duration) -> Outcome {
-    let directory = std::env::temp_dir().join(format!("mosaik-bench-{}", Digest::random()));
-    std::fs::create_dir_all(&directory).expect("a directory can be made");
-    let syncs = fsyncs(&directory, window);
-    let members = Members::form_in(3, Some(directory)).await;
+    let directory = tempfile::tempdir().expect("a directory can be made");
+    let syncs = fsyncs(directory.path(), window);
+    let members = Members::form_in(3, Some(directory.path())).await;
     let group = members.leader().clone();
     let rate = calls(&group, CONCURRENCY, window, execute, 1).await;
     drop(group);

@@ -49,7 +49,6 @@ pub(super) const COMMAND: [u64; 8] = [u64::MAX >> 8; 8];
 pub(super) struct Members {
     pub(super) nodes: Vec<Network>,
     pub(super) groups: Vec<Group<Count>>,
-    pub(super) directory: Option<PathBuf>,
 }
 
 pub(super) async fn node(peer: Option<EndpointAddr>, data: Option<PathBuf>) -> Network {
@@ -113,11 +112,9 @@ impl Members {
         Self::form_in(count, None).await
     }
 
-    pub(super) async fn form_in(count: usize, directory: Option<PathBuf>) -> Self {
-        let nodes = nodes_that_know_each_other(count, directory.as_deref()).await;
-        let mut this = Self::of(nodes, count).await;
-        this.directory = directory;
-        this
+    pub(super) async fn form_in(count: usize, directory: Option<&Path>) -> Self {
+        let nodes = nodes_that_know_each_other(count, directory).await;
+        Self::of(nodes, count).await
     }
 
     /// Forms a group from the first `count` nodes.
@@ -127,11 +124,7 @@ impl Members {
         for group in &groups {
             online(group).await;
         }
-        let this = Self {
-            nodes,
-            groups,
-            directory: None,
-        };
+        let this = Self { nodes, groups };
         this.settle(count).await;
         this
     }
@@ -159,9 +152,5 @@ impl Members {
     pub(super) async fn close(self) {
         drop(self.groups);
         nodes::close(self.nodes).await;
-        if let Some(directory) = self.directory {
-            // Removing the temporary directory is best effort.
-            let _ = std::fs::remove_dir_all(directory);
-        }
     }
 }

@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn the_identity_is_made_once_and_kept() {
-        let name = format!("mosaik-identity-{}", mosaik_primitives::Digest::random());
-        let directory = std::env::temp_dir().join(name);
+        let temp = tempfile::tempdir().unwrap();
+        let directory = temp.path().join("node");
         let made = load(&directory).expect("made");
         let kept = load(&directory).expect("kept");
         assert_eq!(made.to_bytes(), kept.to_bytes());
@@ -146,14 +146,13 @@ mod tests {
             );
             assert_eq!(mode & 0o077, 0, "what is stored is nobody else's business");
         }
-        fs::remove_dir_all(&directory).expect("removed");
     }
 
     // Guarantees: G6
     #[test]
     fn processes_that_start_at_once_are_one_node() {
-        let name = format!("mosaik-identity-{}", mosaik_primitives::Digest::random());
-        let directory = std::env::temp_dir().join(name);
+        let temp = tempfile::tempdir().unwrap();
+        let directory = temp.path().join("node");
         let keys: Vec<_> = std::thread::scope(|scope| {
             let starts: Vec<_> = (0..8).map(|_| scope.spawn(|| load(&directory))).collect();
             let keys = starts
@@ -164,14 +163,13 @@ mod tests {
         assert!(keys.windows(2).all(|pair| pair[0] == pair[1]));
         let files = fs::read_dir(&directory).expect("listed").count();
         assert_eq!(files, 1, "nothing is left over");
-        fs::remove_dir_all(&directory).expect("removed");
     }
 
     // Guarantees: G6
     #[test]
     fn a_damaged_or_lost_identity_is_not_replaced() {
-        let name = format!("mosaik-identity-{}", mosaik_primitives::Digest::random());
-        let directory = std::env::temp_dir().join(name);
+        let temp = tempfile::tempdir().unwrap();
+        let directory = temp.path().join("node");
         load(&directory).expect("made");
         let path = directory.join(IDENTITY_FILE);
         let good = fs::read(&path).expect("read");
@@ -191,6 +189,5 @@ mod tests {
         fs::write(directory.join(STORED), b"logs").expect("written");
         load(&directory).expect_err("the logs are not another node's");
         assert!(!path.exists());
-        fs::remove_dir_all(&directory).expect("removed");
     }
 }

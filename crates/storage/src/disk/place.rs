@@ -199,14 +199,14 @@ fn set_created(path: &Path, created: std::time::SystemTime) -> io::Result<()> {
 mod tests {
     use {super::*, std::path::PathBuf};
 
-    fn directory() -> PathBuf {
-        let name = RandomState::new().build_hasher().finish();
-        let directory = std::env::temp_dir().join(format!("mosaik-place-{name:x}"));
+    fn directory() -> (tempfile::TempDir, PathBuf) {
+        let temp = tempfile::tempdir().unwrap();
+        let directory = temp.path().join("store");
         fs::create_dir(&directory).expect("created");
         for name in [TABLES, JOURNALS[0], JOURNALS[1]] {
             fs::write(directory.join(name), name).expect("written");
         }
-        directory
+        (temp, directory)
     }
 
     /// Waits until the file system's coarse clock for creation times has advanced.
@@ -234,7 +234,7 @@ mod tests {
     // Guarantees: G6
     #[test]
     fn a_copy_is_another_place_and_so_is_the_original_once_the_copy_is_written_over_it() {
-        let original = directory();
+        let (_temp, original) = directory();
         let number = settle(&original).expect("marked");
         assert_eq!(settle(&original).expect("marked"), number);
         let backup = original.with_extension("backup");
@@ -252,8 +252,6 @@ mod tests {
         fs::remove_dir_all(&original).expect("removed");
         copy(&backup, &original);
         assert_ne!(settle(&original).expect("marked"), second);
-        fs::remove_dir_all(&original).expect("removed");
-        fs::remove_dir_all(&backup).expect("removed");
     }
 
     #[test]
@@ -268,7 +266,7 @@ mod tests {
 
     #[test]
     fn one_file_that_is_put_back_and_a_damaged_or_lost_mark_make_another_place() {
-        let directory = directory();
+        let (_temp, directory) = directory();
         for name in [TABLES, JOURNALS[1], PLACE] {
             let number = settle(&directory).expect("marked");
             let path = directory.join(name);
@@ -283,6 +281,5 @@ mod tests {
             fs::write(directory.join(PLACE), bad).expect("written");
             assert_ne!(settle(&directory).expect("marked"), number);
         }
-        fs::remove_dir_all(&directory).expect("removed");
     }
 }

@@ -16,7 +16,6 @@ use {
     },
     std::{
         collections::BTreeMap,
-        path::{Path, PathBuf},
         sync::mpsc::{Receiver, RecvTimeoutError},
         time::{Duration, Instant},
     },
@@ -47,7 +46,7 @@ struct Cluster {
     auctioneers: Vec<usize>,
     states: BTreeMap<usize, State>,
     leader: Option<usize>,
-    data: Option<Scratch>,
+    data: Option<tempfile::TempDir>,
 }
 
 /// Runs the load test. Fails unless every intent settles exactly once and all auctioneers end with
@@ -60,7 +59,10 @@ pub(crate) fn run(plan: &Plan, kill_every: Option<Duration>) -> Result<(), Failu
         states: BTreeMap::new(),
         leader: None,
         // A killed auctioneer needs a data directory to restart with its state.
-        data: kill_every.map(|_| Scratch::new()).transpose()?,
+        data: kill_every
+            .map(|_| tempfile::TempDir::with_prefix("near-intents-"))
+            .transpose()
+            .map_err(|why| format!("failed to create a data directory: {why}"))?,
     };
     for number in 1..=AUCTIONEERS {
         let auctioneer = cluster.start_auctioneer(number)?;
@@ -202,29 +204,6 @@ impl Cluster {
                 Some(line) => self.handle_line(node, &line),
                 None => self.check_end(node)?,
             }
-        }
-    }
-}
-
-/// A temporary directory that is removed on drop.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new() -> Result<Self, Failure> {
-        let path = std::env::temp_dir().join(format!("near-intents-{}", std::process::id()));
-        std::fs::create_dir(&path).map_err(|why| format!("{}: {why}", path.display()))?;
-        Ok(Self(path))
-    }
-
-    fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        if let Err(why) = std::fs::remove_dir_all(&self.0) {
-            eprintln!("failed to remove {}: {why}", self.0.display());
         }
     }
 }

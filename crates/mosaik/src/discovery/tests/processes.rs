@@ -186,7 +186,7 @@ fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
     let scratch = Scratch::new();
     let network = crate::NetworkId::random().to_string();
     let mut processes: Vec<_> = (0..3)
-        .map(|_| Process::start(&network, &scratch.0))
+        .map(|_| Process::start(&network, scratch.0.path()))
         .collect();
     let limit = Instant::now() + patience();
     for process in &processes {
@@ -213,14 +213,14 @@ fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
     }
 
     // The note of the killed process does not lead a newcomer astray, and is removed.
-    let newcomer = Process::start(&network, &scratch.0);
+    let newcomer = Process::start(&network, scratch.0.path());
     let limit = Instant::now() + patience();
     let found = [
         newcomer.report("discovered ", limit),
         newcomer.report("discovered ", limit),
     ];
     assert!(!found.contains(&victim.id));
-    let notes = scratch.0.join("mosaik").join(&network);
+    let notes = scratch.0.path().join("mosaik").join(&network);
     assert!(!notes.join(&victim.id).exists());
 
     // Each node removes its note on closing, and the last one removes the directory.
@@ -236,14 +236,14 @@ fn timed_processes_find_each_other_by_name_and_miss_the_killed_one() {
 #[test]
 fn processes_of_one_user_meet_whatever_runtime_directory_they_were_told() {
     let scratch = Scratch::new();
-    let session = scratch.0.join("session");
+    let session = scratch.0.path().join("session");
     std::fs::create_dir(&session).unwrap();
     let network = crate::NetworkId::random().to_string();
     // As from a login shell, from cron, and from a service with temporary files of its own.
     let processes = [
         Process::start_with(&network, [("XDG_RUNTIME_DIR", session.as_os_str())]),
         Process::start_with(&network, []),
-        Process::start_with(&network, [("TMPDIR", scratch.0.as_os_str())]),
+        Process::start_with(&network, [("TMPDIR", scratch.0.path().as_os_str())]),
     ];
     let limit = Instant::now() + patience();
     for process in &processes {
@@ -264,13 +264,18 @@ fn of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
     let network = crate::NetworkId::random().to_string();
     let start = || {
         let environment = [
-            ("MOSAIK_RUNTIME_DIR", scratch.0.as_os_str()),
+            ("MOSAIK_RUNTIME_DIR", scratch.0.path().as_os_str()),
             (KEY, "the same for both".as_ref()),
         ];
         Process::start_with(&network, environment)
     };
     let first = start();
-    let note = scratch.0.join("mosaik").join(&network).join(&first.id);
+    let note = scratch
+        .0
+        .path()
+        .join("mosaik")
+        .join(&network)
+        .join(&first.id);
     let limit = Instant::now() + patience();
     while !note.exists() {
         assert!(Instant::now() < limit, "no note");
@@ -284,7 +289,7 @@ fn of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_note() {
     // A new node finds the earlier process, even after the duplicate exits.
     drop(second.child.stdin.take());
     second.report("closed", Instant::now() + patience());
-    let newcomer = Process::start(&network, &scratch.0);
+    let newcomer = Process::start(&network, scratch.0.path());
     let limit = Instant::now() + patience();
     assert_eq!(newcomer.report("discovered ", limit), first.id);
     assert_eq!(first.report("discovered ", limit), newcomer.id);

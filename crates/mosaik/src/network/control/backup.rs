@@ -80,7 +80,8 @@ mod tests {
     // Guarantees: G6
     #[test]
     fn a_backup_that_is_given_up_or_could_not_be_started_leaves_nothing() {
-        let place = std::env::temp_dir().join(format!("mosaik-backup-{}", Digest::random()));
+        let temp = tempfile::tempdir().unwrap();
+        let place = temp.path();
         let [node, backup, restored] = ["node", "backup", "restored"].map(|name| place.join(name));
         identity::load(&node).expect("made");
         let mut store = DiskStore::open(&node).expect("opened");
@@ -102,6 +103,5 @@ mod tests {
         assert!(refused.0.contains("identity"), "{refused}");
         assert!(!restored.exists());
         drop(store);
-        fs::remove_dir_all(&place).expect("removed");
     }
 }

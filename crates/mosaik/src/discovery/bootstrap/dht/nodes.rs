@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn what_is_kept_is_read_again_however_somebody_saved_it() {
-        let directory = std::env::temp_dir().join(mosaik_primitives::Digest::random().to_string());
+        let temp = tempfile::tempdir().unwrap();
+        let directory = temp.path().join("node");
         assert!(load(&directory).is_empty());
         fs::create_dir(&directory).unwrap();
         let nodes: Vec<String> = (1..100).map(|port| format!("10.0.0.1:{port}")).collect();
@@ -69,6 +70,5 @@ mod tests {
         assert_eq!(loaded, ["10.0.0.1:1", "10.0.0.2:2", "10.0.0.3:3"]);
         fs::write(directory.join(FILE), [0xff; 10_000]).unwrap();
         assert!(load(&directory).is_empty());
-        fs::remove_dir_all(directory).unwrap();
     }
 }

@@ -293,24 +293,15 @@ pub(in crate::discovery) mod tests {
     use {super::*, iroh::SecretKey, std::os::unix::fs::PermissionsExt};
 
     /// A directory that is removed at the end of the test.
-    pub(in crate::discovery) struct Scratch(pub(in crate::discovery) PathBuf);
+    pub(in crate::discovery) struct Scratch(pub(in crate::discovery) tempfile::TempDir);
 
     impl Scratch {
         pub(in crate::discovery) fn new() -> Self {
-            let name = format!("mosaik-test-{}", mosaik_primitives::Digest::random());
-            let path = std::env::temp_dir().join(name);
-            std::fs::create_dir(&path).unwrap();
-            Self(path)
+            Self(tempfile::tempdir().unwrap())
         }
 
         fn location(&self) -> Location {
-            Location::under(self.0.join("mosaik"), &NetworkId::from("net"))
-        }
-    }
-
-    impl Drop for Scratch {
-        fn drop(&mut self) {
-            std::fs::remove_dir_all(&self.0).unwrap();
+            Location::under(self.0.path().join("mosaik"), &NetworkId::from("net"))
         }
     }
 
@@ -403,7 +394,7 @@ pub(in crate::discovery) mod tests {
             .unwrap()
             .write(&peer(1), b"note")
             .unwrap();
-        let base = scratch.0.join("mosaik");
+        let base = scratch.0.path().join("mosaik");
         let network = base.join(NetworkId::from("net").to_string());
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&base), mode(&network)), (0o700, 0o700));
@@ -414,7 +405,7 @@ pub(in crate::discovery) mod tests {
     fn a_directory_that_others_may_enter_is_refused() {
         let scratch = Scratch::new();
         drop(scratch.location().open().unwrap());
-        set_mode(&scratch.0.join("mosaik"), 0o755);
+        set_mode(&scratch.0.path().join("mosaik"), 0o755);
         assert!(matches!(
             scratch.location().open(),
             Err(DirectoryError::Open(_))
@@ -424,16 +415,16 @@ pub(in crate::discovery) mod tests {
     #[test]
     fn links_are_not_followed() {
         let scratch = Scratch::new();
-        let elsewhere = scratch.0.join("elsewhere");
+        let elsewhere = scratch.0.path().join("elsewhere");
         std::fs::create_dir(&elsewhere).unwrap();
         set_mode(&elsewhere, 0o700);
-        std::os::unix::fs::symlink(&elsewhere, scratch.0.join("mosaik")).unwrap();
+        std::os::unix::fs::symlink(&elsewhere, scratch.0.path().join("mosaik")).unwrap();
         assert!(matches!(
             scratch.location().open(),
             Err(DirectoryError::Io(_, _))
         ));
 
-        std::fs::remove_file(scratch.0.join("mosaik")).unwrap();
+        std::fs::remove_file(scratch.0.path().join("mosaik")).unwrap();
         let directory = scratch.location().open().unwrap();
         let network = scratch
             .0
