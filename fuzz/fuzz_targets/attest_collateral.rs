@@ -1,4 +1,4 @@
-//! Any bytes as Intel's collateral.
+//! Parses arbitrary bytes as Intel's collateral.
 
 #![no_main]
 
@@ -7,7 +7,7 @@ use mosaik_attest::tdx::{Collateral, CollateralStore};
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     if let Ok(collateral) = Collateral::from_json(bytes) {
         let now = collateral.starts();
-        // Genuine collateral may be among the inputs to begin with.
+        // Genuine collateral may be in the seed corpus.
         let _ = CollateralStore::shared().add(collateral, now);
     }
 });

@@ -1,4 +1,4 @@
-//! Any bytes as an event log, as firmware and as a kernel.
+//! Parses arbitrary bytes as an event log, as firmware and as a kernel.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as a TDX quote.
+//! Parses arbitrary bytes as a TDX quote.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as a ticket with evidence.
+//! Parses arbitrary bytes as a ticket with evidence.
 
 #![no_main]
 

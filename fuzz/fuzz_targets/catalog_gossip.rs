@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `catalog_gossip`.
+//! Fuzzes the decoder `catalog_gossip`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `catalog_message`.
+//! Fuzzes the decoder `catalog_message`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `codec`.
+//! Fuzzes the decoder `codec`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `consensus_entry`.
+//! Fuzzes the decoder `consensus_entry`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `consensus_message`.
+//! Fuzzes the decoder `consensus_message`.
 
 #![no_main]
 

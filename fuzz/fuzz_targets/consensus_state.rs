@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `consensus_state`.
+//! Fuzzes the decoder `consensus_state`.
 
 #![no_main]
 

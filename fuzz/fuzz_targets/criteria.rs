@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `criteria`.
+//! Fuzzes the decoder `criteria`.
 
 #![no_main]
 

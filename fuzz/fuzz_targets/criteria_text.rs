@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `criteria_text`.
+//! Fuzzes the decoder `criteria_text`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `datum`.
+//! Fuzzes the decoder `datum`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `answer`.
+//! Fuzzes the library's decoder `answer`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `ask`.
+//! Fuzzes the library's decoder `ask`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `call_frame`.
+//! Fuzzes the library's decoder `call_frame`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `call_reply`.
+//! Fuzzes the library's decoder `call_reply`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `discovery_datagram`.
+//! Fuzzes the library's decoder `discovery_datagram`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `discovery_greeting`.
+//! Fuzzes the library's decoder `discovery_greeting`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `frames`.
+//! Fuzzes the library's decoder `frames`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `header`.
+//! Fuzzes the library's decoder `header`.
 
 #![no_main]
 

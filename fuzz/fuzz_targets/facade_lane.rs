@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `lane`.
+//! Fuzzes the library's decoder `lane`.
 
 #![no_main]
 

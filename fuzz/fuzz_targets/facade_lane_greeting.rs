@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `lane_greeting`.
+//! Fuzzes the library's decoder `lane_greeting`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `note`.
+//! Fuzzes the library's decoder `note`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `record`.
+//! Fuzzes the library's decoder `record`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `replay`.
+//! Fuzzes the library's decoder `replay`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `signed_entry`.
+//! Fuzzes the library's decoder `signed_entry`.
 
 #![no_main]
 

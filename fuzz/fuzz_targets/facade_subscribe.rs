@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `subscribe`.
+//! Fuzzes the library's decoder `subscribe`.
 
 #![no_main]
 

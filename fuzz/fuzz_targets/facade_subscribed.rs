@@ -1,4 +1,4 @@
-//! Any bytes into the facade's decoder `subscribed`.
+//! Fuzzes the library's decoder `subscribed`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the decoder `shape`.
+//! Fuzzes the decoder `shape`.
 
 #![no_main]
 

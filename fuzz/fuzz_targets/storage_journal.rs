@@ -1,4 +1,4 @@
-//! Any bytes into the store's decoder `journal`.
+//! Fuzzes the store's decoder `journal`.
 
 #![no_main]
 

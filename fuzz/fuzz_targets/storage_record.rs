@@ -1,4 +1,4 @@
-//! Any bytes into the store's decoder `record`.
+//! Fuzzes the store's decoder `record`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the parser of tickets' `keys`.
+//! Fuzzes the ticket parser `keys`.
 
 #![no_main]
 

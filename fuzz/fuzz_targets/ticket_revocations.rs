@@ -1,4 +1,4 @@
-//! Any bytes into the parser of tickets' `revocations`.
+//! Fuzzes the ticket parser `revocations`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes into the parser of tickets' `token`.
+//! Fuzzes the ticket parser `token`.
 
 #![no_main]
 

@@ -1,8 +1,6 @@
-//! What each decoder must do with any bytes, shared by the fuzz targets and by the smoke test that
-//! runs on stable Rust.
+//! Decoder checks shared by the fuzz targets and by a smoke test on stable Rust.
 //!
-//! A decoder refuses or accepts, and never panics. What it accepts encodes again, and that decodes
-//! to the same value.
+//! A decoder must never panic, and every decoded value must survive an encoding round trip.
 
 use {
     core::fmt::Debug,
@@ -29,13 +27,13 @@ use {
 pub struct Decoder {
     /// The fuzz target's name.
     pub name: &'static str,
-    /// Decodes, checks what was accepted, and says whether it was.
+    /// Decodes and checks the input. Returns whether the decoder accepted it.
     pub check: fn(&[u8]) -> bool,
-    /// Valid inputs, to be changed a little.
+    /// Returns valid inputs to mutate.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-/// Every decoder that a peer's or a disk's bytes reach.
+/// The decoders of input from peers or from disk.
 pub const DECODERS: &[Decoder] = &[
     Decoder {
         name: "codec",
@@ -127,7 +125,7 @@ fn codec_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A type that is told by the data what they are.
+/// A type that needs a self-describing encoding.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 enum Anything {
@@ -164,7 +162,7 @@ fn datum_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A shape, and the same bytes as a value of it.
+/// Decodes `bytes` as a shape, and then as a value of that shape.
 fn shape(bytes: &[u8]) -> bool {
     let Ok(shape) = Shape::from_wire(bytes) else {
         return false;
@@ -176,7 +174,7 @@ fn shape(bytes: &[u8]) -> bool {
         "encoding and decoding changed it"
     );
     let shape = Arc::new(shape);
-    // Whether they fit and what is read does not matter, only that it ends.
+    // These calls may fail, but must terminate without panicking.
     drop(shape.reads(&shape));
     drop(Anything::decode_from(Some(&shape), bytes));
     !shape.to_string().is_empty()
@@ -405,7 +403,7 @@ fn consensus_entry_seeds() -> Vec<Vec<u8>> {
     bodies.iter().map(|body| body.encode().to_vec()).collect()
 }
 
-/// What is read back from a disk.
+/// Decodes persisted consensus state.
 fn consensus_state(bytes: &[u8]) -> bool {
     let hard = |bytes: &[u8]| HardState::decode(bytes.to_vec().into());
     let meta = |bytes: &[u8]| SnapshotMeta::decode(bytes.to_vec().into());
@@ -431,7 +429,7 @@ fn consensus_state_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Texts that mean something, for both forms of criteria.
+/// Valid criteria, used as seeds for both the text and the wire format.
 const CRITERIA: &[&str] = &[
     "true",
     "price > 3.5 and symbol in [\"A\", \"B\"]",
@@ -442,7 +440,7 @@ const CRITERIA: &[&str] = &[
 fn criteria(bytes: &[u8]) -> bool {
     let decode = |bytes: &[u8]| {
         let criteria = Criteria::from_wire(bytes, &Limits::DEFAULT)?;
-        // Evaluation must be as harmless as decoding.
+        // Evaluation must not panic either.
         criteria.matches_value(&(1, "text", [Some(2.5), None]));
         Ok::<_, mosaik_protocol::subscription::CriteriaError>(criteria)
     };
@@ -468,7 +466,7 @@ fn criteria_text_seeds() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Checks the decoder of this name; the entry point of the fuzz targets.
+/// Runs the check of the named decoder. Fuzz targets call this function.
 pub fn run(name: &str, bytes: &[u8]) {
     let decoder = DECODERS.iter().find(|decoder| decoder.name == name);
     (decoder.expect("the target is named after a decoder").check)(bytes);

@@ -122,7 +122,6 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
     if jwks.len() > MAX_TEXT {
         return Err(KeySetError::TooLarge(jwks.len()));
     }
-    // Some editors add a byte order mark.
     let text = mosaik_primitives::text::strip_bom(jwks).trim();
     if !text.starts_with(['{', '[']) && !text.is_empty() {
         let key = VerifyingKey::from_text(text);

@@ -183,7 +183,6 @@ impl Revocations {
     ///
     /// A trailing comment is an error, because it could be part of the name.
     pub fn parse(text: &str) -> Result<Vec<Revocation>, RevocationsError> {
-        // Some editors add a byte order mark.
         let text = mosaik_primitives::text::strip_bom(text);
         let lines = (1..).zip(text.lines().map(str::trim));
         let lines = lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'));

@@ -31,11 +31,11 @@ impl Version {
     /// Picks the newest supported version among those offered. Version 3 requires configured URLs.
     pub(crate) fn choose(offered: &str, has_urls: bool) -> Option<Self> {
         let offered: Vec<&str> = offered.split(',').map(str::trim).collect();
-        let spoken = Self::NAMES.into_iter().filter(|(_, version)| {
+        let supported = Self::NAMES.into_iter().filter(|(_, version)| {
             // With URLs configured, accept only version 3 to prevent downgrade attacks.
             has_urls == (*version == Self::Three)
         });
-        let mut common = spoken.filter(|(name, _)| offered.contains(name));
+        let mut common = supported.filter(|(name, _)| offered.contains(name));
         common.next().map(|(_, version)| version)
     }
 
@@ -99,8 +99,8 @@ pub(crate) async fn handshake(
     });
     match admitted {
         Ok((admission, share)) => {
-            let told = write(socket, Bytes::from_static(&[CONFIRMED])).await;
-            told.map_err(|_| HandshakeError::Failed)?;
+            let sent = write(socket, Bytes::from_static(&[CONFIRMED])).await;
+            sent.map_err(|_| HandshakeError::Failed)?;
             Ok(Client {
                 key: peer,
                 admission,
@@ -136,7 +136,7 @@ fn signer(answer: &[u8], challenge: &[u8], urls: &[String]) -> Option<[u8; 32]> 
     let signature = Signature::from_bytes(answer[34..].try_into().ok()?);
     let signer = PublicKey::from_bytes(&key).ok()?;
     let is_signed = |message: &[u8; 32]| signer.verify(message, &signature).is_ok();
-    let is_good = if urls.is_empty() {
+    let is_valid = if urls.is_empty() {
         is_signed(&blake3::derive_key(CONTEXT, challenge))
     } else {
         urls.iter().any(|url| {
@@ -145,7 +145,7 @@ fn signer(answer: &[u8], challenge: &[u8], urls: &[String]) -> Option<[u8; 32]> 
             is_signed(message.finalize().as_bytes())
         })
     };
-    is_good.then_some(key)
+    is_valid.then_some(key)
 }
 
 #[cfg(test)]

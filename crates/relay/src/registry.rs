@@ -115,21 +115,21 @@ impl Registry {
 impl Registration {
     /// Waits for the next item. Returns `None` if newer connections have evicted this one.
     pub(crate) async fn next(&mut self) -> Option<Outgoing> {
-        let post = self.receiver.recv().await;
-        self.taken(post.as_ref());
-        post
+        let item = self.receiver.recv().await;
+        self.taken(item.as_ref());
+        item
     }
 
     /// Returns the next item if one is already queued.
     pub(crate) fn try_next(&mut self) -> Option<Outgoing> {
         // A closed queue is detected by the following call to `next`.
-        let post = self.receiver.try_recv().ok();
-        self.taken(post.as_ref());
-        post
+        let item = self.receiver.try_recv().ok();
+        self.taken(item.as_ref());
+        item
     }
 
-    fn taken(&self, post: Option<&Outgoing>) {
-        if let Some(Outgoing::Message(message)) = post {
+    fn taken(&self, item: Option<&Outgoing>) {
+        if let Some(Outgoing::Message(message)) = item {
             self.bytes.fetch_sub(message.len(), Ordering::Relaxed);
         }
     }

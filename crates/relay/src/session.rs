@@ -103,7 +103,7 @@ pub(crate) async fn serve(mut socket: Socket, client: Client, shared: Arc<Shared
             .bytes_per_second
             .map(|rate| TokenBucket::new(rate, Instant::now())),
         sent_to: HashSet::new(),
-        heard: Instant::now(),
+        last_received: Instant::now(),
         pinged: false,
         client,
         shared: &shared,
@@ -139,7 +139,7 @@ struct Session<'s> {
     registration: Registration,
     rate: Option<TokenBucket>,
     sent_to: HashSet<[u8; 32]>,
-    heard: Instant,
+    last_received: Instant,
     /// Whether the client has been pinged since its last message.
     pinged: bool,
 }
@@ -156,8 +156,8 @@ impl Session<'_> {
             let outcome = tokio::select! {
                 () = self.shared.closing.cancelled() => None,
                 _ = ticks.tick() => self.check_client(socket).await,
-                post = self.registration.next() => match post {
-                    Some(post) => self.write_all(socket, post).await,
+                item = self.registration.next() => match item {
+                    Some(item) => self.write_all(socket, item).await,
                     None => None,
                 },
                 message = next(socket), if !paused => match message {
@@ -205,7 +205,7 @@ impl Session<'_> {
                 }
             }
         }
-        let silent = self.heard.elapsed();
+        let silent = self.last_received.elapsed();
         if silent >= 3 * PING_AFTER {
             return None;
         }
@@ -222,8 +222,8 @@ impl Session<'_> {
         let batch = async {
             let mut next = Some(first);
             let mut count = 0;
-            while let Some(post) = next {
-                let message = match post {
+            while let Some(item) = next {
+                let message = match item {
                     Outgoing::Message(message) => Some(message),
                     Outgoing::Active(true) => self.status(Status::Healthy),
                     Outgoing::Active(false) => self.status(Status::SameId),
@@ -255,7 +255,7 @@ impl Session<'_> {
 
     /// Handles one message. If a rate limit is exceeded, returns when reading may resume.
     async fn take(&mut self, socket: &mut Socket, message: Bytes) -> Option<Instant> {
-        self.heard = Instant::now();
+        self.last_received = Instant::now();
         self.pinged = false;
         let len = message.len();
         let mut for_network = None;
@@ -275,17 +275,17 @@ impl Session<'_> {
             _ => self.shared.metrics.malformed_total.add(1),
         }
         let rate = self.rate.as_mut();
-        let wait = rate.and_then(|rate| rate.take(len, self.heard));
+        let wait = rate.and_then(|rate| rate.take(len, self.last_received));
         let wait = wait.max(for_network)?;
         self.shared.metrics.throttled_total.add(1);
-        Some(self.heard + wait)
+        Some(self.last_received + wait)
     }
 
     /// Forwards a message, replacing the recipient's key with the sender's. If the network exceeds
     /// its rate limit, returns how long to pause reading.
     fn forward(&mut self, message: Bytes) -> Option<Duration> {
         self.shared.metrics.received_bytes_total.add(message.len());
-        let wait = match self.client.share.take(message.len(), self.heard) {
+        let wait = match self.client.share.take(message.len(), self.last_received) {
             Verdict::Pass(wait) => wait,
             Verdict::Drop(wait) => {
                 self.shared.metrics.dropped_total.add(1);

@@ -23,7 +23,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct Certificate {
     files: TlsFiles,
     provider: Arc<CryptoProvider>,
-    shown: RwLock<(Contents, Arc<CertifiedKey>)>,
+    current: RwLock<(Contents, Arc<CertifiedKey>)>,
 }
 
 /// The raw contents of the certificate file and the key file.
@@ -41,14 +41,14 @@ impl Certificate {
         Ok(Arc::new(Self {
             files,
             provider,
-            shown: RwLock::new((contents, key)),
+            current: RwLock::new((contents, key)),
         }))
     }
 
     pub(crate) fn config(self: &Arc<Self>) -> Result<ServerConfig, Error> {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider));
         let builder = builder.with_safe_default_protocol_versions();
-        let builder = builder.map_err(|error| wrong(&self.files.key, &error))?;
+        let builder = builder.map_err(|error| invalid_file(&self.files.key, &error))?;
         let resolver = Arc::clone(self);
         Ok(builder.with_no_client_auth().with_cert_resolver(resolver))
     }
@@ -60,7 +60,7 @@ impl Certificate {
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let contents = match read(&self.files) {
-                Ok(contents) if contents == self.shown.read().0 => continue,
+                Ok(contents) if contents == self.current.read().0 => continue,
                 Ok(contents) if refused.as_ref() == Some(&contents) => continue,
                 Ok(contents) => contents,
                 Err(error) => {
@@ -69,7 +69,7 @@ impl Certificate {
                 }
             };
             match parse(&self.files, &contents, &self.provider) {
-                Ok(key) => *self.shown.write() = (contents, key),
+                Ok(key) => *self.current.write() = (contents, key),
                 // Possibly only one of the two files has been replaced so far.
                 Err(error) => {
                     tracing::warn!(%error, "the new certificate cannot be used");
@@ -82,11 +82,11 @@ impl Certificate {
 
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.shown.read().1))
+        Some(Arc::clone(&self.current.read().1))
     }
 }
 
-fn wrong(file: &Path, why: &(impl ToString + ?Sized)) -> Error {
+fn invalid_file(file: &Path, why: &(impl ToString + ?Sized)) -> Error {
     Error::Certificate {
         file: file.to_owned(),
         why: why.to_string(),
@@ -94,7 +94,7 @@ fn wrong(file: &Path, why: &(impl ToString + ?Sized)) -> Error {
 }
 
 fn read(files: &TlsFiles) -> Result<Contents, Error> {
-    let read = |file: &Path| fs::read(file).map_err(|error| wrong(file, &error));
+    let read = |file: &Path| fs::read(file).map_err(|error| invalid_file(file, &error));
     Ok((read(&files.certificates)?, read(&files.key)?))
 }
 
@@ -105,13 +105,15 @@ fn parse(
 ) -> Result<Arc<CertifiedKey>, Error> {
     let chain: Result<Vec<_>, _> =
         CertificateDer::pem_slice_iter(strip_bom_bytes(certificates)).collect();
-    let chain = chain.map_err(|error| wrong(&files.certificates, &error))?;
+    let chain = chain.map_err(|error| invalid_file(&files.certificates, &error))?;
     if chain.is_empty() {
         let why = "there is no certificate in PEM (-----BEGIN CERTIFICATE-----)";
-        return Err(wrong(&files.certificates, why));
+        return Err(invalid_file(&files.certificates, why));
     }
     let key = PrivateKeyDer::from_pem_slice(strip_bom_bytes(key));
-    let key = key.map_err(|error| wrong(&files.key, &format!("no private key in PEM: {error}")))?;
+    let key =
+        key.map_err(|error| invalid_file(&files.key, &format!("no private key in PEM: {error}")))?;
     let key = CertifiedKey::from_der(chain, key, provider);
-    key.map(Arc::new).map_err(|error| wrong(&files.key, &error))
+    key.map(Arc::new)
+        .map_err(|error| invalid_file(&files.key, &error))
 }

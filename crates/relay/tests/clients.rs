@@ -1,4 +1,4 @@
-//! What a relay does for its clients, and against them. The clients speak the protocol by hand.
+//! Tests forwarding, admission and limits with a minimal relay client.
 
 use {
     bytes::Bytes,
@@ -28,7 +28,7 @@ async fn start(access: Access) -> Relay {
     Relay::start(config).await.expect("it starts on loopback")
 }
 
-/// One client, which is let in.
+/// An admitted client.
 struct Client {
     socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
     id: [u8; 32],
@@ -71,12 +71,12 @@ impl Client {
         self.socket.send(message).await.expect("it is connected");
     }
 
-    /// A datagram for another client.
+    /// Sends a datagram to another client.
     async fn send_to(&mut self, to: [u8; 32], text: &[u8]) {
         self.send([&[4], &to[..], &[0], text].concat()).await;
     }
 
-    /// The next message; `None` when the relay has ended the connection.
+    /// Returns the next message, or `None` if the relay has closed the connection.
     async fn next(&mut self) -> Option<Bytes> {
         let next = timeout(seconds(20), self.socket.next())
             .await
@@ -85,7 +85,7 @@ impl Client {
         Some(message.into_payload().into())
     }
 
-    /// Waits for the answer to a ping: all that came before was handled.
+    /// Pings the relay. The pong shows that all earlier messages were handled.
     async fn flush(&mut self) {
         self.send(vec![9, 1, 2, 3, 4, 5, 6, 7, 8]).await;
         assert_eq!(
@@ -94,7 +94,7 @@ impl Client {
         );
     }
 
-    /// As [`Client::flush`], whatever else arrives before.
+    /// Like [`Client::flush`], but skips messages that arrive before the pong.
     async fn flush_past_others(&mut self) {
         self.send(vec![9; 9]).await;
         while self.next().await.expect("an answer")[0] != 10 {}
@@ -111,7 +111,7 @@ async fn get(address: std::net::SocketAddr, path: &str) -> String {
     answer
 }
 
-/// Shows a new ticket; answers what the relay says to it.
+/// Submits a renewed ticket and returns the HTTP response.
 async fn show(relay: &Relay, seed: u8, ticket: &str) -> String {
     let key = SecretKey::from_bytes(&[seed; 32]);
     let signature = key.sign(mosaik_primitives::relay::ticket(ticket).as_bytes());
@@ -151,10 +151,10 @@ async fn members_of_a_network_reach_each_other_and_nobody_else() {
     other.send_to(second, b"from outside").await;
     other.flush().await;
     one.send_to(second, b"hello").await;
-    // With who has sent it, in the place of whom it is for.
+    // The relay replaces the recipient's key with the sender's.
     let expected = [&[6], &first[..], &[0], b"hello"].concat();
     assert_eq!(two.next().await.unwrap()[..], expected);
-    // One without content is passed on as well, and so is a batch.
+    // Empty datagrams and batches are forwarded too.
     one.send_to(second, b"").await;
     assert_eq!(two.next().await.unwrap().len(), 34);
     one.send([&[5], &second[..], &[0, 0, 2], b"abcd"].concat())
@@ -168,7 +168,7 @@ async fn members_of_a_network_reach_each_other_and_nobody_else() {
     assert_eq!(
         two.next().await.unwrap()[..],
         [&[8], &first[..]].concat(),
-        "it has gone"
+        "a disconnect notice"
     );
     relay.close().await;
 }
@@ -247,7 +247,7 @@ async fn a_client_stays_as_long_as_its_ticket_is_good() {
         .expect("another's ticket");
     assert!(refused.contains("refused"), "{refused}");
     assert!(Client::connect(&relay, 4, None).await.is_err());
-    assert!(expiring.next().await.is_none(), "the ticket has ended");
+    assert!(expiring.next().await.is_none(), "the ticket has expired");
     let again = Client::connect(&relay, 1, Some(&short))
         .await
         .err()
@@ -255,7 +255,7 @@ async fn a_client_stays_as_long_as_its_ticket_is_good() {
     assert!(again.contains("expired"), "{again}");
     let list = Revocations::parse("token 2").unwrap();
     revocations.replace(list).unwrap();
-    assert!(revoked.next().await.is_none(), "the ticket is good no more");
+    assert!(revoked.next().await.is_none(), "the ticket is revoked");
     good.flush().await;
     relay.close().await;
 }
@@ -281,7 +281,7 @@ async fn a_client_that_shows_a_new_ticket_in_time_stays_and_may_come_again() {
     assert!(answer.starts_with("HTTP/1.1 403"), "of another: {answer}");
     let answer = show(&relay, 1, &long).await;
     assert!(answer.starts_with("HTTP/1.1 204"), "{answer}");
-    assert!(other.next().await.is_none(), "its ticket has ended");
+    assert!(other.next().await.is_none(), "its ticket has expired");
     tokio::time::sleep_until(end.into()).await;
     client.flush().await;
     drop(client);
@@ -316,9 +316,9 @@ async fn one_network_does_not_take_what_others_need() {
     assert_eq!(four.next().await.unwrap().len(), 39);
     assert!(
         started.elapsed() < Duration::from_secs(1),
-        "it waits for nobody"
+        "other networks are not throttled"
     );
-    // What both have sent: more than the first second's worth, which goes at once.
+    // Together, the two clients have exceeded the network's one-second burst.
     one.flush_past_others().await;
     two.flush_past_others().await;
     assert!(
@@ -343,13 +343,17 @@ async fn a_client_that_sends_too_much_is_read_more_slowly() {
     for _ in 0..30 {
         assert_eq!(two.next().await.unwrap().len(), 10_034);
     }
-    // The first second's worth goes at once.
+    // Of the three seconds' worth of data, the first passes as a burst.
     assert!(
         started.elapsed() > Duration::from_millis(1_900),
         "{:?}",
         started.elapsed()
     );
-    assert_eq!(one.next().await.unwrap()[..], [13, 2], "it is told");
+    assert_eq!(
+        one.next().await.unwrap()[..],
+        [13, 2],
+        "the client is notified"
+    );
     relay.close().await;
 }
 

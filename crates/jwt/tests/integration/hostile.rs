@@ -1,4 +1,4 @@
-//! Tokens that somebody has made or changed to get in. Each is refused, and for its own reason.
+//! Checks that forged and tampered tokens are rejected for the expected reasons.
 
 use {
     chrono::{DateTime, Utc},
@@ -32,7 +32,7 @@ fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 
-/// What a good token says.
+/// Returns the claims of a valid token.
 fn claims() -> Value {
     json!({
         "iss": "joe", "aud": "us", "sub": hex(&PEER), "role": "solver",
@@ -46,14 +46,14 @@ fn signed_by(key: &dyn SigningAlgorithm, header: &str, claims: &str) -> String {
     format!("{message}.{}", BASE64.encode(&key.sign(message.as_bytes())))
 }
 
-/// By the right key.
+/// Signs a token with the trusted key.
 fn signed(header: &str, claims: &str) -> String {
     signed_by(&issuer(), header, claims)
 }
 
 const HEADER: &str = r#"{"alg":"EdDSA"}"#;
 
-/// A good token, but that it says this.
+/// Returns an otherwise valid token with the claim `name` set to `value`.
 fn saying(name: &str, value: Value) -> String {
     let mut claims = claims();
     claims[name] = value;
@@ -74,7 +74,7 @@ fn check(token: &str) -> Result<Option<DateTime<Utc>>, Refusal> {
     policy().check(token.as_bytes(), &PEER, now())
 }
 
-/// A good token with another signature.
+/// Returns a valid token with `change` applied to its signature.
 fn with_signature(change: impl FnOnce(Vec<u8>) -> Vec<u8>) -> String {
     let good = good();
     let (message, signature) = good.rsplit_once('.').expect("parts");
@@ -82,7 +82,7 @@ fn with_signature(change: impl FnOnce(Vec<u8>) -> Vec<u8>) -> String {
     format!("{message}.{}", BASE64.encode(&change(signature)))
 }
 
-/// The order of the group that Ed25519 signatures are numbers of, the last byte first.
+/// The order of the Ed25519 group, little-endian.
 const ORDER: [u8; 32] = [
     0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7, 0xa2, 0xde, 0xf9, 0xde, 0x14,
     0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x10,
@@ -120,7 +120,7 @@ fn the_good_token_gets_in() {
 }
 
 refused! {
-    // The form
+    // Token structure
     empty: "" => Refusal::Malformed(_),
     two_parts: good().rsplit_once('.').expect("parts").0 => Refusal::Malformed(_),
     four_parts: good() + ".e30" => Refusal::Malformed(_),
@@ -180,7 +180,7 @@ refused! {
         let parts: Vec<_> = good.split('.').collect();
         [parts[0], other.split('.').nth(1).expect("claims"), parts[2]].join(".")
     } => Refusal::Signature,
-    // What it says about time
+    // Time claims
     no_end: without("exp") => Refusal::Missing(_),
     end_in_the_past: saying("exp", json!(NOW - 200)) => Refusal::Expired { .. },
     end_that_is_negative: saying("exp", json!(-1)) => Refusal::Claim { .. },
@@ -200,7 +200,7 @@ refused! {
     start_as_text: saying("nbf", json!("0")) => Refusal::Claim { .. },
     made_in_the_future: saying("iat", json!(NOW + 100)) => Refusal::TooEarly { .. },
     made_before_time: saying("iat", json!(-5)) => Refusal::Claim { .. },
-    // What else it says
+    // Other claims
     no_issuer: without("iss") => Refusal::Missing(_),
     other_issuer: saying("iss", json!("eve")) => Refusal::Issuer(_),
     issuer_in_other_letters: saying("iss", json!("Joe")) => Refusal::Issuer(_),
@@ -212,7 +212,7 @@ refused! {
     no_role: without("role") => Refusal::Missing(_),
     other_role: saying("role", json!("admin")) => Refusal::Claim { .. },
     role_among_others: saying("role", json!(["solver"])) => Refusal::Claim { .. },
-    // Whom it admits
+    // Binding to the peer
     token_of_another_peer: saying("sub", json!(hex(&[8; 32]))) => Refusal::OtherPeer,
     token_of_nobody: without("sub") => Refusal::OtherPeer,
     subject_that_begins_like_the_peer: saying("sub", json!(hex(&PEER) + "00")) => Refusal::OtherPeer,
@@ -223,7 +223,7 @@ refused! {
 
 struct EdDsaBytes([u8; 32]);
 
-/// The issuer's public key, as everybody knows it.
+/// Returns the issuer's public key.
 fn public() -> EdDsaBytes {
     EdDsaBytes(
         ed25519_dalek::SigningKey::from_bytes(&[1; 32])
@@ -232,7 +232,7 @@ fn public() -> EdDsaBytes {
     )
 }
 
-/// With some public keys, a signature can be made without a secret.
+/// Anyone can forge signatures for a low-order public key.
 #[test]
 fn a_weak_key_checks_nothing() {
     let neutral = {
@@ -258,7 +258,7 @@ fn a_key_that_is_no_point_checks_nothing() {
     assert_eq!(refused, Err(Refusal::Signature));
 }
 
-/// A token's key id chooses among the keys that there are, and nothing else.
+/// A token's key id can only select one of the configured keys.
 #[test]
 fn a_key_id_cannot_lead_elsewhere() {
     let x = BASE64.encode(&public().0);

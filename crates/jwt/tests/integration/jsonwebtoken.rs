@@ -1,4 +1,4 @@
-//! Tokens go both ways between this library and `jsonwebtoken`.
+//! Tests interoperability with `jsonwebtoken` in both directions.
 
 use {
     chrono::Utc,
@@ -12,7 +12,7 @@ use {
 
 const PEER: [u8; 32] = [7; 32];
 
-/// A secret key in the envelope that PKCS #8 puts around it.
+/// Prepends a hex-encoded PKCS #8 header to a secret key.
 fn enveloped(envelope: &str, key: &[u8]) -> Vec<u8> {
     let envelope = data_encoding::HEXLOWER.decode(envelope.as_bytes());
     [&envelope.expect("digits")[..], key].concat()

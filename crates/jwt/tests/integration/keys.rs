@@ -1,4 +1,4 @@
-//! Keys as people keep them in files.
+//! Tests the supported key file formats.
 
 use {
     mosaik_jwt::{EdDsaSigningKey, Jwt, SigningKey, VerifyingKey, sign},
@@ -14,14 +14,14 @@ const PEM: &str = "-----BEGIN PRIVATE KEY-----\r\n\
 const PUBLIC_PEM: &str = "\u{feff}-----BEGIN PUBLIC KEY-----\n\
     MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n\
     -----END PUBLIC KEY-----";
-/// The same with its public key, which is another form.
+/// The same secret key in PKCS #8 version 2, which includes the public key.
 const LONG_PEM: &str = "-----BEGIN PRIVATE KEY-----\n\
     MHICAQEwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n\
     oB8wHQYKKoZIhvcNAQkJFDEPDA1DdXJkbGUgQ2hhaXJzgSEAGb9ECWmEzf6FQbrB\n\
     Z9w7lshQhqowtrbLDFw4rXAxZuE=\n\
     -----END PRIVATE KEY-----";
 
-/// Whether a key checks what another one signs.
+/// Returns whether `public` verifies a token signed by `secret`.
 fn belong_together(secret: &SigningKey, public: VerifyingKey) -> bool {
     let claims = json!({ "sub": "07".repeat(32) });
     let claims: Map<_, _> = claims.as_object().expect("claims").clone();
@@ -46,7 +46,7 @@ fn keys_are_read_as_people_save_them() {
         &jwk,
         public(&key.verifying_key().to_jwk("2026"))
     ));
-    // One file serves both sides of an HMAC.
+    // An HMAC key both signs and verifies.
     let shared = json!({ "kty": "oct", "alg": "HS256", "k": "A".repeat(43) }).to_string();
     assert!(belong_together(&secret(&shared), public(&shared)));
     // RFC 7515, appendix A.3.

@@ -1,4 +1,4 @@
-//! The parsers that strangers' bytes and people's files reach, with damaged input.
+//! Feeds corrupted input to the token, key and revocation parsers.
 
 #![allow(unreachable_pub, reason = "shared with the fuzz targets")]
 
@@ -13,7 +13,7 @@ use {
 
 type Parser = fn(&[u8]) -> bool;
 
-/// Each parser with something that it accepts.
+/// Returns each parser with a valid input.
 fn parsers() -> [(Parser, Vec<u8>); 4] {
     let key = EdDsaSigningKey::from_bytes([1; 32]);
     let claims = json!({ "sub": "07".repeat(32), "exp": 1_800_000_000, "aud": ["a", "b"] });

@@ -1,4 +1,4 @@
-//! What a policy asks for, how long it admits, and keys that are replaced.
+//! Tests required claims, expiry and key rotation.
 
 use {
     chrono::{DateTime, Duration, Utc},
@@ -24,7 +24,7 @@ fn object(value: Value) -> Map<String, Value> {
     }
 }
 
-/// A token for the peer that is good for so many seconds from now on.
+/// Returns a token for `PEER` that expires `seconds` after `NOW`.
 fn token(key: impl Into<SigningKey>, seconds: i64) -> String {
     let confirmed = Claims::confirmation(&PEER);
     let claims = json!({ "iat": NOW, "exp": NOW + seconds, "sub": "alice", "cnf": confirmed });
@@ -144,7 +144,7 @@ fn public(key: &EdDsaSigningKey, id: &str) -> Value {
     serde_json::from_str(&key.verifying_key().to_jwk(id)).expect("JSON")
 }
 
-/// New key to those who check, then to those who sign, and the old one goes last.
+/// Verifiers get the new key first, then signers use it, and finally the old key is removed.
 #[test]
 fn keys_are_replaced_without_an_interruption() {
     let (old, new) = (EdDsaSigningKey::random(), EdDsaSigningKey::random());
@@ -161,7 +161,7 @@ fn keys_are_replaced_without_an_interruption() {
     keys.replace(&text(&[of_old, of_new.clone()]))
         .expect("keys");
     assert!(check(&by_old).is_ok() && check(&by_new).is_ok());
-    // The last good keys stay.
+    // A failed replacement keeps the current keys.
     assert!(keys.replace("{}").is_err() && check(&by_old).is_ok());
     keys.replace(&text(&[of_new])).expect("a key");
     assert!(check(&by_old).is_err() && check(&by_new).is_ok());
@@ -225,7 +225,7 @@ fn key_sets_are_taken_as_they_are_saved_or_refused_by_what_is_wrong() {
     };
     let rsa = json!({ "kty": "RSA", "kid": "r", "alg": "RS256", "n": "AQAB", "e": "AQAB" });
     let read = |keys: &[Value]| KeySet::new("a", &json!({ "keys": keys }).to_string());
-    // Saved by an editor, and with keys for others in it.
+    // The set has a byte order mark, CRLF line endings and unsupported keys.
     let text = json!({ "keys": [rsa, key, with(json!({ "kid": "b", "use": "enc" }))] }).to_string();
     let saved = format!("\u{feff}{}\r\n", text.replace(',', ",\r\n"));
     assert_eq!(KeySet::new("a", &saved).expect("a key").ids(), ["a"]);

@@ -1,4 +1,4 @@
-//! Lists of revocations, as text and as what tokens are checked against.
+//! Tests parsing revocation lists and checking tokens against them.
 
 use {
     chrono::{DateTime, Utc},
@@ -95,7 +95,7 @@ fn a_revoked_token_admits_nobody_and_one_that_was_issued_later_does() {
         assert!(!is_good(Some(0)) && !is_good(Some(50)) && !is_good(None));
         assert!(list.add(revocation.clone().issued_before(at(50))));
         assert!(!is_good(Some(49)) && is_good(Some(50)) && !is_good(None));
-        // Of two, the one that revokes more.
+        // Of two entries with the same target, the broader one wins.
         let earlier = revocation.clone().issued_before(at(10));
         let later = revocation.clone().issued_before(at(50));
         list.replace([earlier.clone(), later]).expect("two");
@@ -114,7 +114,7 @@ fn a_revoked_token_admits_nobody_and_one_that_was_issued_later_does() {
     assert!(!is_good(Some(0)));
     list.replace([]).expect("none");
     assert!(is_good(Some(0)));
-    // What is revoked is no part of what a policy asks for: each node may learn it at its own time.
+    // Revocations do not affect the policy's signature, so nodes can update them independently.
     let without = Jwt::with_key(key.verifying_key());
     assert_eq!(without.signature(), policy.signature());
 }

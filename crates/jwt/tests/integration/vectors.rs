@@ -1,4 +1,4 @@
-//! Tokens that others have signed: in RFCs, and with another library.
+//! Verifies tokens from RFCs and from another library.
 
 use {
     mosaik_jwt::{Jwt, KeySet, Refusal},
@@ -12,7 +12,7 @@ fn reads(key: &Value, token: &str) -> Result<Value, Refusal> {
     Ok(Value::Object(claims.all))
 }
 
-/// The token is good; and it is not if anything in it is changed.
+/// Checks that altered copies of `token` are rejected, then verifies the original.
 fn only_this(key: &Value, token: &str) -> Result<Value, Refusal> {
     for (at, _) in token.char_indices().step_by(7) {
         let mut other = token.to_owned();
@@ -46,7 +46,7 @@ fn the_examples_of_the_rfcs_are_read() {
     assert_eq!(only_this(&key, token), Ok(joe));
 }
 
-/// These examples sign texts that are no claims: the signature is good, and then there are none.
+/// These examples have valid signatures, but their payloads are not JSON claims.
 #[test]
 fn the_signatures_of_the_rfcs_are_checked() {
     // RFC 7515, appendix A.4

@@ -27,7 +27,7 @@ pub async fn time_of_known_verdicts(
     let since = Instant::now();
     for _ in 0..rounds {
         let known = policy.known(&me).is_some_and(|known| known.is_ok());
-        assert!(known == admitted, "it was said before");
+        assert!(known == admitted, "the verdict is cached");
     }
     since.elapsed()
 }
@@ -41,12 +41,12 @@ pub async fn admitted_of(
 ) -> usize {
     let validators: [Arc<dyn TicketValidator>; 1] = [Arc::new(validator)];
     let policy = Policy::new(network.network_id(), "a benchmark", |_| true, &validators);
-    let judged = tickets.into_iter().map(|(peer, ticket)| {
+    let verdicts = tickets.into_iter().map(|(peer, ticket)| {
         let entry = PeerEntry::starting_now(*network.network_id(), peer.into());
         let peer = PeerInfo::unsigned(Arc::new(entry.add_ticket(ticket)), None);
         let policy = policy.clone();
         async move { policy.admit(&peer).await.is_ok() }
     });
-    let judged = futures::future::join_all(judged).await;
-    judged.into_iter().filter(|admitted| *admitted).count()
+    let verdicts = futures::future::join_all(verdicts).await;
+    verdicts.into_iter().filter(|admitted| *admitted).count()
 }

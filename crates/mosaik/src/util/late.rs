@@ -92,11 +92,11 @@ pub(crate) fn hand_over() {
     metrics::with_recorder(|recorder| {
         for handle in in_use(counters) {
             let real = recorder.register_counter(&handle.key, &METADATA);
-            handle.found(real).settle();
+            handle.found(real).flush();
         }
         for handle in in_use(gauges) {
             let real = recorder.register_gauge(&handle.key, &METADATA);
-            handle.found(real).settle();
+            handle.found(real).flush();
         }
         for handle in in_use(histograms) {
             let real = recorder.register_histogram(&handle.key, &METADATA);
@@ -133,7 +133,7 @@ struct Handle<T> {
     under: T,
     real: OnceLock<T>,
     /// The buffered count, or the bits of a gauge's value.
-    kept: AtomicU64,
+    buffered: AtomicU64,
 }
 
 impl<T> Handle<T> {
@@ -150,7 +150,7 @@ impl<T> Handle<T> {
             key: key.clone(),
             under,
             real: OnceLock::new(),
-            kept: AtomicU64::new(0),
+            buffered: AtomicU64::new(0),
         });
         handles.insert(key.clone(), Arc::downgrade(&handle));
         handle
@@ -173,10 +173,10 @@ impl<T> Handle<T> {
 }
 
 impl Handle<Counter> {
-    fn settle(&self) {
-        let kept = self.kept.swap(0, Ordering::AcqRel);
-        if let (Some(real), 1..) = (self.real.get(), kept) {
-            real.increment(kept);
+    fn flush(&self) {
+        let buffered = self.buffered.swap(0, Ordering::AcqRel);
+        if let (Some(real), 1..) = (self.real.get(), buffered) {
+            real.increment(buffered);
         }
     }
 }
@@ -187,9 +187,9 @@ impl CounterFn for Handle<Counter> {
             return real.increment(value);
         }
         self.under.increment(value);
-        self.kept.fetch_add(value, Ordering::AcqRel);
+        self.buffered.fetch_add(value, Ordering::AcqRel);
         if self.real().is_some() {
-            self.settle();
+            self.flush();
         }
     }
 
@@ -198,18 +198,18 @@ impl CounterFn for Handle<Counter> {
             return real.absolute(value);
         }
         self.under.absolute(value);
-        self.kept.fetch_max(value, Ordering::AcqRel);
+        self.buffered.fetch_max(value, Ordering::AcqRel);
         if self.real().is_some() {
-            self.settle();
+            self.flush();
         }
     }
 }
 
 impl Handle<Gauge> {
-    fn settle(&self) {
-        let kept = f64::from_bits(self.kept.swap(0, Ordering::AcqRel));
-        if let (Some(real), true) = (self.real.get(), kept != 0.0) {
-            real.increment(kept);
+    fn flush(&self) {
+        let buffered = f64::from_bits(self.buffered.swap(0, Ordering::AcqRel));
+        if let (Some(real), true) = (self.real.get(), buffered != 0.0) {
+            real.increment(buffered);
         }
     }
 
@@ -217,10 +217,10 @@ impl Handle<Gauge> {
         let add = |bits| Some((f64::from_bits(bits) + value).to_bits());
         // Cannot fail: the closure always returns `Some`.
         let _ = self
-            .kept
+            .buffered
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, add);
         if self.real().is_some() {
-            self.settle();
+            self.flush();
         }
     }
 }
@@ -247,10 +247,10 @@ impl GaugeFn for Handle<Gauge> {
             return real.set(value);
         }
         self.under.set(value);
-        self.kept.swap(value.to_bits(), Ordering::AcqRel);
+        self.buffered.swap(value.to_bits(), Ordering::AcqRel);
         if let Some(real) = self.real() {
             // The value may or may not have been flushed by another thread.
-            self.kept.swap(0, Ordering::AcqRel);
+            self.buffered.swap(0, Ordering::AcqRel);
             real.set(value);
         }
     }

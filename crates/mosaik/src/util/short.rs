@@ -1,6 +1,6 @@
 //! Short forms of values for logs: ten hexadecimal characters of their id.
 
-/// Shows a value, and a reference to it, the same way.
+/// Implements `ShowShort` for each type and for references to it.
 macro_rules! show_short {
     ($($type:ty: |$value:ident, $f:ident| $show:expr;)*) => { $(
         impl mosaik_primitives::ShowShort for $type {

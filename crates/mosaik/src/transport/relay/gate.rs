@@ -1,26 +1,18 @@
-//! [`Gate`]: the way from the transport to its relays, so that one that has ended holds up no other.
+//! [`Gate`]: a loopback proxy that keeps a dead relay from blocking iroh's other relays.
 //!
-//! The transport has one queue for each relay. While it connects to a relay, it empties that queue every few
-//! seconds, and what is lost is sent again. But where the relay's process has ended and its machine refuses
-//! connections, every attempt fails at once, and nothing empties the queue in the pauses between them. As
-//! soon as it is full, the transport sends nothing to any relay.
+//! iroh drains a relay's send queue only while connected or connecting, and one full queue blocks
+//! all relays (see ADR 14). The proxy therefore hides fast failures:
 //!
-//! Its only setting that reaches there is a proxy. The gate is one, on loopback and for this node alone. It
-//! differs from others in what happens when a relay accepts no connections:
-//!
-//! - An attempt to connect waits until the relay accepts again, or the transport gives up.
-//! - An attempt waits for some seconds if the last ones have failed at once, because the relay's certificate is
-//!   wrong or it refuses this node. Where there are others, the relay is not used for some time.
-//! - When an established connection ends, the transport is not told: the gate takes what is sent to the relay
-//!   and forgets it, until the relay accepts again.
-//!
-//! The gate knows at once that a relay has ended, and says so ([`Scout::lost`]).
+//! - A connection attempt stays pending until the relay accepts it or iroh gives up.
+//! - Attempts are delayed after repeated failures, such as a bad certificate or a denied node.
+//! - When a relay dies, iroh's connection stays open and its data is discarded until the relay
+//!   recovers. The proxy reports the failure to [`HealthChecker::lost`].
 
 use {
     super::{
         known::Relay,
         request::{Request, USER},
-        scout::Scout,
+        scout::HealthChecker,
     },
     core::time::Duration,
     iroh::RelayUrl,
@@ -40,38 +32,32 @@ use {
     },
 };
 
-/// Connections at one time. The transport has one for each relay that a peer uses.
-const CONNECTIONS: usize = 1_024;
-/// Those that wait to be accepted.
-const BACKLOG: u32 = 128;
-/// Bytes that wait in a connection of the transport before the system takes no more. What waits for a slow relay
-/// makes round trips longer.
-const WAITING_BYTES: u32 = 128 << 10;
-/// For a connection over loopback.
-const LOOPBACK: Duration = Duration::from_secs(1);
-/// For a request to arrive: it comes from this process.
-const HEAD: Duration = Duration::from_secs(5);
-/// A connection that ends before has failed. After so many, the next attempts are delayed: the transport empties
-/// a relay's queue when an attempt has lasted for 3 s.
-const LASTS: Duration = Duration::from_secs(2);
-const FAILURES: u32 = 4;
-const DELAY: Duration = Duration::from_secs(4);
-/// Until something is accepted again after the system has refused to.
-const PAUSE: Duration = Duration::from_millis(500);
-/// How often a connection's own address is looked at.
-const OWN_ADDRESS: Duration = Duration::from_millis(500);
-/// Bytes read at once.
-const BUFFER: usize = 16 << 10;
+/// iroh opens one connection for each relay that a peer uses.
+const MAX_CONNECTIONS: usize = 1_024;
+const LISTEN_BACKLOG: u32 = 128;
+/// Kept small, because data buffered for a slow relay adds latency.
+const RECV_BUFFER_BYTES: u32 = 128 << 10;
+const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(1);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection that ends sooner counts as a failure.
+const MIN_LIFETIME: Duration = Duration::from_secs(2);
+/// Number of consecutive failures after which attempts are delayed.
+const MAX_FAILURES: u32 = 4;
+/// Must exceed 3 s, the time after which iroh drains the queue of a pending connection.
+const FAILURE_DELAY: Duration = Duration::from_secs(4);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
+const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const COPY_BUFFER_BYTES: usize = 16 << 10;
 
-/// The way to the relays of a node, before anybody is let through.
+/// A relay proxy that is bound but not yet serving.
 #[derive(Debug)]
 pub(crate) struct Gate {
     listener: TcpListener,
-    /// What the transport shows: other processes of the machine must not use this node's way out.
+    /// Keeps other local processes from using the proxy.
     password: String,
 }
 
-/// Which end of a connection was the first to end.
+/// The side of a tunnel that closed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Transport,
@@ -79,85 +65,84 @@ enum End {
 }
 
 impl Gate {
-    /// Takes a port of loopback, with which the transport can be configured.
+    /// Binds a free loopback port and checks that it is reachable.
     pub(crate) async fn bind() -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
-        socket.set_recv_buffer_size(WAITING_BYTES)?;
+        socket.set_recv_buffer_size(RECV_BUFFER_BYTES)?;
         socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
-        let listener = socket.listen(BACKLOG)?;
-        // An interface that is turned off, or a firewall, may let it be bound all the same.
+        let listener = socket.listen(LISTEN_BACKLOG)?;
+        // Binding can succeed even if loopback is down or blocked by a firewall.
         let through = TcpStream::connect(listener.local_addr()?);
         let both = async { tokio::try_join!(through, listener.accept()) };
-        timeout(LOOPBACK, both).await??;
+        timeout(SELF_TEST_TIMEOUT, both).await??;
         Ok(Self {
             listener,
             password: Digest::random().to_string(),
         })
     }
 
-    /// The URL of the proxy that the transport is to use.
+    /// Returns the proxy URL for iroh, including the credentials.
     pub(crate) fn url(&self) -> io::Result<RelayUrl> {
         let address = self.listener.local_addr()?;
         let url = format!("http://{USER}:{}@{address}", self.password).parse();
         url.map_err(io::Error::other)
     }
 
-    /// Lets the transport through, until the network closes.
-    pub(super) async fn open(self, scout: Scout) {
-        let porter = Porter {
+    /// Serves iroh's connections until the network closes.
+    pub(super) async fn open(self, checker: HealthChecker) {
+        let handler = ConnectionHandler {
             password: self.password.into(),
             failures: Arc::default(),
-            scout,
+            checker,
         };
-        let places = Arc::new(Semaphore::new(CONNECTIONS));
-        while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
             let Ok((stream, _)) = self.listener.accept().await else {
-                // The process has too many files open.
-                tokio::time::sleep(PAUSE).await;
+                // The process has probably run out of file descriptors.
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             };
-            let porter = porter.clone();
-            porter.scout.tasks().clone().spawn(async move {
-                if let Err(error) = porter.serve(stream).await {
-                    tracing::debug!(%error, "the transport was not connected with a relay");
+            let handler = handler.clone();
+            handler.checker.tasks().clone().spawn(async move {
+                if let Err(error) = handler.serve(stream).await {
+                    tracing::debug!(%error, "failed to proxy a relay connection");
                 }
-                drop(place);
+                drop(permit);
             });
         }
     }
 }
 
-/// Serves one connection of the transport.
 #[derive(Clone)]
-struct Porter {
+struct ConnectionHandler {
     password: Arc<str>,
     failures: Arc<Mutex<BTreeMap<RelayUrl, u32>>>,
-    scout: Scout,
+    checker: HealthChecker,
 }
 
-impl Porter {
+impl ConnectionHandler {
     async fn serve(&self, mut transport: TcpStream) -> io::Result<()> {
         transport.set_nodelay(true)?;
         let request = Request::read(&mut transport, &self.password);
-        match timeout(HEAD, request).await?? {
+        match timeout(HEADER_TIMEOUT, request).await?? {
             Request::Connect { to, is_lasting } => {
                 let failures = if is_lasting { self.failures(&to) } else { 0 };
-                if failures >= FAILURES {
+                if failures >= MAX_FAILURES {
                     tokio::select! {
-                        () = tokio::time::sleep(DELAY) => {}
+                        () = tokio::time::sleep(FAILURE_DELAY) => {}
                         _ = transport.read_u8() => return Ok(()),
                     }
                 }
                 let begun = Instant::now();
                 let outcome = self.connect(transport, &to).await;
                 if is_lasting {
-                    let has_failed = begun.elapsed() < LASTS;
+                    let has_failed = begun.elapsed() < MIN_LIFETIME;
                     self.count(&to, if has_failed { failures + 1 } else { 0 });
                 }
                 outcome
             }
             Request::Other { to, head } => {
-                let mut relay = self.scout.reach(&to).await?;
+                let mut relay = self.checker.reach(&to).await?;
                 relay.write_all(&head).await?;
                 pass(&mut transport, &mut relay).await;
                 Ok(())
@@ -165,7 +150,7 @@ impl Porter {
         }
     }
 
-    /// How many connections to a relay have failed at once, one after another.
+    /// Returns the number of consecutive failed connections to a relay.
     fn failures(&self, to: &RelayUrl) -> u32 {
         self.failures.lock().get(to).copied().unwrap_or_default()
     }
@@ -174,36 +159,36 @@ impl Porter {
         let mut failures = self.failures.lock();
         if count == 0 {
             failures.remove(to);
-        } else if failures.len() < CONNECTIONS || failures.contains_key(to) {
+        } else if failures.len() < MAX_CONNECTIONS || failures.contains_key(to) {
             failures.insert(to.clone(), count);
         }
         drop(failures);
-        if count == FAILURES {
+        if count == MAX_FAILURES {
             tracing::warn!(
                 relay = %to,
-                "connections to a relay end at once: is its certificate good, and does it let this node in?"
+                "connections to a relay keep closing immediately; check its certificate and access policy"
             );
         }
-        if count > 0 && count.is_multiple_of(FAILURES) {
-            self.scout.refused(to);
+        if count > 0 && count.is_multiple_of(MAX_FAILURES) {
+            self.checker.refused(to);
         }
     }
 
-    /// Connects the transport with a relay, and takes the relay's place when that has ended.
+    /// Tunnels iroh's connection to a relay, and discards its data if the relay dies.
     async fn connect(&self, mut transport: TcpStream, to: &RelayUrl) -> io::Result<()> {
-        let known = self.scout.relays().at(to);
+        let known = self.checker.relays().at(to);
         let mut relay = tokio::select! {
-            relay = self.scout.reach_in_time(to, known) => relay,
-            // It sends nothing before it has an answer: it has given up.
+            relay = self.checker.reach_when_alive(to, known) => relay,
+            // iroh sends nothing before our response, so a completed read means that it gave up.
             _ = transport.read_u8() => return Ok(()),
         };
         transport.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
         let own = relay.local_addr()?;
         let ended = tokio::select! {
             ended = pass(&mut transport, &mut relay) => ended,
-            // Somebody has noticed that it went without a word.
+            // The health checker has marked the relay as dead.
             () = until(known, true) => End::Relay,
-            // The transport would notice that itself if it were connected without the gate.
+            // Behind the proxy, iroh cannot see that the connection's local address is gone.
             () = is_gone(own) => End::Transport,
         };
         drop(relay);
@@ -213,15 +198,15 @@ impl Porter {
         if let Some(known) = known {
             known.forgets_ticket();
         }
-        if self.scout.reach(to).await.is_ok() {
+        if self.checker.reach(to).await.is_ok() {
             return Ok(());
         }
         if let Some(known) = known {
-            self.scout.lost(known);
+            self.checker.lost(known);
         }
         let mut nowhere = tokio::io::sink();
         tokio::select! {
-            // However that ends, the transport is gone.
+            // Both end of file and an error mean that iroh has disconnected.
             _ = tokio::io::copy(&mut transport, &mut nowhere) => {}
             () = until(known, false) => {}
         }
@@ -229,7 +214,7 @@ impl Porter {
     }
 }
 
-/// As [`Relay::until`]; never where no relay is meant that the node is configured with.
+/// Like [`Relay::until`], but never resolves for a relay that is not configured.
 async fn until(relay: Option<&Relay>, is_dead: bool) {
     match relay {
         Some(relay) => relay.until(is_dead).await,
@@ -237,7 +222,7 @@ async fn until(relay: Option<&Relay>, is_dead: bool) {
     }
 }
 
-/// Passes bytes on in both directions until one side ends.
+/// Copies bytes in both directions until one side closes.
 async fn pass(transport: &mut TcpStream, relay: &mut TcpStream) -> End {
     let (mut from_transport, mut to_transport) = transport.split();
     let (mut from_relay, mut to_relay) = relay.split();
@@ -259,7 +244,7 @@ async fn copy(
     (from, source): (&mut (impl AsyncRead + Unpin), End),
     (to, target): (&mut (impl AsyncWrite + Unpin), End),
 ) -> End {
-    let mut buffer = vec![0; BUFFER];
+    let mut buffer = vec![0; COPY_BUFFER_BYTES];
     loop {
         match from.read(&mut buffer).await {
             Ok(0) | Err(_) => return source,
@@ -272,12 +257,12 @@ async fn copy(
     }
 }
 
-/// Resolves when the machine no longer has an address.
+/// Resolves when the IP address of `own` is no longer assigned to this machine.
 async fn is_gone(own: SocketAddr) {
     let mut any_port = own;
     any_port.set_port(0);
     loop {
-        tokio::time::sleep(OWN_ADDRESS).await;
+        tokio::time::sleep(ADDRESS_CHECK_INTERVAL).await;
         let bound = UdpSocket::bind(any_port);
         if bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable) {
             return;

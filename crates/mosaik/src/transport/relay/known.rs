@@ -87,7 +87,7 @@ impl Relays {
             .find(|relay| place(&relay.url) == place(url))
     }
 
-    /// Changes when a relay dies or comes back.
+    /// Returns a receiver that is notified when a relay dies or recovers.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }

@@ -32,19 +32,19 @@ use {
         address_lookup::{AddressLookup, EndpointInfo, Error, Item},
         endpoint::RelayStatus,
     },
-    scout::Scout,
+    scout::HealthChecker,
     std::sync::Arc,
-    ticket::NotTaken,
+    ticket::RenewalError,
     tokio::sync::broadcast,
 };
 
 /// Time for iroh to reconnect to its home relay before failover starts.
 const FAILOVER_DELAY: Duration = Duration::from_millis(500);
 /// Initial and maximum interval between failover attempts.
-const LOOK_MIN: Duration = Duration::from_secs(2);
-const LOOK_MAX: Duration = Duration::from_secs(20);
+const FAILOVER_INTERVAL_MIN: Duration = Duration::from_secs(2);
+const FAILOVER_INTERVAL_MAX: Duration = Duration::from_secs(20);
 /// Maximum number of relays at which to look for every peer.
-const EVERYWHERE: usize = 8;
+const MAX_LOOKUP_RELAYS: usize = 8;
 
 /// Why [`Relays::show`] failed.
 pub(crate) enum ShowError {
@@ -70,41 +70,41 @@ impl Relays {
         let named = |relay: &&known::Relay| relay.config().auth_token.is_some();
         let named: Vec<_> = self.all().iter().filter(named).collect();
         let endpoint = links.endpoint().filter(|_| !named.is_empty());
-        let (Some(endpoint), Some(scout)) = (endpoint, Scout::new(self, links)) else {
+        let (Some(endpoint), Some(checker)) = (endpoint, HealthChecker::new(self, links)) else {
             return Err(ShowError::NoRelays);
         };
         let shown = named
             .iter()
-            .map(|relay| ticket::show(&scout, &relay.url, text));
+            .map(|relay| ticket::show(&checker, &relay.url, text));
         let answers = join_all(shown).await;
         let mut outcome = Ok(());
         for (relay, answer) in named.into_iter().zip(answers) {
             let url = relay.url.clone();
             let is_known = match answer {
                 Ok(()) => true,
-                Err(NotTaken::Silent(error)) => {
+                Err(RenewalError::Silent(error)) => {
                     tracing::debug!(relay = %url, %error, "will resend the token later");
                     false
                 }
-                Err(NotTaken::Unsupported) => {
+                Err(RenewalError::Unsupported) => {
                     outcome = outcome.and(Err(ShowError::Unsupported { relay: url }));
                     true
                 }
-                Err(NotTaken::Refused(why)) => {
+                Err(RenewalError::Refused(why)) => {
                     outcome = outcome.and(Err(ShowError::Refused { relay: url, why }));
                     continue;
                 }
             };
             self.set_token(relay, text, &endpoint, is_known).await;
             if is_known {
-                scout.forgiven(relay);
+                checker.clear_refusal(relay);
             }
         }
         outcome
     }
 }
 
-/// Looks for peers at all relays that this node uses itself, wherever they said they are.
+/// Looks for peers at all of this node's relays, whichever relay they announced.
 #[derive(Debug)]
 pub(crate) struct Everywhere(RelayMap);
 
@@ -112,14 +112,14 @@ pub(crate) struct Everywhere(RelayMap);
 pub(super) fn everywhere(relays: &RelayMap) -> impl Iterator<Item = RelayUrl> {
     let named = relays.relays::<Vec<Arc<RelayConfig>>>().into_iter();
     let named = named.filter(|relay| relay.auth_token.is_some());
-    named.map(|relay| relay.url.clone()).take(EVERYWHERE)
+    named.map(|relay| relay.url.clone()).take(MAX_LOOKUP_RELAYS)
 }
 
 impl Everywhere {
     /// Returns `None` if such lookups would put too much load on the relays.
     pub(crate) fn new(mode: &RelayMode) -> Option<Self> {
         match mode {
-            RelayMode::Custom(map) if map.len() <= EVERYWHERE => Some(Self(map.clone())),
+            RelayMode::Custom(map) if map.len() <= MAX_LOOKUP_RELAYS => Some(Self(map.clone())),
             _ => None,
         }
     }
@@ -146,11 +146,11 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     };
     let mut status = endpoint.home_relay_status();
     drop(endpoint);
-    let Some(scout) = Scout::new(&relays, &links) else {
+    let Some(checker) = HealthChecker::new(&relays, &links) else {
         return;
     };
     if let Some(gate) = gate {
-        relays.tasks().spawn(gate.open(scout.clone()));
+        relays.tasks().spawn(gate.open(checker.clone()));
     }
     let has_others = relays.all().len() > 1;
     let mut changes = relays.changes();
@@ -161,7 +161,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     loop {
         let home = status.get().into_iter().next();
         if let Some(relay) = refusal(home.as_ref(), &mut refused) {
-            scout.refused(&relay);
+            checker.refused(&relay);
         }
         let is_dead = home.as_ref().is_some_and(|home| relays.is_dead(home.url()));
         let is_down = is_dead || home.as_ref().is_some_and(|home| !home.is_connected());
@@ -192,14 +192,14 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
             }
             // With a dead home relay, iroh already reselects whenever another changes state.
             () = tokio::time::sleep(wait), if is_down && !is_dead && has_others => {
-                wait = (wait * 2).clamp(LOOK_MIN, LOOK_MAX);
+                wait = (wait * 2).clamp(FAILOVER_INTERVAL_MIN, FAILOVER_INTERVAL_MAX);
                 look_again(&links).await;
             }
             event = events.recv() => match event {
-                // The peer has gone, or the relay that led to it.
+                // The link may have been lost because the home relay died.
                 Ok(LinkEvent::Lost(_)) => {
                     if let Some(home) = home.filter(|_| !is_down && has_others) {
-                        scout.check(home.url()).await;
+                        checker.check(home.url()).await;
                     }
                 }
                 Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {}
@@ -210,17 +210,17 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
 }
 
 /// Returns the home relay if it refuses this node, which retrying will not fix.
-fn refusal(home: Option<&RelayStatus>, told: &mut Option<String>) -> Option<RelayUrl> {
+fn refusal(home: Option<&RelayStatus>, logged: &mut Option<String>) -> Option<RelayUrl> {
     let home = home?;
     let (relay, why) = (home.url(), home.auth_denied_reason()?);
-    if told.as_deref() != Some(why) {
+    if logged.as_deref() != Some(why) {
         tracing::warn!(%relay, %why, "the relay refuses this node");
-        *told = Some(why.to_owned());
+        *logged = Some(why.to_owned());
     }
     Some(relay.clone())
 }
 
-/// Makes the transport measure its relays now, and choose the nearest of those that answer.
+/// Makes iroh probe its relays now and select the nearest one that responds.
 pub(super) async fn look_again(links: &Links) {
     let relays: Vec<Arc<RelayConfig>> = links.relays().relays();
     // Any update to the relay map, even a no-op, makes iroh measure again.

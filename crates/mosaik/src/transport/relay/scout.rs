@@ -1,4 +1,4 @@
-//! [`Scout`]: connects to relays and checks their health.
+//! [`HealthChecker`]: connects to relays and checks their health.
 
 use {
     super::{
@@ -16,29 +16,28 @@ use {
     tokio::{net::TcpStream, time::timeout},
 };
 
-/// DNS lookup timeout.
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum addresses tried per relay, and the delay between the staggered attempts.
-const ADDRESSES: usize = 8;
+const MAX_ADDRESSES: usize = 8;
 const HEAD_START: Duration = Duration::from_millis(250);
 /// A relay that accepts no connection within this time is considered dead.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Initial and maximum interval between probes of a dead relay.
-const LOOK_MIN: Duration = Duration::from_millis(500);
-const LOOK_MAX: Duration = Duration::from_secs(8);
-/// After so long, a relay that has refused the node is tried again.
-const REFUSED: Duration = Duration::from_mins(10);
+const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
+/// Delay before retrying a relay that refused this node.
+const REFUSED_RETRY_DELAY: Duration = Duration::from_mins(10);
 
 /// The relay health checker. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Scout {
+pub(super) struct HealthChecker {
     relays: Relays,
     links: Links,
     names: DnsResolver,
 }
 
-impl Scout {
-    /// `None` if the network is closed.
+impl HealthChecker {
+    /// Returns `None` if the network is closed.
     pub(super) fn new(relays: &Relays, links: &Links) -> Option<Self> {
         Some(Self {
             relays: relays.clone(),
@@ -60,19 +59,19 @@ impl Scout {
     }
 
     /// Connects to a relay once it is usable, and presents any ticket that iroh does not have.
-    pub(super) async fn reach_in_time(&self, to: &RelayUrl, known: Option<&Relay>) -> TcpStream {
+    pub(super) async fn reach_when_alive(&self, to: &RelayUrl, known: Option<&Relay>) -> TcpStream {
         loop {
             let Some(relay) = known else {
                 match self.reach(to).await {
                     Ok(stream) => return stream,
-                    Err(_) => tokio::time::sleep(LOOK_MIN).await,
+                    Err(_) => tokio::time::sleep(PROBE_INTERVAL_MIN).await,
                 }
                 continue;
             };
             relay.until(false).await;
             if let Some(text) = relay.unknown_ticket() {
                 match ticket::show(self, &relay.url, &text).await {
-                    Ok(()) | Err(ticket::NotTaken::Unsupported) => relay.knows_ticket(&text),
+                    Ok(()) | Err(ticket::RenewalError::Unsupported) => relay.knows_ticket(&text),
                     // iroh gets the error itself when it connects.
                     Err(why) => tracing::debug!(relay = %relay.url, %why, "ticket renewal failed"),
                 }
@@ -100,11 +99,11 @@ impl Scout {
         }
         relay.forgets_ticket();
         tracing::info!(relay = %relay.url, "the relay accepts no connections");
-        let (scout, url) = (self.clone(), relay.url.clone());
+        let (checker, url) = (self.clone(), relay.url.clone());
         self.tasks().spawn(async move {
-            let mut chances = scout.links.chances();
-            let mut changes = scout.relays.changes();
-            let mut wait = Backoff::new(LOOK_MIN, LOOK_MAX);
+            let mut chances = checker.links.chances();
+            let mut changes = checker.relays.changes();
+            let mut wait = Backoff::new(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
             loop {
                 tokio::select! {
                     () = tokio::time::sleep(wait.delay()) => wait.double(),
@@ -112,12 +111,12 @@ impl Scout {
                     // Another relay may have died, so probe this one sooner.
                     _ = changes.changed() => wait.reset(),
                 }
-                if scout.reach(&url).await.is_ok() {
+                if checker.reach(&url).await.is_ok() {
                     break;
                 }
             }
             tracing::info!(relay = %url, "the relay accepts connections again");
-            scout.back(&url);
+            checker.back(&url);
         });
     }
 
@@ -131,21 +130,21 @@ impl Scout {
         if others.all(Relay::is_dead) || !self.relays.set_dead(relay, true) {
             return;
         }
-        let (scout, url) = (self.clone(), relay.url.clone());
+        let (checker, url) = (self.clone(), relay.url.clone());
         self.tasks().spawn(async move {
-            let mut changes = scout.relays.changes();
+            let mut changes = checker.relays.changes();
             let is_needed = async {
-                while !scout.relays.all().iter().all(Relay::is_dead) {
+                while !checker.relays.all().iter().all(Relay::is_dead) {
                     let _ = changes.changed().await;
                 }
             };
-            let _ = timeout(REFUSED, is_needed).await;
-            scout.back(&url);
+            let _ = timeout(REFUSED_RETRY_DELAY, is_needed).await;
+            checker.back(&url);
         });
     }
 
     /// Clears a relay's refusal after the token has changed.
-    pub(super) fn forgiven(&self, relay: &Relay) {
+    pub(super) fn clear_refusal(&self, relay: &Relay) {
         self.relays.set_dead(relay, false);
     }
 
@@ -159,7 +158,7 @@ impl Scout {
     pub(super) async fn reach(&self, to: &RelayUrl) -> io::Result<TcpStream> {
         let port = port(to);
         let found = self.names.resolve_host_all(to, DNS_TIMEOUT);
-        let mut found = pin!(found.take(ADDRESSES).enumerate());
+        let mut found = pin!(found.take(MAX_ADDRESSES).enumerate());
         let mut attempts = FuturesUnordered::new();
         let mut failure = io::Error::from(io::ErrorKind::NotFound);
         let mut is_over = false;

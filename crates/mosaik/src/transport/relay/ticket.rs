@@ -1,7 +1,7 @@
 //! Sends a renewed ticket to a relay, because iroh keeps presenting its initial one.
 
 use {
-    super::{known::port, scout::Scout},
+    super::{known::port, scout::HealthChecker},
     core::time::Duration,
     data_encoding::HEXLOWER,
     iroh::RelayUrl,
@@ -15,25 +15,29 @@ use {
     tokio_rustls::TlsConnector,
 };
 
-/// Timeout for the relay's response.
-const ANSWER: Duration = Duration::from_secs(5);
-/// Maximum response size.
-const ANSWER_BYTES: u64 = 8 << 10;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_RESPONSE_BYTES: u64 = 8 << 10;
 
-/// Why a relay has not taken a ticket.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NotTaken {
+pub(super) enum RenewalError {
     #[error("the relay refuses the ticket: {0}")]
     Refused(String),
     #[error("the relay does not support ticket renewal")]
     Unsupported,
-    #[error("it does not answer: {0}")]
+    #[error("the relay does not respond: {0}")]
     Silent(#[from] io::Error),
 }
 
-/// Shows a ticket of this node to a relay.
-pub(super) async fn show(scout: &Scout, relay: &RelayUrl, text: &str) -> Result<(), NotTaken> {
-    let endpoint = scout.links().endpoint().ok_or(io::ErrorKind::NotConnected);
+/// Submits this node's ticket to a relay, with a proof of ownership.
+pub(super) async fn show(
+    checker: &HealthChecker,
+    relay: &RelayUrl,
+    text: &str,
+) -> Result<(), RenewalError> {
+    let endpoint = checker
+        .links()
+        .endpoint()
+        .ok_or(io::ErrorKind::NotConnected);
     let endpoint = endpoint.map_err(io::Error::from)?;
     let signature = endpoint.secret_key().sign(ticket(text).as_bytes());
     let proof = [&endpoint.id().as_bytes()[..], &signature.to_bytes()].concat();
@@ -47,7 +51,7 @@ pub(super) async fn show(scout: &Scout, relay: &RelayUrl, text: &str) -> Result<
     let tls = TlsConnector::from(Arc::new(endpoint.tls_config().clone()));
     drop(endpoint);
     let ask = async {
-        let stream = scout.reach(relay).await?;
+        let stream = checker.reach(relay).await?;
         if relay.scheme() == "http" {
             return ask(stream, &request).await;
         }
@@ -58,15 +62,20 @@ pub(super) async fn show(scout: &Scout, relay: &RelayUrl, text: &str) -> Result<
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         ask(tls.connect(name, stream).await?, &request).await
     };
-    let answer = timeout(ANSWER, ask).await.map_err(io::Error::from)??;
-    judge(&answer)
+    let answer = timeout(RESPONSE_TIMEOUT, ask)
+        .await
+        .map_err(io::Error::from)??;
+    parse_response(&answer)
 }
 
 async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> io::Result<String> {
     stream.write_all(request.as_bytes()).await?;
     stream.flush().await?;
     let mut answer = Vec::new();
-    let read = stream.take(ANSWER_BYTES).read_to_end(&mut answer).await;
+    let read = stream
+        .take(MAX_RESPONSE_BYTES)
+        .read_to_end(&mut answer)
+        .await;
     // Some servers close without a TLS `close_notify`.
     if answer.is_empty() {
         read?;
@@ -74,15 +83,15 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> 
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-fn judge(answer: &str) -> Result<(), NotTaken> {
+fn parse_response(answer: &str) -> Result<(), RenewalError> {
     let status = answer.split(' ').nth(1).unwrap_or_default();
     match status {
         "204" => Ok(()),
         "400" | "403" => {
             let why = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-            Err(NotTaken::Refused(why.trim().to_owned()))
+            Err(RenewalError::Refused(why.trim().to_owned()))
         }
         "" => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-        _ => Err(NotTaken::Unsupported),
+        _ => Err(RenewalError::Unsupported),
     }
 }
