@@ -97,7 +97,6 @@ pub(super) async fn killed() -> f64 {
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),
         nodes,
-        directory: None,
     };
     for group in &members.groups {
         online(group).await;

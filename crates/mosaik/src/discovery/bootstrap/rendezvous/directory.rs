@@ -428,6 +428,7 @@ pub(in crate::discovery) mod tests {
         let directory = scratch.location().open().unwrap();
         let network = scratch
             .0
+            .path()
             .join("mosaik")
             .join(NetworkId::from("net").to_string());
         std::fs::write(elsewhere.join("note"), b"outside").unwrap();
@@ -445,6 +446,7 @@ pub(in crate::discovery) mod tests {
         let directory = scratch.location().open().unwrap();
         let network = scratch
             .0
+            .path()
             .join("mosaik")
             .join(NetworkId::from("net").to_string());
         std::fs::create_dir(network.join(peer(1).to_string())).unwrap();
