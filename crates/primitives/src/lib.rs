@@ -14,7 +14,9 @@ pub mod limits;
 pub mod prng;
 pub mod relay;
 pub mod shape;
+pub mod text;
 pub mod time;
+pub mod varint;
 
 pub use {
     codec::{DecodeError, EncodeError},

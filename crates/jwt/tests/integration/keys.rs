@@ -1,4 +1,4 @@
-//! Keys as people keep them in files.
+//! Tests the supported key file formats.
 
 use {
     mosaik_jwt::{EdDsaSigningKey, Jwt, SigningKey, VerifyingKey, sign},
@@ -14,14 +14,14 @@ const PEM: &str = "-----BEGIN PRIVATE KEY-----\r\n\
 const PUBLIC_PEM: &str = "\u{feff}-----BEGIN PUBLIC KEY-----\n\
     MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n\
     -----END PUBLIC KEY-----";
-/// The same with its public key, which is another form.
+/// The same secret key in PKCS #8 version 2, which includes the public key.
 const LONG_PEM: &str = "-----BEGIN PRIVATE KEY-----\n\
     MHICAQEwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n\
     oB8wHQYKKoZIhvcNAQkJFDEPDA1DdXJkbGUgQ2hhaXJzgSEAGb9ECWmEzf6FQbrB\n\
     Z9w7lshQhqowtrbLDFw4rXAxZuE=\n\
     -----END PRIVATE KEY-----";
 
-/// Whether a key checks what another one signs.
+/// Returns whether `public` verifies a token signed by `secret`.
 fn belong_together(secret: &SigningKey, public: VerifyingKey) -> bool {
     let claims = json!({ "sub": "07".repeat(32) });
     let claims: Map<_, _> = claims.as_object().expect("claims").clone();
@@ -46,7 +46,7 @@ fn keys_are_read_as_people_save_them() {
         &jwk,
         public(&key.verifying_key().to_jwk("2026"))
     ));
-    // One file serves both sides of an HMAC.
+    // An HMAC key both signs and verifies.
     let shared = json!({ "kty": "oct", "alg": "HS256", "k": "A".repeat(43) }).to_string();
     assert!(belong_together(&secret(&shared), public(&shared)));
     // RFC 7515, appendix A.3.
@@ -83,4 +83,25 @@ fn what_is_no_key_is_refused_without_a_word_of_it() {
         let refused = VerifyingKey::from_text(text).expect_err("a secret key");
         assert!(refused.to_string().contains(why), "{refused}");
     }
+}
+
+#[test]
+fn ecdsa_keys_are_read_from_pem() {
+    use {pkcs8::EncodePrivateKey, spki::EncodePublicKey};
+    let pem = |kind: &str, der: &[u8]| {
+        let body = data_encoding::BASE64.encode(der);
+        format!("-----BEGIN {kind} KEY-----\n{body}\n-----END {kind} KEY-----")
+    };
+    macro_rules! check {
+        ($($curve:ident: $len:literal),*) => {$(
+            let key = $curve::SecretKey::from_slice(&[1; $len]).unwrap();
+            let der = key.to_pkcs8_der().unwrap();
+            let secret = SigningKey::from_text(&pem("PRIVATE", der.as_bytes())).unwrap();
+            assert!(SigningKey::from_text(&pem("PRIVATE", &der.as_bytes()[..80])).is_err());
+            let der = key.public_key().to_public_key_der().unwrap();
+            let public = VerifyingKey::from_text(&pem("PUBLIC", der.as_bytes())).unwrap();
+            assert!(belong_together(&secret, public));
+        )*};
+    }
+    check!(p256: 32, k256: 32, p384: 48, p521: 66);
 }

@@ -24,7 +24,9 @@ mod validator;
 #[path = "../peer/ticket.rs"]
 pub(crate) mod ticket;
 
-/// The signed duration type of the `chrono` crate.
+#[cfg(feature = "bench")]
+pub use crate::ext::bench::{admitted_of, time_of_known_verdicts};
+/// The signed duration of the `chrono` crate.
 pub use chrono::Duration;
 /// An alias of `chrono::Duration` that does not clash with `std::time::Duration`.
 pub use chrono::Duration as ChronoDuration;
@@ -33,7 +35,6 @@ pub use mosaik_attest::tdx::Tdx;
 pub use {
     crate::{
         ext::{
-            bench::{admitted_of, time_of_known_verdicts},
             renewal::Renewal,
             revocations::{Unreadable, revocations_from_file, revocations_from_set},
         },

@@ -54,12 +54,13 @@ impl Birth {
         }
     }
 
-    /// Returns `true` if both may describe the same file. Inode numbers are only a fallback,
-    /// because they are reused, and some file systems reassign them on every mount.
-    fn matches(&self, other: &Self) -> bool {
+    /// Returns `true` if both may describe the same file. Unless `check_inode` is set, inode
+    /// numbers are only a fallback, because some file systems reassign them on every mount.
+    fn matches(&self, other: &Self, check_inode: bool) -> bool {
+        let same_inode = self.inode.is_none() || other.inode.is_none() || self.inode == other.inode;
         match (self.nanos, other.nanos) {
-            (Some(one), Some(other)) => one == other,
-            _ => self.inode.is_none() || other.inode.is_none() || self.inode == other.inode,
+            (Some(one), Some(other)) => one == other && (same_inode || !check_inode),
+            _ => same_inode,
         }
     }
 
@@ -126,10 +127,21 @@ fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let number = lines.next()?.strip_prefix("place ")?;
     let number = u64::from_str_radix(number, 16).ok()?;
     let mut found = births(directory, PLACE).ok()?.into_iter();
+    // Finder preserves creation times, but Apple's own file systems have stable inode numbers.
+    #[cfg(target_os = "macos")]
+    let check_inode = {
+        let kind = rustix::fs::statfs(directory)
+            .ok()?
+            .f_fstypename
+            .map(|byte| byte as u8);
+        kind.starts_with(b"apfs\0") || kind.starts_with(b"hfs\0")
+    };
+    #[cfg(not(target_os = "macos"))]
+    let check_inode = false;
     let mut matches = 0;
     for line in lines {
         let ((name, birth), (known, marked)) = (found.next()?, Birth::read(line)?);
-        if name != known || !birth.matches(&marked) {
+        if name != known || !birth.matches(&marked, check_inode) {
             return None;
         }
         matches += 1;
@@ -159,7 +171,7 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
             birth.write(name, &mut text);
         }
         file.write_all(text.as_bytes())?;
-        file.sync_all()
+        super::sync_file(&file)
     };
     if let Err(error) = write() {
         // Free the partial marker's space. If this fails, the next attempt removes the file.
@@ -187,14 +199,14 @@ fn set_created(path: &Path, created: std::time::SystemTime) -> io::Result<()> {
 mod tests {
     use {super::*, std::path::PathBuf};
 
-    fn directory() -> PathBuf {
-        let name = RandomState::new().build_hasher().finish();
-        let directory = std::env::temp_dir().join(format!("mosaik-place-{name:x}"));
+    fn directory() -> (tempfile::TempDir, PathBuf) {
+        let temp = tempfile::tempdir().unwrap();
+        let directory = temp.path().join("store");
         fs::create_dir(&directory).expect("created");
         for name in [TABLES, JOURNALS[0], JOURNALS[1]] {
             fs::write(directory.join(name), name).expect("written");
         }
-        directory
+        (temp, directory)
     }
 
     /// Waits until the file system's coarse clock for creation times has advanced.
@@ -222,7 +234,7 @@ mod tests {
     // Guarantees: G6
     #[test]
     fn a_copy_is_another_place_and_so_is_the_original_once_the_copy_is_written_over_it() {
-        let original = directory();
+        let (_temp, original) = directory();
         let number = settle(&original).expect("marked");
         assert_eq!(settle(&original).expect("marked"), number);
         let backup = original.with_extension("backup");
@@ -240,13 +252,21 @@ mod tests {
         fs::remove_dir_all(&original).expect("removed");
         copy(&backup, &original);
         assert_ne!(settle(&original).expect("marked"), second);
-        fs::remove_dir_all(&original).expect("removed");
-        fs::remove_dir_all(&backup).expect("removed");
+    }
+
+    #[test]
+    fn a_copy_that_keeps_its_creation_time_is_detected_by_its_inode() {
+        let [original, copy] = [1, 2].map(|inode| Birth {
+            nanos: Some(7),
+            inode: Some(inode),
+        });
+        assert!(original.matches(&original, true) && !original.matches(&copy, true));
+        assert!(original.matches(&copy, false), "inodes may be unstable");
     }
 
     #[test]
     fn one_file_that_is_put_back_and_a_damaged_or_lost_mark_make_another_place() {
-        let directory = directory();
+        let (_temp, directory) = directory();
         for name in [TABLES, JOURNALS[1], PLACE] {
             let number = settle(&directory).expect("marked");
             let path = directory.join(name);
@@ -261,6 +281,5 @@ mod tests {
             fs::write(directory.join(PLACE), bad).expect("written");
             assert_ne!(settle(&directory).expect("marked"), number);
         }
-        fs::remove_dir_all(&directory).expect("removed");
     }
 }
