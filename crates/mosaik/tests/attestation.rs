@@ -466,9 +466,8 @@ async fn a_peer_can_bring_the_collateral_by_which_it_is_judged() {
 
 #[tokio::test]
 async fn a_restart_does_not_forget_how_new_collateral_has_to_be() {
-    let directory = std::env::temp_dir().join(format!("mosaik-collateral-{}", std::process::id()));
-    std::fs::create_dir_all(&directory).unwrap();
-    let file = directory.join("collateral.json");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("collateral.json");
     let vendor = Vendor::new();
     let publish = |number| {
         let mut publication = publication();
@@ -493,7 +492,6 @@ async fn a_restart_does_not_forget_how_new_collateral_has_to_be() {
     let damaged = CollateralStore::new(vendor.anchor());
     assert!(network.tdx().keep_collateral(&damaged, &file).is_err());
     within("close", network.close()).await;
-    std::fs::remove_dir_all(&directory).unwrap();
 }
 
 #[tokio::test]

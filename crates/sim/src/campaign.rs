@@ -73,9 +73,7 @@ pub fn run_all(
             scope.spawn(worker);
         }
     });
-    let mut failed = failed
-        .into_inner()
-        .expect("the lock is not poisoned");
+    let mut failed = failed.into_inner().expect("the lock is not poisoned");
     failed.sort_by_key(|(number, _)| *number);
     Outcome {
         passed: passed.into_inner(),

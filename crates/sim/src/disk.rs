@@ -87,10 +87,7 @@ impl Image {
                 self.hard_state = Some(bytes);
             }
             Record::Core(Write::Truncate(from)) => {
-                assert!(
-                    from > self.base.index,
-                    "truncation of compacted entries"
-                );
+                assert!(from > self.base.index, "truncation of compacted entries");
                 while self.entries.back().is_some_and(|entry| entry.index >= from) {
                     self.entries.pop_back();
                 }

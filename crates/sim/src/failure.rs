@@ -30,6 +30,10 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = self.at as f64 / MILLI as f64;
-        write!(f, "check `{}` failed at {at:.3} ms: {}", self.what, self.facts)
+        write!(
+            f,
+            "check `{}` failed at {at:.3} ms: {}",
+            self.what, self.facts
+        )
     }
 }

@@ -126,7 +126,10 @@ fn guests_that_others_can_read_or_move_are_refused() {
     assert_eq!(refused(VALID_ATTRIBUTES | 1 << 17), Refusal::ServiceGuest);
     assert_eq!(refused(0), Refusal::MemoryFaults);
     // This attribute is refused even though the quote verification library accepts it.
-    assert_eq!(refused(VALID_ATTRIBUTES | 1 << 63), Refusal::Attributes(1 << 63));
+    assert_eq!(
+        refused(VALID_ATTRIBUTES | 1 << 63),
+        Refusal::Attributes(1 << 63)
+    );
 }
 
 #[test]

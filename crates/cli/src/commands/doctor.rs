@@ -523,7 +523,10 @@ fn conclude(facts: &Facts) -> String {
         return format!("{} has not answered yet", attempt.address.id);
     }
     if let (Some(peer), true) = (missing.first(), reached > 0) {
-        return format!("{peer} was not found among the {} reached", counted(reached));
+        return format!(
+            "{peer} was not found among the {} reached",
+            counted(reached)
+        );
     }
     let is_offline =
         facts.leaves_the_machine() && !facts.own.ip_addrs().any(|at| !at.ip().is_loopback());

@@ -5,7 +5,7 @@ use {
         Error, Key, OrderedKey, PriorityQueue, Token, Value, Version, WRITER,
         config::warn_if_split_brain_possible,
         error::Refusal,
-        give_back::release_in_background,
+        release::release_in_background,
         replicated::Replicated,
         state::{Queue, QueueOperation, timers::millis},
     },

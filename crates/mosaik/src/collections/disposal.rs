@@ -8,7 +8,7 @@ use {
         state::{
             State,
             snapshot::{Command, Content, encode},
-            timers::{TOKENS, millis},
+            timers::{TOKENS_PER_MS, millis},
         },
     },
     crate::{groups::TokenFloor, network::Network},
@@ -54,7 +54,9 @@ impl Disposal {
     /// Raises the lock's tokens above the floor if the clock is behind it. Call before acquiring.
     pub(super) async fn lift<S: State>(&self, shared: &Replicated<S>) -> Result<(), Error<()>> {
         let now = UNIX_EPOCH.elapsed().map_or(0, millis);
-        if now > self.inherited / TOKENS || latest_token(&shared.store.read()) > self.inherited {
+        if now > self.inherited / TOKENS_PER_MS
+            || latest_token(&shared.store.read()) > self.inherited
+        {
             return Ok(());
         }
         let command = encode::<()>(&Command::RaiseTokens(self.inherited));

@@ -5,7 +5,7 @@ use {
         SyncConfig,
         metrics::Metrics,
         state::{
-            Cx, History, Notes, State, Step, TOGETHER,
+            Cx, History, Notes, PREFETCH_BATCH, State, Step,
             merge::{self, Findings, Journal, Rewriter},
             snapshot::Content,
         },
@@ -307,7 +307,7 @@ impl<S: State> StateMachine for Machine<S> {
         });
         let (mut next, mut findings) = (Vec::new(), Findings::default());
         loop {
-            next.extend(commands.by_ref().take(TOGETHER));
+            next.extend(commands.by_ref().take(PREFETCH_BATCH));
             if next.is_empty() {
                 break;
             }

@@ -4,7 +4,7 @@ use {
     super::{
         Version,
         replicated::Replicated,
-        state::{Item, Noted, State, Step},
+        state::{Item, ItemChange, State, Step},
     },
     crate::groups::{self, Stall},
     core::{
@@ -181,7 +181,7 @@ impl<T> fmt::Debug for Changes<T> {
 /// An update whose items are not decoded yet.
 enum RawUpdate<S> {
     Content(S, u64, bool),
-    Changed(std::sync::Arc<[Noted]>, u64),
+    Changed(std::sync::Arc<[ItemChange]>, u64),
 }
 
 impl<S: State> RawUpdate<S> {
@@ -204,16 +204,16 @@ impl<S: State> RawUpdate<S> {
     }
 }
 
-fn change<T>(noted: &Noted, read: impl Fn(u64, &Item) -> Option<T>) -> Option<Change<T>> {
+fn change<T>(noted: &ItemChange, read: impl Fn(u64, &Item) -> Option<T>) -> Option<Change<T>> {
     Some(match noted {
-        Noted::Added(index, item) => Change::Added(read(*index, item)?),
-        Noted::Removed(index, item) => Change::Removed(read(*index, item)?),
-        Noted::Replaced(index, before, after) => Change::Replaced {
+        ItemChange::Added(index, item) => Change::Added(read(*index, item)?),
+        ItemChange::Removed(index, item) => Change::Removed(read(*index, item)?),
+        ItemChange::Replaced(index, before, after) => Change::Replaced {
             before: read(*index, before)?,
             after: read(*index, after)?,
         },
-        Noted::Cleared => Change::Cleared,
-        Noted::Expired(index, item) => Change::Expired(read(*index, item)?),
+        ItemChange::Cleared => Change::Cleared,
+        ItemChange::Expired(index, item) => Change::Expired(read(*index, item)?),
     })
 }
 

@@ -96,7 +96,7 @@ impl Driver {
             return;
         };
         let mut addresses = endpoint.watch_addr().stream();
-        let mut chances = links.chances();
+        let mut connectivity = links.connectivity();
         drop(endpoint);
         let mut timers = Timers {
             publish: None,
@@ -139,7 +139,7 @@ impl Driver {
                         entry.update_address(address).expect("the endpoint keeps its id")
                     });
                 }
-                Ok(()) = chances.changed() => {
+                Ok(()) = connectivity.changed() => {
                     timers.hurry_rejoin();
                     // Existing connections are probably dead even if they look open. Any peer that
                     // is reached again announces this node to the rest.

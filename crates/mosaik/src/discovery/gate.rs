@@ -9,7 +9,7 @@ use {
     super::{io::gossip::Gossip, state::State},
     crate::{
         peer::{PeerInfo, SignedPeerEntry},
-        tickets::{Denial, LOOK_AGAIN, Policy, TicketValidator},
+        tickets::{Denial, Policy, RECHECK_INTERVAL, TicketValidator},
         util::{NetworkId, PeerId},
     },
     core::time::Duration,
@@ -109,7 +109,10 @@ impl Gate {
     pub(super) fn may_ask(&self, peer: PeerId) -> bool {
         let Some(inner) = &self.0 else { return true };
         let mut asked = inner.asked.lock();
-        if asked.get(&peer).is_some_and(|at| at.elapsed() < REQUEST_INTERVAL) {
+        if asked
+            .get(&peer)
+            .is_some_and(|at| at.elapsed() < REQUEST_INTERVAL)
+        {
             return false;
         }
         if asked.len() >= MAX_UNKNOWN_PEERS {
@@ -126,7 +129,7 @@ impl Gate {
     pub(super) async fn keep(self, mut waiting: Waiting, state: Arc<State>, gossip: Gossip) {
         let Some(inner) = &self.0 else { return };
         let mut updates = inner.policy.updates();
-        let mut recheck = tokio::time::interval(LOOK_AGAIN);
+        let mut recheck = tokio::time::interval(RECHECK_INTERVAL);
         recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let expel = |peer: &PeerId| {
             tracing::debug!(peer = %peer.fmt_short(), "peer no longer admitted to discovery");

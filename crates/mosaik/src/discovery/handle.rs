@@ -2,12 +2,12 @@
 
 use {
     super::{
-        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, Place,
-        SharedKey,
+        AnnounceEvent, Attempt, Catalog, Config, DhtAccess, DhtStatus, Error, Event, SharedKey,
+        StartOrder,
         authority::node_key,
         bootstrap::{dht, introduce::Introducer, mdns, rendezvous, settling::Settling},
         driver::Driver,
-        duplicate::twin::Caller,
+        duplicate::check::Caller,
         gate::Gate,
         io::{
             gossip::Gossip,
@@ -173,12 +173,12 @@ impl Discovery {
         }
         let alone = state.snapshot().signed_peers_count() == 0;
         state.leave();
-        let handed_on = state.handed_on();
+        let dispatched = state.dispatched();
         let window = self.0.config.graceful_departure_window;
         let farewell = async {
             if !alone {
                 // Fails only if the driver has stopped, which leaves nothing to wait for.
-                let _ = handed_on.await;
+                let _ = dispatched.await;
                 // Direct messages wait for a reply, so they take longer than a broadcast.
                 transport.flushed().await;
             }
@@ -252,8 +252,8 @@ impl Discovery {
     }
 
     /// Watches whether this node started before any other process with its key.
-    pub(crate) fn place(&self) -> watch::Receiver<Place> {
-        self.0.state.place()
+    pub(crate) fn start_order(&self) -> watch::Receiver<StartOrder> {
+        self.0.state.start_order()
     }
 
     /// Returns the latest attempts to reach up to 256 peers, oldest first.
@@ -438,8 +438,12 @@ impl Discovery {
         let asking = self.0.introducer.resolve(peer);
         match tokio::time::timeout(RESOLVE_TIMEOUT, asking).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(peer = %peer.fmt_short(), %error, "cannot fetch the peer's entry"),
-            Err(_) => tracing::debug!(peer = %peer.fmt_short(), "fetching the peer's entry timed out"),
+            Ok(Err(error)) => {
+                tracing::debug!(peer = %peer.fmt_short(), %error, "cannot fetch the peer's entry");
+            }
+            Err(_) => {
+                tracing::debug!(peer = %peer.fmt_short(), "fetching the peer's entry timed out");
+            }
         }
         self.entry(&peer)
     }
@@ -486,7 +490,9 @@ impl Discovery {
                 peer: node_key(&peer),
                 rtt,
             }),
-            Err(error) => tracing::debug!(peer = %peer.fmt_short(), %error, "RTT measurement failed"),
+            Err(error) => {
+                tracing::debug!(peer = %peer.fmt_short(), %error, "RTT measurement failed");
+            }
         }
     }
 
@@ -530,7 +536,7 @@ impl fmt::Debug for Discovery {
 mod tests {
     use {
         super::*,
-        crate::discovery::{duplicate::twin::ProcessInfo, state::Action},
+        crate::discovery::{duplicate::check::ProcessInfo, state::Action},
         iroh::SecretKey,
         mosaik_primitives::{Digest, Limits},
         mosaik_protocol::catalog::LinkLoss,
@@ -604,7 +610,10 @@ mod tests {
             state.take_actions()
         };
         let is_broadcast = |action: &Action| matches!(action, Action::Broadcast(_));
-        assert!(!actions().iter().any(is_broadcast), "it knows of nobody yet");
+        assert!(
+            !actions().iter().any(is_broadcast),
+            "it knows of nobody yet"
+        );
 
         // A peer reports a possibly stale entry with this node's key and another address.
         let elsewhere = EndpointAddr::new(mine.public()).with_ip_addr(([10, 9, 8, 7], 6).into());
@@ -620,9 +629,13 @@ mod tests {
         let me = ProcessInfo::new(me.life(), me.address().clone(), Duration::from_secs(5));
         let later = ProcessInfo::new(other.life(), elsewhere.clone(), Duration::ZERO);
         let first = ProcessInfo::new(other.life(), elsewhere, Duration::MAX);
-        assert!(!state.met_duplicate(&me, &later) && *state.place().borrow() == Place::First);
+        assert!(
+            !state.met_duplicate(&me, &later) && *state.start_order().borrow() == StartOrder::First
+        );
         assert!(state.met_duplicate(&me, &first));
-        assert!(matches!(&*state.place().borrow(), Place::After(first) if first.was_first));
+        assert!(
+            matches!(&*state.start_order().borrow(), StartOrder::After(first) if first.was_first)
+        );
         state.update_local(|entry| entry.add_tags("late"));
         state.leave();
         assert!(

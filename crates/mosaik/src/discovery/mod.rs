@@ -20,6 +20,7 @@ mod config;
 mod driver;
 mod duplicate;
 mod event;
+mod event_queue;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 mod gate;
@@ -28,7 +29,6 @@ mod io;
 mod local;
 pub(crate) mod metrics;
 pub(crate) mod nearness;
-mod news;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -53,11 +53,11 @@ pub use {
     },
     catalog::Catalog,
     config::{Config, ConfigBuilder, ConfigBuilderError, IntoConfig},
-    duplicate::life::SharedKey,
+    duplicate::incarnations::SharedKey,
     event::{AnnounceEvent, Event},
     handle::Discovery,
 };
 pub(crate) use {
     bootstrap::{dht::Access as DhtAccess, rendezvous::Presence},
-    duplicate::life::Place,
+    duplicate::incarnations::StartOrder,
 };

@@ -11,13 +11,13 @@ use {
         authority::{Keys, Verified, node_key, peer_id},
         bootstrap::attempts::Attempts,
         duplicate::{
-            life::{Incarnations, Place, SharedKey, YIELD_PERIOD},
-            twin::{ProcessInfo, may_be_duplicate},
+            check::{ProcessInfo, may_be_duplicate},
+            incarnations::{Incarnations, SharedKey, StartOrder, YIELD_PERIOD},
         },
+        event_queue::{Change, EventQueue},
         gate::Gate,
         local::LocalEntry,
         metrics::Metrics,
-        news::{Change, EventQueue},
     },
     crate::{
         peer::{
@@ -139,7 +139,7 @@ pub(super) struct State {
     events: broadcast::Sender<Event>,
     announces: broadcast::Sender<AnnounceEvent>,
     shared_key: watch::Sender<Option<SharedKey>>,
-    place: watch::Sender<Place>,
+    start_order: watch::Sender<StartOrder>,
     /// Wakes the driver.
     pub(super) wake: Notify,
     pub(super) metrics: Metrics,
@@ -236,10 +236,10 @@ impl State {
             events,
             announces,
             shared_key: watch::Sender::new(None),
-            place: watch::Sender::new(if resumes {
-                Place::Unknown
+            start_order: watch::Sender::new(if resumes {
+                StartOrder::Unknown
             } else {
-                Place::First
+                StartOrder::First
             }),
             wake: Notify::new(),
             metrics: Metrics::new(&network),
@@ -341,7 +341,7 @@ impl State {
                 return false;
             }
             // The duplicate that suspended this node has already been logged.
-            if *self.place.borrow() != Place::After(shared.clone()) {
+            if *self.start_order.borrow() != StartOrder::After(shared.clone()) {
                 shared.warn();
             }
             *known = Some(shared);
@@ -353,8 +353,8 @@ impl State {
         self.shared_key.subscribe()
     }
 
-    pub(super) fn place(&self) -> watch::Receiver<Place> {
-        self.place.subscribe()
+    pub(super) fn start_order(&self) -> watch::Receiver<StartOrder> {
+        self.start_order.subscribe()
     }
 
     /// Returns whether this node is suspended because a duplicate may have started first.
@@ -364,11 +364,13 @@ impl State {
 
     /// Waits for the duplicate identity check. Fails with the duplicate if it started first.
     pub(super) async fn takes_part(&self) -> Result<(), SharedKey> {
-        let mut place = self.place.subscribe();
+        let mut start_order = self.start_order.subscribe();
         // The channel cannot close, because `self` owns the sender.
-        let known = place.wait_for(|place| *place != Place::Unknown).await;
+        let known = start_order
+            .wait_for(|start_order| *start_order != StartOrder::Unknown)
+            .await;
         match known.as_deref() {
-            Ok(Place::After(first)) => Err(first.clone()),
+            Ok(StartOrder::After(first)) => Err(first.clone()),
             _ => Ok(()),
         }
     }
@@ -376,7 +378,7 @@ impl State {
     /// Handles a peer's report of the entry that it holds for this node's key.
     pub(super) fn known_as(&self, entry: Option<&SignedPeerEntry>) {
         let mut core = self.core.lock();
-        if *self.place.borrow() != Place::Unknown {
+        if *self.start_order.borrow() != StartOrder::Unknown {
             return;
         }
         let own = core.local.signed();
@@ -397,7 +399,7 @@ impl State {
 
     /// Handles the case that no queried peer reported its entry for this node's key.
     pub(super) fn duplicate_check_timed_out(&self) {
-        if *self.place.borrow() == Place::Unknown {
+        if *self.start_order.borrow() == StartOrder::Unknown {
             self.comes_first();
         }
     }
@@ -411,14 +413,14 @@ impl State {
             schedule_publish(&mut core);
         }
         self.finish(core);
-        self.place.send_if_modified(|place| {
-            let changed = *place != Place::First;
-            if matches!(place, Place::After(_)) {
+        self.start_order.send_if_modified(|start_order| {
+            let changed = *start_order != StartOrder::First;
+            if matches!(start_order, StartOrder::After(_)) {
                 tracing::warn!(
                     "the other process with this node's key has ended; joining the network"
                 );
             }
-            *place = Place::First;
+            *start_order = StartOrder::First;
             changed
         });
     }
@@ -450,16 +452,14 @@ impl State {
         core.incarnations.decide(theirs.life, was_first);
         if was_first && !core.left {
             core.suspended = true;
-            let after = Place::After(shared.clone());
-            let changed = self.place.send_if_modified(|place| {
-                let changed = !matches!(place, Place::After(_));
-                *place = after;
+            let after = StartOrder::After(shared.clone());
+            let changed = self.start_order.send_if_modified(|start_order| {
+                let changed = !matches!(start_order, StartOrder::After(_));
+                *start_order = after;
                 changed
             });
             if changed {
-                tracing::error!(
-                    "this node is suspended until its duplicate exits: {shared}"
-                );
+                tracing::error!("this node is suspended until its duplicate exits: {shared}");
             }
         }
         self.finish(core);
@@ -669,12 +669,12 @@ impl State {
     }
 
     /// Resolves when the driver has dispatched all actions queued so far, or has stopped.
-    pub(super) fn handed_on(&self) -> oneshot::Receiver<()> {
-        let (done, handed_on) = oneshot::channel();
+    pub(super) fn dispatched(&self) -> oneshot::Receiver<()> {
+        let (done, dispatched) = oneshot::channel();
         let mut core = self.core.lock();
         core.actions.push_back(Action::Acknowledge(done));
         self.finish(core);
-        handed_on
+        dispatched
     }
 
     /// Re-encodes a broadcast as a direct message. Returns `None` if `gossip` is not a broadcast.
@@ -722,9 +722,7 @@ impl State {
                      share a stream, function, group or tag with this node, and a small sample"
                 );
             } else {
-                tracing::info!(
-                    "this network has about {nodes} nodes; keeping all entries"
-                );
+                tracing::info!("this network has about {nodes} nodes; keeping all entries");
             }
             core.publish_consumers();
         }
@@ -808,7 +806,9 @@ impl State {
                 self.metrics.refused(reason);
             }
             Output::Superseded(_)
-                if core.left || core.suspended || core.incarnations.yields(tokio::time::Instant::now()) => {}
+                if core.left
+                    || core.suspended
+                    || core.incarnations.yields(tokio::time::Instant::now()) => {}
             Output::Superseded(version) => {
                 core.local.supersede(version.into());
                 schedule_publish(core);
@@ -830,7 +830,8 @@ impl State {
             catalog::Event::Discovered(record) => {
                 let entry = core.verified.take(&record.digest, &record.bytes);
                 self.metrics.discovered.increment(1);
-                core.event_queue.push(Change::Discovered(Arc::clone(&entry)));
+                core.event_queue
+                    .push(Change::Discovered(Arc::clone(&entry)));
                 core.actions.push_back(Action::Discovered);
                 core.view.put_signed(entry);
             }
@@ -852,7 +853,8 @@ impl State {
                     self.metrics.departed.increment(1);
                     core.event_queue.push(Change::Departed(peer));
                     if departure == Departure::Farewell {
-                        core.event_queue.push(Change::Farewell(peer, version.into()));
+                        core.event_queue
+                            .push(Change::Farewell(peer, version.into()));
                     }
                 });
             }

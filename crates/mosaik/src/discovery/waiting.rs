@@ -215,11 +215,7 @@ fn obstacles(attempts: &[Attempt]) -> String {
 fn consumers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fmt::Result {
     let others = catalog.peers_count();
     match catalog.wanting(stream).count() {
-        0 => write!(
-            text,
-            "{}, none of which consumes it",
-            found(others)
-        ),
+        0 => write!(text, "{}, none of which consumes it", found(others)),
         some => write!(
             text,
             "{some} of {others} peers may consume it, but are not subscribed \
@@ -239,11 +235,7 @@ fn producers(text: &mut String, catalog: &Catalog, stream: StreamId) -> core::fm
              (check the item types, tickets, `require` and `online_when`)"
         );
     }
-    write!(
-        text,
-        "{}, none of which produces it",
-        found(others)
-    )?;
+    write!(text, "{}, none of which produces it", found(others))?;
     let produced: BTreeSet<&StreamId> = catalog.peers().flat_map(PeerEntry::streams).collect();
     if produced.is_empty() {
         return Ok(());
@@ -360,18 +352,12 @@ mod tests {
         let other = entry(1).add_streams("reading").naming_stream("reading");
         let unnamed = entry(2).add_streams("x");
         let others = explanation(&catalog_with([other, unnamed]), need);
-        assert!(
-            others.contains("found 2 peers, none"),
-            "{others}"
-        );
+        assert!(others.contains("found 2 peers, none"), "{others}");
         assert!(others.contains("they produce `reading`") || others.contains(", `reading`"));
         assert!(others.contains(&StreamId::from("x").short().to_string()));
 
         let there = explanation(&catalog_with([entry(1).add_streams(stream)]), need);
-        assert!(
-            there.contains("1 of 1 peers produce it"),
-            "{there}"
-        );
+        assert!(there.contains("1 of 1 peers produce it"), "{there}");
         let function = FunctionId::from("f");
         let nobody = explanation(&catalog_with([entry(1)]), Need::Handlers(function));
         assert!(nobody.contains("none of which serves it"), "{nobody}");

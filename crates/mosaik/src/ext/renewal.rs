@@ -129,7 +129,9 @@ mod tests {
         assert_eq!(renewal_delay(hour, 0.0), Duration::from_mins(36));
         assert_eq!(renewal_delay(hour, 1.0), Duration::from_mins(42));
         assert!(renewal_delay(Duration::ZERO, 0.0) > Duration::ZERO);
-        let waits: Vec<_> = (1..100).map(|failures| retry_delay(failures, 0.5)).collect();
+        let waits: Vec<_> = (1..100)
+            .map(|failures| retry_delay(failures, 0.5))
+            .collect();
         assert!(waits.is_sorted() && waits[0] == RETRY_MIN && waits[98] == RETRY_MAX);
     }
 }

@@ -83,7 +83,8 @@ impl MapKeys {
                     ..
                 }) => return Claiming::Known(outcome.into()),
                 Some(existing) => {
-                    let is_alive = existing.handler == me || discovery.entry(&existing.handler).is_some();
+                    let is_alive =
+                        existing.handler == me || discovery.entry(&existing.handler).is_some();
                     if !is_alive {
                         return Claiming::Known(Outcome::Failure(Cancelled::REASON));
                     }

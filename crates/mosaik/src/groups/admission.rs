@@ -4,7 +4,7 @@ use {
     super::config::GroupConfig,
     crate::{
         peer::PeerInfo,
-        tickets::{Denial, Expiration, LOOK_AGAIN, Policy},
+        tickets::{Denial, Expiration, Policy, RECHECK_INTERVAL},
         transport::close::groups::NotAllowed,
         util::NetworkId,
     },
@@ -66,7 +66,7 @@ impl Admission {
         }
         let ends = [Some(rights.until), rights.writes].into_iter().flatten();
         let left = ends.filter_map(|end| Some(end.remaining()?.to_std().unwrap_or_default()));
-        Some(left.fold(LOOK_AGAIN, Duration::min) + Duration::from_millis(1))
+        Some(left.fold(RECHECK_INTERVAL, Duration::min) + Duration::from_millis(1))
     }
 }
 

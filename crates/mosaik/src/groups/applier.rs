@@ -13,7 +13,7 @@ mod tests;
 use {
     super::{
         carrier::Carrier,
-        driver::{Inbox, ErasedQuery, Reply, Slot},
+        driver::{ErasedQuery, Inbox, Reply, Slot},
         error::QueryError,
         index::Index,
         machine::StateMachine,

@@ -86,10 +86,7 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
         "mosaik.groups.snapshots.bytes",
         "Size of the last stored snapshot",
     ),
-    (
-        "mosaik.groups.log.entries",
-        "Retained log entries",
-    ),
+    ("mosaik.groups.log.entries", "Retained log entries"),
 ];
 
 pub(crate) const HISTOGRAMS: &[(&str, Unit, &str)] = &[

@@ -8,7 +8,7 @@ use {
         builder::View,
         config::GroupConfig,
         cursor::Cursor,
-        driver::{Command, Inbox, Propose, ErasedQuery, Refusal, Reply, Settled, Slot, Wish},
+        driver::{Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot},
         error::{CommandError, QueryError},
         event::Event,
         index::{Index, IndexRange},
@@ -49,9 +49,9 @@ pub(super) struct Inner<M: StateMachine> {
 
 impl<M: StateMachine> Drop for Inner<M> {
     fn drop(&mut self) {
-        self.inbox.tell(Command::Wish {
+        self.inbox.notify(Command::Action {
             slot: self.slot,
-            wish: Wish::Leave { for_good: false },
+            action: Action::Leave { for_good: false },
         });
     }
 }
@@ -118,7 +118,10 @@ impl<M: StateMachine> Group<M> {
     /// Erases the stored group when it stops, if this node was always its only member and
     /// `can_discard` returns `true` for the index of the last command.
     pub(crate) fn dispose_if(&self, can_discard: impl Fn(Index) -> bool + Send + Sync + 'static) {
-        self.0.shared.can_discard.get_or_init(|| Box::new(can_discard));
+        self.0
+            .shared
+            .can_discard
+            .get_or_init(|| Box::new(can_discard));
     }
 
     /// Returns the name of a different state machine that a peer runs with the same key.
@@ -226,7 +229,7 @@ impl<M: StateMachine> Group<M> {
     /// Hands leadership over to `peer`, or to the most suitable member. Does nothing if this node
     /// does not lead. [`When::leader_changed`] tells when there is a new leader.
     pub fn transfer_leadership(&self, peer: Option<PeerId>) {
-        self.wish(Wish::Transfer(peer));
+        self.send_action(Action::Transfer(peer));
     }
 
     /// Continues the group from this member alone, after a majority of the voters has been lost for
@@ -236,13 +239,13 @@ impl<M: StateMachine> Group<M> {
     /// back, the group exists twice until the two sides merge. Use this only as a last resort.
     pub fn recover(&self) {
         tracing::warn!(group = %self, "recovering without the majority");
-        self.wish(Wish::Recover);
+        self.send_action(Action::Recover);
     }
 
     /// Leaves the group for good: a member that keeps its log on disk does not resume its membership
     /// at its next start. Resolves once the node has left.
     pub async fn leave(&self) {
-        self.wish(Wish::Leave { for_good: true });
+        self.send_action(Action::Leave { for_good: true });
         self.ended().await;
     }
 
@@ -256,9 +259,9 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    pub(super) fn wish(&self, wish: Wish) {
+    pub(super) fn send_action(&self, action: Action) {
         let slot = self.0.slot;
-        self.0.inbox.tell(Command::Wish { slot, wish });
+        self.0.inbox.notify(Command::Action { slot, action });
     }
 
     fn is_refused(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        driver::Wish, handle::Group, machine::StateMachine, stall::Stall, status::GroupStatus,
+        driver::Action, handle::Group, machine::StateMachine, stall::Stall, status::GroupStatus,
     },
     crate::util::PeerId,
     core::time::Duration,
@@ -83,7 +83,7 @@ impl<M: StateMachine> Group<M> {
             }
             // The bond with a killed member lingers for a few seconds.
             if !self.bonds().contains_peer(&peer) {
-                self.wish(Wish::Remove(peer));
+                self.send_action(Action::Remove(peer));
                 timed_out = ManageError::Unknown;
             } else if !has_asked {
                 timed_out = ManageError::StillRunning;

@@ -6,7 +6,7 @@ use {
         applier::Applier,
         builder::{GroupBuilder, View},
         config::{Config, Durability, GroupConfig},
-        driver::{Command, Driver, Inbox, Slot, Wish, random, wall_clock},
+        driver::{Action, Command, Driver, Inbox, Slot, random, wall_clock},
         error::Halted,
         handle::{Group, Inner as GroupInner},
         key::GroupKey,
@@ -15,15 +15,15 @@ use {
         manage::ManageError,
         managed::Managed,
         metrics::Metrics,
-        replica::{Outlet, MachineFactory, Replica},
-        setup::{SharedGuard, Join, Shared},
+        replica::{MachineFactory, Outlet, Replica},
+        setup::{Join, Shared, SharedGuard},
         status::is_forming,
         sync::LogReplaySync,
         token_floor::TokenFloor,
         when::When,
     },
     crate::{
-        discovery::{Discovery, Place, waiting},
+        discovery::{Discovery, StartOrder, waiting},
         transport::links::Links,
         util::{GroupId, PeerId},
     },
@@ -73,24 +73,31 @@ fn core_config<M: StateMachine>(
 }
 
 /// Ends this node's groups while an older process runs with the same key.
-async fn watch_duplicate_identity(mut place: watch::Receiver<Place>, inbox: Arc<Inbox>) {
-    let is_after = |place: &Place| matches!(place, Place::After(_));
+async fn watch_duplicate_identity(mut start_order: watch::Receiver<StartOrder>, inbox: Arc<Inbox>) {
+    let is_after = |start_order: &StartOrder| matches!(start_order, StartOrder::After(_));
     loop {
-        let first = match place.wait_for(is_after).await.as_deref() {
-            Ok(Place::After(first)) => first.clone(),
+        let first = match start_order.wait_for(is_after).await.as_deref() {
+            Ok(StartOrder::After(first)) => first.clone(),
             Ok(_) => continue,
             // The network has closed.
             Err(_) => return,
         };
-        let ended = place.wait_for(|place| !is_after(place));
-        if tokio::time::timeout(DUPLICATE_GRACE_PERIOD, ended).await.is_ok() {
+        let ended = start_order.wait_for(|start_order| !is_after(start_order));
+        if tokio::time::timeout(DUPLICATE_GRACE_PERIOD, ended)
+            .await
+            .is_ok()
+        {
             continue;
         }
-        inbox.tell(Command::DuplicateIdentity(Some(first)));
-        if place.wait_for(|place| !is_after(place)).await.is_err() {
+        inbox.notify(Command::DuplicateIdentity(Some(first)));
+        if start_order
+            .wait_for(|start_order| !is_after(start_order))
+            .await
+            .is_err()
+        {
             return;
         }
-        inbox.tell(Command::DuplicateIdentity(None));
+        inbox.notify(Command::DuplicateIdentity(None));
     }
 }
 
@@ -145,9 +152,9 @@ impl Overview {
     /// See [`Group::recover`].
     pub(crate) fn recover(&self) {
         tracing::warn!(group = %self.config.group_id().short(), "recovering without the majority");
-        self.inbox.tell(Command::Wish {
+        self.inbox.notify(Command::Action {
             slot: self.slot,
-            wish: Wish::Recover,
+            action: Action::Recover,
         });
     }
 }
@@ -189,9 +196,10 @@ impl Groups {
             store,
         );
         links.tasks().spawn(driver.run());
-        links
-            .tasks()
-            .spawn(watch_duplicate_identity(discovery.place(), Arc::clone(&inbox)));
+        links.tasks().spawn(watch_duplicate_identity(
+            discovery.start_order(),
+            Arc::clone(&inbox),
+        ));
         Self(Arc::new(Inner {
             links: links.clone(),
             discovery: discovery.clone(),
@@ -239,7 +247,7 @@ impl Groups {
     /// Leaves every group, with a timeout.
     pub(crate) async fn close(&self) {
         let (done, left) = oneshot::channel();
-        if !self.0.inbox.tell(Command::Close(done)) {
+        if !self.0.inbox.notify(Command::Close(done)) {
             return;
         }
         // The driver enforces its own departure timeout. The extra window allows for high load.
@@ -272,9 +280,9 @@ impl Groups {
                         joined
                             .entry(id)
                             .and_modify(|known| known.is_observer = false);
-                        existing.inbox.tell(Command::Wish {
+                        existing.inbox.notify(Command::Action {
                             slot: existing.slot,
-                            wish: Wish::Vote(preference),
+                            action: Action::Vote(preference),
                         });
                     }
                     return Group(existing);
@@ -343,7 +351,8 @@ impl Groups {
             inbox: Arc::clone(inbox),
             shared: Arc::clone(&shared),
         };
-        let replica = Replica::new(machine, storage, network, &config, outlet).with_factory(factory);
+        let replica =
+            Replica::new(machine, storage, network, &config, outlet).with_factory(factory);
         let running = Arc::clone(&applier).run(replica);
         links.tasks().spawn(running);
         let join = Join {
@@ -359,7 +368,7 @@ impl Groups {
             join.refuse(Some(why));
         } else {
             // If the driver has stopped, dropping the join ends the group.
-            inbox.tell(Command::Join(Box::new(join)));
+            inbox.notify(Command::Join(Box::new(join)));
             let leadership = shared.leadership.subscribe();
             let shown = Arc::downgrade(&shared);
             // Bootstrapping takes this long even when all members are present.

@@ -7,7 +7,7 @@ use {
         bond::BondsSender,
         carrier::Carrier,
         config::GroupConfig,
-        driver::{Command, Inbox, ErasedQuery, Reply, Slot},
+        driver::{Command, ErasedQuery, Inbox, Reply, Slot},
         error::Halted,
         event::Event,
         index::Index,
@@ -136,7 +136,7 @@ impl SaveRequest {
 impl Drop for SaveRequest {
     fn drop(&mut self) {
         self.store = None;
-        self.inbox.tell(Command::Saved {
+        self.inbox.notify(Command::Saved {
             slot: self.slot,
             group: self.group,
             attempt: self.attempt,
@@ -199,7 +199,7 @@ impl Shared {
         status.leader = None;
         status.halted.clone_from(&why);
         drop(status);
-        self.tell(why.map_or(Event::Left, Event::Halted));
+        self.notify(why.map_or(Event::Left, Event::Halted));
         self.ended.send_replace(true);
     }
 
@@ -214,7 +214,7 @@ impl Shared {
         self.blocked.borrow().refused_by.is_some()
     }
 
-    pub(crate) fn tell(&self, event: Event) {
+    pub(crate) fn notify(&self, event: Event) {
         match &event {
             Event::Stalled(stall) => self
                 .blocked

@@ -342,7 +342,10 @@ async fn released(sockets: &[SocketAddr]) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    if tokio::time::timeout(RELEASE_TIMEOUT, all_free).await.is_err() {
+    if tokio::time::timeout(RELEASE_TIMEOUT, all_free)
+        .await
+        .is_err()
+    {
         tracing::debug!(?sockets, "sockets are still bound");
     }
 }

@@ -124,7 +124,12 @@ impl Consumers {
             };
         }
         let functions = self.sought.keys().map(|id| (prefix(id), 0));
-        Consumed::Listed(streams.chain(functions).take(MAX_LISTED_PARTIAL_VIEW).collect())
+        Consumed::Listed(
+            streams
+                .chain(functions)
+                .take(MAX_LISTED_PARTIAL_VIEW)
+                .collect(),
+        )
     }
 }
 

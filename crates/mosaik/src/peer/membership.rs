@@ -178,7 +178,10 @@ mod tests {
         assert!(published.add(one.membership(), &both));
         assert!(!published.add(one.membership(), &both));
         assert_eq!(published.of(&both).count(), 1);
-        assert_eq!(published.of(&BTreeSet::from([*other.group_id()])).count(), 0);
+        assert_eq!(
+            published.of(&BTreeSet::from([*other.group_id()])).count(),
+            0
+        );
         for n in 1..MAX_MEMBERSHIPS {
             let more = config(&n.to_string(), |_| {});
             assert!(published.add(more.membership(), &both));

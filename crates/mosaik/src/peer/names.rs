@@ -58,7 +58,12 @@ mod tests {
         assert!(names.add("readings", |_| true) && !names.add("readings", |_| true));
         assert_eq!(names.of(&StreamId::from("readings")), Some("readings"));
         assert_eq!(names.of(&StreamId::from("others")), None);
-        for unfit in ["", "two\nlines", "\u{1b}[2J", &"x".repeat(MAX_NAME_BYTES + 1)] {
+        for unfit in [
+            "",
+            "two\nlines",
+            "\u{1b}[2J",
+            &"x".repeat(MAX_NAME_BYTES + 1),
+        ] {
             assert!(!names.add(unfit, |_| true), "{unfit:?}");
             let published = Names([unfit.to_owned()].into());
             assert_eq!(published.of(&StreamId::from(unfit)), None, "{unfit:?}");

@@ -165,7 +165,10 @@ mod tests {
         assert!(writes.are_too_many(&reported));
         writes.wrote(1_000, FULL_WRITE_BYTES);
         reported.items.store(1, Ordering::Release);
-        assert!(writes.are_too_many(&reported), "a partly reported write still counts");
+        assert!(
+            writes.are_too_many(&reported),
+            "a partly reported write still counts"
+        );
         reported.items.store(2, Ordering::Release);
         assert!(!writes.are_too_many(&reported));
     }

@@ -20,7 +20,8 @@ pub struct Denial {
 }
 
 impl Denial {
-    pub(super) const MISSING: Self = Self::fixed("missing", "the peer has no ticket of the required class");
+    pub(super) const MISSING: Self =
+        Self::fixed("missing", "the peer has no ticket of the required class");
     pub(crate) const EXPIRED: Self = Self::fixed("expired", "the peer's ticket has expired");
 
     /// Creates a denial from a one-word metric label and an explanation for operators. A long

@@ -15,11 +15,12 @@ pub(crate) fn is_met(what: &'static str, predicate: impl FnOnce() -> bool) -> bo
 pub(crate) fn ask<T>(what: &'static str, callback: impl FnOnce() -> T) -> Option<T> {
     // The callback may be called again after a panic, and is responsible for its own state.
     let result = catch_unwind(AssertUnwindSafe(callback));
-    result.inspect_err(|panic| {
-        let message = text(&**panic);
-        tracing::error!(message, "{what} panicked; peer rejected");
-    })
-    .ok()
+    result
+        .inspect_err(|panic| {
+            let message = text(&**panic);
+            tracing::error!(message, "{what} panicked; peer rejected");
+        })
+        .ok()
 }
 
 /// Extracts the message from a panic payload.

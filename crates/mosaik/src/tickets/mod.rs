@@ -14,9 +14,9 @@
 mod denial;
 mod expiration;
 mod guard;
-mod judges;
 mod jwt;
 mod policy;
+mod pool;
 mod revoked;
 mod validator;
 
@@ -54,5 +54,5 @@ pub use {
 };
 pub(crate) use {
     guard::{ask, is_met},
-    policy::{COUNTERS, LOOK_AGAIN, Policy},
+    policy::{COUNTERS, Policy, RECHECK_INTERVAL},
 };

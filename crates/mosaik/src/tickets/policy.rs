@@ -9,7 +9,7 @@
 //! signature may have different keys.
 
 use {
-    super::{Changes, Denial, Expiration, TicketValidator, ask, is_met, judges, validator},
+    super::{Changes, Denial, Expiration, TicketValidator, ask, is_met, pool, validator},
     crate::{
         peer::{PeerEntryVersion, PeerInfo},
         util::{ByReason, NetworkId, PeerId},
@@ -36,7 +36,7 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
 const VERDICT_TTL: Duration = Duration::from_secs(2);
 /// Interval at which callers must recheck admitted peers even without a notification, to catch
 /// clock jumps, suspends and unreported validator changes.
-pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(2);
+pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Capacity of the verdict cache, and of the validation queue.
 const MAX_PEERS: usize = 65_536;
 /// While the queue is busy, watchers are notified after this many verdicts.
@@ -208,7 +208,7 @@ impl Policy {
     }
 
     /// Non-blocking version of [`Policy::admit`]. On a cache miss, starts validation and returns
-    /// `None`. Retry after the next [update](Policy::updates) or [`LOOK_AGAIN`], and keep an
+    /// `None`. Retry after the next [update](Policy::updates) or [`RECHECK_INTERVAL`], and keep an
     /// admitted peer until then.
     pub(crate) fn known(&self, peer: &PeerInfo) -> Option<Verdict> {
         self.look_up(peer, None)
@@ -254,7 +254,7 @@ impl Policy {
         state.order.push_back(*peer.id());
         if !std::mem::replace(&mut state.has_worker, true) {
             let inner = Arc::clone(&self.0);
-            judges::run(move || inner.serve());
+            pool::run(move || inner.serve());
         }
         None
     }
@@ -275,7 +275,9 @@ impl Inner {
     /// Returns whether a verdict is unexpired and matches the current entry and validator state.
     fn is_current(&self, answer: &CachedVerdict, peer: &PeerInfo) -> bool {
         let has_expired = answer.verdict.as_ref().is_ok_and(Expiration::is_expired);
-        !has_expired && answer.entry == peer.update_version() && answer.changes == self.changes.count()
+        !has_expired
+            && answer.entry == peer.update_version()
+            && answer.changes == self.changes.count()
     }
 
     /// Validates all queued peers.
@@ -324,7 +326,8 @@ impl Inner {
         let mut state = self.state.lock();
         if state.verdicts.len() >= MAX_PEERS && !state.verdicts.contains_key(&id) {
             state.verdicts.retain(|_, answer| {
-                answer.verdict.is_ok() && (!self.needs_polling || answer.cached_at.elapsed() < VERDICT_TTL)
+                answer.verdict.is_ok()
+                    && (!self.needs_polling || answer.cached_at.elapsed() < VERDICT_TTL)
             });
             if state.verdicts.len() >= MAX_PEERS {
                 state.verdicts.clear();
@@ -338,9 +341,7 @@ impl Inner {
             Vec::new()
         } else {
             let request = state.requests.remove(&id);
-            request
-                .map(|request| request.waiting)
-                .unwrap_or_default()
+            request.map(|request| request.waiting).unwrap_or_default()
         };
         drop(state);
         self.verdict_ready.notify_all();

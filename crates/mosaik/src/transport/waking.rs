@@ -3,7 +3,7 @@
 //! On some systems the monotonic clock stops during sleep, so only the wall clock reveals it.
 //!
 //! After waking, peers are pinged to find dead connections, and retry delays are cut short
-//! ([`Links::chances`]). Tickets need no handling, because they expire by the wall clock.
+//! ([`Links::connectivity`]). Tickets need no handling, because they expire by the wall clock.
 
 use {
     super::{links::Links, relay},

@@ -246,7 +246,10 @@ async fn removals_from_sets_and_vectors_spare_the_values_of_the_winner() {
     meet(&nodes).await;
     for (set, list) in sets.iter().zip(&lists) {
         until("the set", || {
-            set.iter().collect::<BTreeSet<_>>().into_iter().eq(0..=WINNING_COMMANDS)
+            set.iter()
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .eq(0..=WINNING_COMMANDS)
         })
         .await;
         until("the vector", || list.iter().eq(0..=WINNING_COMMANDS)).await;

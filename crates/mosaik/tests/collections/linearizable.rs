@@ -16,6 +16,7 @@ use {
         iroh::EndpointAddr,
         network::Preset,
     },
+    mosaik_primitives::prng::Prng,
     mosaik_sim::linearizability::{Model, Span, Verdict, check},
     serde::{Deserialize, Serialize},
     std::{
@@ -205,15 +206,6 @@ fn now() -> u64 {
     since.expect("after 1970").as_nanos() as u64
 }
 
-/// Returns the next pseudo-random number (`SplitMix64`).
-const fn draw(random: &mut u64) -> u64 {
-    *random = random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut z = *random;
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
-}
-
 fn key(number: usize) -> SecretKey {
     SecretKey::from_bytes(&[number as u8 + 1; 32])
 }
@@ -291,7 +283,7 @@ async fn live(identity: Identity) {
         .map(|client| {
             let (things, is_over, next) = (things.clone(), Arc::clone(&is_over), Arc::clone(&next));
             tokio::spawn(async move {
-                let mut random = first ^ ((client as u64) << 32) ^ now();
+                let mut random = Prng::new(first ^ ((client as u64) << 32) ^ now());
                 while !is_over.load(Ordering::Relaxed) {
                     let id = first + next.fetch_add(1, Ordering::Relaxed);
                     things.operate(id, &mut random).await;
@@ -352,8 +344,8 @@ fn read(id: u64, value: Result<Option<u8>, Error<()>>) -> Option<Answer> {
 }
 
 impl Things {
-    async fn operate(&self, id: u64, random: &mut u64) {
-        let thing = match draw(random) % 10 {
+    async fn operate(&self, id: u64, random: &mut Prng) {
+        let thing = match random.next() % 10 {
             nth @ 0..=1 => Thing::Key(nth as u8),
             2..=3 => Thing::Pair,
             nth @ 4..=5 => Thing::Element(nth as u8),
@@ -361,9 +353,9 @@ impl Things {
             7 => Thing::Once,
             _ => Thing::Fenced,
         };
-        let mut value = || (draw(random) % 5) as u8;
+        let mut value = || (random.next() % 5) as u8;
         let mut option = || Some(value()).filter(|value| *value != 0);
-        let (one, other, new, action) = (option(), option(), option(), draw(random) % 5);
+        let (one, other, new, action) = (option(), option(), option(), random.next() % 5);
         let asked = |call| say(&Report::Asked(id, now(), thing, call));
         let Self {
             map,
@@ -474,7 +466,7 @@ impl Things {
     }
 
     /// Performs a fenced write, either holding the lock or using an earlier holder's token.
-    async fn hold(&self, id: u64, action: u64, random: &mut u64) -> Option<Answer> {
+    async fn hold(&self, id: u64, action: u64, random: &mut Prng) -> Option<Answer> {
         let late = *self.late.lock().expect("not poisoned");
         let guard = match late.filter(|_| action == 1) {
             Some(_) => None,
@@ -489,12 +481,12 @@ impl Things {
             }
         };
         tell();
-        let value = draw(random) as u8;
+        let value = random.next() as u8;
         let call = Call::Fenced(token.number(), value);
         say(&Report::Asked(id, now(), Thing::Fenced, call));
         let written = self.map.fenced(token).insert(FENCED, value).await;
         let answer = outcome(id, written);
-        tokio::time::sleep(Duration::from_millis(draw(random) % 20)).await;
+        tokio::time::sleep(Duration::from_millis(random.next() % 20)).await;
         tell();
         *self.late.lock().expect("not poisoned") = Some(token);
         if let Some(guard) = guard.filter(|_| action == 2) {
@@ -507,7 +499,7 @@ impl Things {
     async fn content(&self) -> [(u64, u64); 4] {
         fn sum(values: impl Iterator<Item = u64>) -> u64 {
             values
-                .map(|value| draw(&mut { value }))
+                .map(|value| Prng::new(value).next())
                 .fold(0, u64::wrapping_add)
         }
         macro_rules! current {
@@ -688,10 +680,10 @@ impl Members {
     }
 
     /// Injects one random fault and then heals it.
-    fn inject_fault(&mut self, random: &mut u64) {
+    fn inject_fault(&mut self, random: &mut Prng) {
         let mut pass = |most_ms| {
-            std::thread::sleep(Duration::from_millis(draw(random) % most_ms));
-            draw(random)
+            std::thread::sleep(Duration::from_millis(random.next() % most_ms));
+            random.next()
         };
         let (member, other) = (pass(200) as usize % MEMBERS, pass(1) as usize % MEMBERS);
         match pass(1) % 5 {
@@ -771,7 +763,7 @@ fn some_order_explains_what_all_clients_are_told_whatever_happens_to_members() {
     for run in 0..runs {
         let seed = seed.wrapping_add(run);
         println!("run {run}, {SEED}={seed}");
-        let mut random = seed;
+        let mut random = Prng::new(seed);
         let mut members = Members::start();
         members.wait_progress();
         for _ in 0..FAULTS {

@@ -130,7 +130,9 @@ async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heed
     let second = node_knowing(network, &first).await;
     second.discovery().add_ticket(Clerks::ticket(b"forged"));
     let anybody = Clerks::and_others(Expiration::Never);
-    let open = short_timeout().require_writer_ticket(anybody).without_vote();
+    let open = short_timeout()
+        .require_writer_ticket(anybody)
+        .without_vote();
     let guest = Map::<u8, char>::writer_with_config(&second, "prices", open);
     assert_eq!(guest.group_id(), prices.group_id());
     until("it reads", || guest.get(&1) == Some('a')).await;

@@ -242,7 +242,7 @@ async fn a_member_that_sends_nonsense_is_cut_off_and_reported() {
     });
     let (peer, what) = told.await;
     assert_eq!(peer, stranger.endpoint.id());
-    assert!(what.contains("cannot be read"), "{what}");
+    assert!(what.contains("malformed consensus message"), "{what}");
     let stopped = within("the lane's end", lane.stopped()).await;
     assert_eq!(
         stopped.expect("the link lives"),

@@ -118,6 +118,9 @@ fn the_default_preset_finds_who_is_near_without_an_internet_and_logs_no_storm() 
         node.close_input();
         node.succeed(seconds(60));
         let logged = node.said().join("\n");
-        assert!(logged.lines().count() <= MAX_LOG_LINES, "it logged:\n{logged}");
+        assert!(
+            logged.lines().count() <= MAX_LOG_LINES,
+            "it logged:\n{logged}"
+        );
     }
 }

@@ -134,7 +134,10 @@ async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn substreams_of_one_protocol_take_no_places_of_another() {
     let id = network_id();
-    let first = with_handshake_timeout(id, seconds(300)).build().await.unwrap();
+    let first = with_handshake_timeout(id, seconds(300))
+        .build()
+        .await
+        .unwrap();
     let stranger = deaf().await;
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
     let mut held = Vec::new();

@@ -12,7 +12,6 @@ use {
     },
     std::{
         fs, io,
-        path::PathBuf,
         sync::{Arc, Mutex},
         time::Instant,
     },
@@ -23,38 +22,29 @@ fn is_revoked(list: &Revocations, token: &str) -> bool {
     list.check(&Revoked::Token(token.into()), None).is_err()
 }
 
-/// A file that is removed on drop.
-struct File(PathBuf);
-
-impl Drop for File {
-    fn drop(&mut self) {
-        // Cleanup is best effort.
-        let _ = fs::remove_file(&self.0);
-    }
-}
-
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_of_revocations_follows_its_file_and_its_loss_has_the_effect_that_was_chosen() {
     let network = node(network_id()).await;
-    let file = File(std::env::temp_dir().join(format!("mosaik-revoked-{}", network.local().id())));
-    let read = |unreadable| revocations_from_file(&network, &file.0, unreadable);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("revoked");
+    let read = |unreadable| revocations_from_file(&network, &file, unreadable);
     assert!(read(Unreadable::KeepLast).is_err(), "there is no list");
     let strict = read(Unreadable::RefuseAll).expect("nobody is admitted until there is one");
     assert!(is_revoked(&strict, "anything"));
 
-    fs::write(&file.0, "\u{feff}# Lost\r\ntoken 1\r\n").expect("written");
+    fs::write(&file, "\u{feff}# Lost\r\ntoken 1\r\n").expect("written");
     let lenient = read(Unreadable::KeepLast).expect("a list");
     assert!(is_revoked(&lenient, "1") && !is_revoked(&lenient, "2"));
     until("the list is there", || !is_revoked(&strict, "2")).await;
     assert!(is_revoked(&strict, "1"));
 
-    fs::write(&file.0, "token 2").expect("written");
+    fs::write(&file, "token 2").expect("written");
     until("another list", || {
         is_revoked(&lenient, "2") && !is_revoked(&lenient, "1")
     })
     .await;
-    fs::write(&file.0, "tokens 3").expect("written");
+    fs::write(&file, "tokens 3").expect("written");
     until("it cannot be read", || is_revoked(&strict, "4")).await;
     assert!(is_revoked(&lenient, "2") && !is_revoked(&lenient, "4"));
 }

@@ -4,19 +4,16 @@
 use {
     crate::cluster::{Cluster, Filter, Id, Node, config},
     core::time::Duration,
+    mosaik_primitives::prng::Prng,
     mosaik_protocol::consensus::{Event, Input, Message, Outcome},
     std::collections::BTreeMap,
 };
 
-struct Dice(u64);
+struct Dice(Prng);
 
 impl Dice {
     fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % sides
+        self.0.next() % sides
     }
 }
 
@@ -56,7 +53,7 @@ fn cause(cluster: &mut Cluster, dice: &mut Dice, count: u8, snapshots: bool) {
         }
         13 => {
             let lossy = dice.roll(3) == 0;
-            let mut dice = Dice(dice.roll(u64::MAX));
+            let mut dice = Dice(Prng::new(dice.roll(u64::MAX)));
             cluster.filter =
                 lossy.then(|| Box::new(move |_: &Message| dice.roll(4) != 0) as Filter);
         }
@@ -67,7 +64,7 @@ fn cause(cluster: &mut Cluster, dice: &mut Dice, count: u8, snapshots: bool) {
 /// Runs one seed with `count` members. If `formed`, faults start only after bootstrap.
 pub(crate) fn run(seed: u64, count: u8, formed: bool) {
     println!("seed {seed}");
-    let mut dice = Dice(seed);
+    let mut dice = Dice(Prng::new(seed));
     let mut cluster = Cluster::new([]);
     for id in 1..=count {
         let mut config = config(id);

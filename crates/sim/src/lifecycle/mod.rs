@@ -235,9 +235,10 @@ impl History {
         self.discard_rivals()?;
         for node in self.writers() {
             if !self.write(node)? {
-                return Err(self
-                    .world
-                    .failure("H4: recovery ends a stall", format!("node {node} still cannot write")));
+                return Err(self.world.failure(
+                    "H4: recovery ends a stall",
+                    format!("node {node} still cannot write"),
+                ));
             }
         }
         self.pass(5 * SECOND)?;

@@ -76,7 +76,10 @@ fn state(world: &World, node: &Node) -> Vec<u64> {
 pub(super) fn explain_refusal(world: &World, node: usize) -> Result<(), Failure> {
     let name = node_name(node);
     if !is_stalled(&world.nodes[node]) {
-        return Err(world.failure("H4: a refused writer is told why", format!("{name} reports no stall")));
+        return Err(world.failure(
+            "H4: a refused writer is told why",
+            format!("{name} reports no stall"),
+        ));
     }
     let is_accounted_for = |other: &Node| {
         !other.durable

@@ -130,19 +130,28 @@ pub(super) const CHECKS: &[Check] = &[
     }),
     ("{node} belongs to nothing", |stage, holes| {
         let lineage = stage.world.nodes[holes.node(0)].view.lineage;
-        require(lineage.is_none(), || format!("the node is in lineage {lineage}"))
+        require(lineage.is_none(), || {
+            format!("the node is in lineage {lineage}")
+        })
     }),
     ("{node} votes", |stage, holes| {
-        require(votes(stage, holes.node(0))?, || "the node does not vote".to_owned())
+        require(votes(stage, holes.node(0))?, || {
+            "the node does not vote".to_owned()
+        })
     }),
     ("{node} does not vote", |stage, holes| {
-        require(!votes(stage, holes.node(0))?, || "the node votes".to_owned())
+        require(!votes(stage, holes.node(0))?, || {
+            "the node votes".to_owned()
+        })
     }),
     ("{node} has kept its place", |stage, holes| {
         let (node, members) = (holes.node(0), membership(stage).ok_or("nobody leads")?);
         let (was, is) = (stage.lives[node], stage.world.nodes[node].member);
         require(was == is && members.is_voter(&is), || {
-            format!("the member was {was} and is {is}; voters: {:?}", members.voters())
+            format!(
+                "the member was {was} and is {is}; voters: {:?}",
+                members.voters()
+            )
         })
     }),
     ("{node} holds {number} in {key}", |stage, holes| {

@@ -199,7 +199,9 @@ const ACTIONS: &[Action] = &[
             if stage.world.duplicate(holes.node(0), 0, reached_by)? {
                 return Ok(());
             }
-            Err(stage.world.failure("the scenario is valid", "cannot duplicate the node"))
+            Err(stage
+                .world
+                .failure("the scenario is valid", "cannot duplicate the node"))
         },
     ),
     ("{nodes} reach|reaches the other one", |stage, holes| {

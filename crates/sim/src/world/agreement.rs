@@ -47,7 +47,10 @@ impl World {
                 .get(lineage)
                 .is_none_or(|leaders| leaders.len() != 1)
             {
-                return Err(format!("the leaders of {lineage} are {:?}", leaders.get(lineage)));
+                return Err(format!(
+                    "the leaders of {lineage} are {:?}",
+                    leaders.get(lineage)
+                ));
             }
         }
         Ok(())

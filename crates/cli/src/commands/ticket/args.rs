@@ -34,7 +34,7 @@ const ISSUE_HELP: &str = "\
 Everybody in the network can read a ticket, and only the peer can use it. Its program shows it with
 `discovery().add_ticket(Ticket::new(Jwt::CLASS, text.into()))`.
 
-FILE is a JWK, an Ed25519 key in PEM (`openssl genpkey -algorithm ed25519`), or one as 64 hex digits.";
+FILE is a JWK, an Ed25519 or ECDSA key in PEM (`openssl genpkey`), or an Ed25519 key as 64 hex digits.";
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {

@@ -85,15 +85,11 @@ fn admit(limit: usize) {
 
 /// Samples the run queue for a moment. Returns `true` if the system does not show it.
 fn is_busy() -> bool {
-    const SAMPLES: usize = 10;
-    let runnable = (0..SAMPLES).map(|_| {
+    const SAMPLES: u32 = 10;
+    let loads = (0..SAMPLES).map(|_| {
         thread::sleep(Duration::from_millis(30));
-        let load = std::fs::read_to_string("/proc/loadavg").ok()?;
-        load.split([' ', '/']).nth(3)?.parse::<usize>().ok()
+        testkit::load()
     });
-    let processors = thread::available_parallelism().map_or(1, usize::from);
-    // The sampling thread counts too.
-    runnable
-        .sum::<Option<usize>>()
-        .is_none_or(|sum| sum > SAMPLES * (3 * processors + 1))
+    let sum = loads.sum::<Option<f64>>();
+    sum.is_none_or(|sum| sum > 3.0 * f64::from(SAMPLES))
 }

@@ -114,7 +114,10 @@ mod tests {
         }
         assert!(fences.admit(token(0, 8), MAX_LOCKS as u64 + 1));
         assert!(fences.admit(token(MAX_LOCKS, 7), MAX_LOCKS as u64 + 2));
-        assert_eq!((fences.latest.len(), fences.used.len()), (MAX_LOCKS, MAX_LOCKS));
+        assert_eq!(
+            (fences.latest.len(), fences.used.len()),
+            (MAX_LOCKS, MAX_LOCKS)
+        );
         assert!(!fences.admit(token(0, 7), MAX_LOCKS as u64 + 3));
         assert!(!fences.admit(token(2, 6), MAX_LOCKS as u64 + 4));
         assert!(fences.admit(token(1, 6), MAX_LOCKS as u64 + 5), "forgotten");

@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 32 << 20;
 
 /// A change to one item. The index is 0 except in vectors.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Noted {
+pub(crate) enum ItemChange {
     Added(u64, Item),
     Removed(u64, Item),
     Replaced(u64, Item, Item),
@@ -22,7 +22,7 @@ pub(crate) enum Noted {
     Expired(u64, Item),
 }
 
-impl Noted {
+impl ItemChange {
     fn bytes(&self) -> usize {
         match self {
             Self::Added(_, item) | Self::Removed(_, item) | Self::Expired(_, item) => {
@@ -35,13 +35,13 @@ impl Noted {
 }
 
 /// The changes of one command, and its version.
-pub(crate) type Step = (u64, Arc<[Noted]>);
+pub(crate) type Step = (u64, Arc<[ItemChange]>);
 
 /// Records the effects of a command.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     /// `None` if there are no watchers.
-    changes: Option<Vec<Noted>>,
+    changes: Option<Vec<ItemChange>>,
     /// The previous and expired items, which a later merge needs.
     pub(crate) findings: Findings,
 }
@@ -59,7 +59,7 @@ impl Notes {
         self.changes.is_some().then(|| item.clone())
     }
 
-    pub(crate) fn add(&mut self, noted: impl FnOnce() -> Noted) {
+    pub(crate) fn add(&mut self, noted: impl FnOnce() -> ItemChange) {
         if let Some(notes) = &mut self.changes {
             notes.push(noted());
         }
@@ -69,26 +69,26 @@ impl Notes {
     pub(crate) fn put(&mut self, index: u64, before: Option<Item>, after: Option<Item>) {
         if let Some(after) = after {
             self.add(|| match before.clone() {
-                Some(before) => Noted::Replaced(index, before, after),
-                None => Noted::Added(index, after),
+                Some(before) => ItemChange::Replaced(index, before, after),
+                None => ItemChange::Added(index, after),
             });
         }
         self.findings.found.extend(before);
     }
 
     pub(crate) fn remove(&mut self, index: u64, item: Item) {
-        self.add(|| Noted::Removed(index, item.clone()));
+        self.add(|| ItemChange::Removed(index, item.clone()));
         self.findings.found.push(item);
     }
 
     pub(crate) fn expire(&mut self, item: Item) {
-        self.add(|| Noted::Expired(0, item.clone()));
+        self.add(|| ItemChange::Expired(0, item.clone()));
         self.findings.expired.push(item);
     }
 
     /// Records that `state` is about to be cleared.
     pub(crate) fn clear(&mut self, state: &impl State) {
-        self.add(|| Noted::Cleared);
+        self.add(|| ItemChange::Cleared);
         self.findings.extend(state.len(), state.items());
     }
 }
@@ -130,14 +130,15 @@ impl History {
         if notes.is_empty() {
             return;
         }
-        self.bytes += notes.iter().map(Noted::bytes).sum::<usize>();
+        self.bytes += notes.iter().map(ItemChange::bytes).sum::<usize>();
         self.changes.push_back((version, notes.into()));
-        while self.changes.len() > MAX_COMMANDS || self.bytes > MAX_BYTES && self.changes.len() > 1 {
+        while self.changes.len() > MAX_COMMANDS || self.bytes > MAX_BYTES && self.changes.len() > 1
+        {
             let Some((version, changes)) = self.changes.pop_front() else {
                 break;
             };
             self.since = version;
-            self.bytes -= changes.iter().map(Noted::bytes).sum::<usize>();
+            self.bytes -= changes.iter().map(ItemChange::bytes).sum::<usize>();
         }
     }
 
@@ -147,6 +148,11 @@ impl History {
         if version < self.since {
             return Err(Gap);
         }
-        Ok(self.changes.range(next..).take(STEPS_PER_FETCH).cloned().collect())
+        Ok(self
+            .changes
+            .range(next..)
+            .take(STEPS_PER_FETCH)
+            .cloned()
+            .collect())
     }
 }

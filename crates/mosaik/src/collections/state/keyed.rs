@@ -4,7 +4,7 @@ use {
     super::{
         Cx, Notes, State,
         item::{Item, Raw},
-        table::{Places, TOGETHER, Table, Tabled},
+        table::{KeyHasher, PREFETCH_BATCH, Table, Tabled},
         timers::{Timer, Timers},
     },
     core::marker::PhantomData,
@@ -143,9 +143,9 @@ impl<K> Clone for Keyed<K> {
 }
 
 impl<K: Kind> Keyed<K> {
-    pub(crate) fn new(places: Places) -> Self {
+    pub(crate) fn new(key_hasher: KeyHasher) -> Self {
         Self {
-            table: Table::new(places),
+            table: Table::new(key_hasher),
             timers: Timers::default(),
             kind: PhantomData,
         }
@@ -235,7 +235,7 @@ impl<K: Kind> State for Keyed<K> {
             KeyedOperation::Insert(entry) => self.insert(entry, cx, notes),
             KeyedOperation::Extend(entries) => {
                 let mut has_effect = false;
-                for entries in entries.chunks(TOGETHER) {
+                for entries in entries.chunks(PREFETCH_BATCH) {
                     self.table.touch(entries.iter().map(|entry| entry.key.0));
                     for entry in entries {
                         has_effect |= self.insert(*entry, cx, notes);

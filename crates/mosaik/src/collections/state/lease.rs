@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Cx, Noted, Notes, State,
+        Cx, ItemChange, Notes, State,
         item::{Item, Raw},
         timers::{Timer, Timers},
     },
@@ -97,7 +97,7 @@ impl State for Lease {
             LeaseOperation::Release(attempt) => {
                 let had_it = self.timers.remove(attempt.0).is_some();
                 if had_it && let Some(item) = self.held.take() {
-                    notes.add(|| Noted::Removed(0, item));
+                    notes.add(|| ItemChange::Removed(0, item));
                 }
                 had_it
             }
@@ -130,7 +130,7 @@ impl State for Lease {
 
     fn end(&mut self, _: &[u8], _: Timer, notes: &mut Notes) {
         if let Some(item) = self.held.take() {
-            notes.add(|| Noted::Expired(0, item));
+            notes.add(|| ItemChange::Expired(0, item));
         }
     }
 

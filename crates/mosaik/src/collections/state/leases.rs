@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Cx, Item, Lease, LeaseOperation, Noted, Notes, State, Timer, Timers,
+        Cx, Item, ItemChange, Lease, LeaseOperation, Notes, State, Timer, Timers,
         lease::{ATTEMPT_ID_BYTES, HOLDER_ID_BYTES},
     },
     imbl::OrdMap,
@@ -63,7 +63,8 @@ impl State for Leases {
                 holder,
                 lease,
             } => {
-                let is_valid = attempt.0.len() == ATTEMPT_ID_BYTES && holder.0.len() == HOLDER_ID_BYTES;
+                let is_valid =
+                    attempt.0.len() == ATTEMPT_ID_BYTES && holder.0.len() == HOLDER_ID_BYTES;
                 if !is_valid || self.timers.waiting_since(lease).is_some() {
                     return false;
                 }
@@ -78,7 +79,7 @@ impl State for Leases {
                 let holds = self.given(&name, attempt.0).is_some();
                 if holds && let Some(item) = self.held.remove(&name) {
                     self.timers.remove(&name);
-                    notes.add(|| Noted::Removed(0, item));
+                    notes.add(|| ItemChange::Removed(0, item));
                 }
                 holds
             }
@@ -112,7 +113,7 @@ impl State for Leases {
 
     fn end(&mut self, name: &[u8], _: Timer, notes: &mut Notes) {
         if let Some(item) = self.held.remove(name) {
-            notes.add(|| Noted::Expired(0, item));
+            notes.add(|| ItemChange::Expired(0, item));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Cx, Noted, Notes, State,
+        Cx, ItemChange, Notes, State,
         item::{Item, Raw},
     },
     imbl::Vector,
@@ -50,7 +50,7 @@ impl List {
         for (index, before) in [(one, other), (other, one)] {
             notes.add(|| {
                 let (before, after) = (self.0[before].clone(), self.0[index].clone());
-                Noted::Replaced(index as u64, before, after)
+                ItemChange::Replaced(index as u64, before, after)
             });
         }
     }

@@ -30,7 +30,7 @@ pub(crate) mod timers;
 use serde::{Deserialize, Serialize};
 pub(crate) use {
     fences::{Fence, Fences},
-    history::{History, Noted, Notes, Step},
+    history::{History, ItemChange, Notes, Step},
     item::{Fingerprint, Item, Raw},
     keyed::{Edit, Entry, Integer, Keyed, KeyedOperation, MapKind, SetKind},
     lease::{Lease, LeaseOperation},
@@ -40,7 +40,7 @@ pub(crate) use {
     refused::Refused,
     schema::{Declared, Schema, Schemas},
     single::{CellKind, OnceKind, Single, SingleOperation},
-    table::{Places, TOGETHER, Table, Tabled},
+    table::{KeyHasher, PREFETCH_BATCH, Table, Tabled},
     timers::{Clock, Timer, Timers},
 };
 

@@ -22,7 +22,8 @@ impl<T: Clone + Default> Pages<T> {
     }
 
     pub(super) fn get(&self, at: usize) -> &T {
-        &self.groups[at / (PAGE_LEN * PAGES_PER_GROUP)][at / PAGE_LEN % PAGES_PER_GROUP][at % PAGE_LEN]
+        &self.groups[at / (PAGE_LEN * PAGES_PER_GROUP)][at / PAGE_LEN % PAGES_PER_GROUP]
+            [at % PAGE_LEN]
     }
 
     pub(super) fn get_mut(&mut self, at: usize) -> &mut T {

@@ -7,7 +7,7 @@ use {
         super::OrderedKey,
         Cx, Notes, State,
         item::{Fingerprint, Item, Raw},
-        table::{Places, Table, Tabled},
+        table::{KeyHasher, Table, Tabled},
         timers::{Timer, Timers},
     },
     core::ops::Bound,
@@ -147,9 +147,9 @@ fn read<P: OrderedKey>(bytes: &[u8]) -> Option<P> {
 }
 
 impl<P: OrderedKey> Queue<P> {
-    pub(crate) fn new(places: Places, capacity: u64) -> Self {
+    pub(crate) fn new(key_hasher: KeyHasher, capacity: u64) -> Self {
         Self {
-            table: Table::new(places),
+            table: Table::new(key_hasher),
             order: OrdMap::new(),
             free: None,
             claims: OrdMap::new(),

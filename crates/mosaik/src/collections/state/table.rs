@@ -23,13 +23,13 @@ use {
 /// `Hash` may differ between builds and machines, so hashes are never sent or stored, and
 /// replicated state never depends on them.
 #[derive(Clone, Copy)]
-pub(crate) struct Places {
+pub(crate) struct KeyHasher {
     /// Guards against hash flooding.
     seed: u64,
     of: fn(u64, &[u8]) -> u64,
 }
 
-impl Places {
+impl KeyHasher {
     /// Creates a hasher for `K`, seeded from `secret`.
     pub(crate) fn of<K: Datum + Hash>(secret: &Digest) -> Self {
         fn key_hash<K: Datum + Hash>(seed: u64, key: &[u8]) -> u64 {
@@ -48,9 +48,9 @@ impl Places {
     }
 }
 
-impl fmt::Debug for Places {
+impl fmt::Debug for KeyHasher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Places")
+        f.write_str("KeyHasher")
     }
 }
 
@@ -68,7 +68,7 @@ const MAX_LINEAR_SCAN: usize = 64;
 /// Maximum number of items to preallocate for.
 const MAX_RESERVED: usize = 4 << 20;
 /// Number of keys whose buckets are prefetched together.
-pub(crate) const TOGETHER: usize = 32;
+pub(crate) const PREFETCH_BATCH: usize = 32;
 
 #[derive(Clone, Debug)]
 struct Slot {
@@ -85,7 +85,7 @@ pub(crate) struct Table {
     /// Never empty.
     buckets: Pages<Bucket>,
     len: usize,
-    hasher: Places,
+    hasher: KeyHasher,
 }
 
 /// A state that stores its items in a [`Table`].
@@ -94,7 +94,7 @@ pub(crate) trait Tabled {
 }
 
 impl Table {
-    pub(crate) fn new(hasher: Places) -> Self {
+    pub(crate) fn new(hasher: KeyHasher) -> Self {
         let mut buckets = Pages::default();
         buckets.push(Bucket::new());
         Self {
@@ -228,7 +228,9 @@ impl Table {
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Item> {
         let key_hash = self.key_hash(key);
         let bucket = self.bucket(key_hash);
-        search(bucket, key_hash, key).ok().map(|at| &bucket[at].item)
+        search(bucket, key_hash, key)
+            .ok()
+            .map(|at| &bucket[at].item)
     }
 
     /// Prefetches the keys' buckets, overlapping the cache misses that dominate in large tables.
@@ -278,7 +280,9 @@ fn first(bucket: &[Slot], key_hash: u64) -> usize {
         return bucket.partition_point(|slot| slot.key_hash < key_hash);
     }
     // A branchless scan avoids pipeline stalls.
-    let before = bucket.iter().map(|slot| usize::from(slot.key_hash < key_hash));
+    let before = bucket
+        .iter()
+        .map(|slot| usize::from(slot.key_hash < key_hash));
     before.sum()
 }
 
@@ -332,7 +336,7 @@ mod tests {
     }
 
     fn table() -> Table {
-        Table::new(Places::of::<Crowded>(&Digest::hash(b"secret")))
+        Table::new(KeyHasher::of::<Crowded>(&Digest::hash(b"secret")))
     }
 
     proptest! {

@@ -2,8 +2,8 @@
 
 use {
     super::{
-        Cx, Declared, Entry, Item, Keyed, KeyedOperation, List, ListOperation, MapKind, Notes,
-        Places, Pushed, Queue, QueueOperation, Queued, Raw, Schema, SetKind, State,
+        Cx, Declared, Entry, Item, KeyHasher, Keyed, KeyedOperation, List, ListOperation, MapKind,
+        Notes, Pushed, Queue, QueueOperation, Queued, Raw, Schema, SetKind, State,
         snapshot::{Command, Content, encode},
     },
     crate::primitives::{Datum, Digest},
@@ -27,8 +27,8 @@ impl core::hash::Hash for Crowded {
     }
 }
 
-pub(super) fn places() -> Places {
-    Places::of::<Crowded>(&Digest::from("secret"))
+pub(super) fn key_hasher() -> KeyHasher {
+    KeyHasher::of::<Crowded>(&Digest::from("secret"))
 }
 
 /// Checks that a snapshot round trip preserves the state.
@@ -93,7 +93,7 @@ fn keyed_step() -> impl Strategy<Value = KeyedStep> {
 proptest! {
     #[test]
     fn a_map_does_what_a_hash_map_does(steps in vec(keyed_step(), 0..60), at in 0..60usize) {
-        let empty = || Keyed::<MapKind>::new(places());
+        let empty = || Keyed::<MapKind>::new(key_hasher());
         let mut content = Content::new(empty());
         let mut model = HashMap::<u8, u8>::new();
         for (nth, step) in steps.into_iter().enumerate() {
@@ -163,7 +163,7 @@ proptest! {
 
     #[test]
     fn a_set_does_what_a_hash_set_does(values in vec((any::<bool>(), 0..12u8), 0..60)) {
-        let mut content = Content::new(Keyed::<SetKind>::new(places()));
+        let mut content = Content::new(Keyed::<SetKind>::new(key_hasher()));
         let mut model = HashSet::new();
         for (is_added, value) in values {
             let key = bytes(Crowded(value));
@@ -175,7 +175,7 @@ proptest! {
             };
             prop_assert_eq!((effect, content.state.len()), (expected, model.len()));
         }
-        saved_and_restored(&content, &Keyed::new(places()));
+        saved_and_restored(&content, &Keyed::new(key_hasher()));
     }
 
     #[test]
@@ -249,7 +249,7 @@ proptest! {
         steps in vec((0..9u8, 0..10u8, 0..4u8), 0..80),
     ) {
         const CAPACITY: usize = 6;
-        let empty = || Queue::<Crowded>::new(places(), CAPACITY as u64);
+        let empty = || Queue::<Crowded>::new(key_hasher(), CAPACITY as u64);
         let mut content = Content::new(empty());
         // Maps a key to its priority, the command that set it, and its value.
         let mut model = BTreeMap::<u8, (u8, u64, u8)>::new();
@@ -329,9 +329,9 @@ proptest! {
     fn whatever_is_sent_changes_nothing_or_something_and_ends_nothing(
         commands in vec(vec(any::<u8>(), 0..40), 0..20),
     ) {
-        let mut map = Content::new(Keyed::<MapKind>::new(places()));
+        let mut map = Content::new(Keyed::<MapKind>::new(key_hasher()));
         let mut list = Content::new(List::default());
-        let mut queue = Content::new(Queue::<Crowded>::new(places(), 3));
+        let mut queue = Content::new(Queue::<Crowded>::new(key_hasher(), 3));
         for (command, index) in commands.iter().zip(1..) {
             map.apply(command, at(index), &mut Notes::default());
             list.apply(command, at(index), &mut Notes::default());
@@ -339,9 +339,9 @@ proptest! {
             prop_assert!(map.had_effect(index).is_some());
             prop_assert!(queue.state.len() <= 3);
         }
-        saved_and_restored(&map, &Keyed::new(places()));
+        saved_and_restored(&map, &Keyed::new(key_hasher()));
         saved_and_restored(&list, &List::default());
-        saved_and_restored(&queue, &Queue::new(places(), 3));
+        saved_and_restored(&queue, &Queue::new(key_hasher(), 3));
     }
 }
 

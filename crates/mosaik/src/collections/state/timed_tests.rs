@@ -5,7 +5,7 @@ use {
         Cx, Edit, Entry, Integer, Item, Keyed, KeyedOperation, Lease, LeaseOperation, MapKind,
         Notes, Pushed, Queue, QueueOperation, Queued, Raw, State, Timers,
         snapshot::{Command, Content, encode},
-        tests::{Crowded, bytes, places, saved_and_restored},
+        tests::{Crowded, bytes, key_hasher, saved_and_restored},
     },
     crate::primitives::Datum,
     proptest::{collection::vec, option, prelude::*},
@@ -80,7 +80,7 @@ proptest! {
         steps in vec((0..250u64, map_step()), 0..80),
         restored_at in 0..80usize,
     ) {
-        let empty = Keyed::<MapKind>::new(places());
+        let empty = Keyed::<MapKind>::new(key_hasher());
         let mut map = Timed::new(empty.clone());
         // Maps a key to its value and expiry time.
         let mut model = BTreeMap::<u8, (u8, Option<u64>)>::new();
@@ -172,7 +172,7 @@ proptest! {
         steps in vec((0..250u64, 0..12u8, 0..6u8, 0..4u8), 0..120),
         restored_at in 0..120usize,
     ) {
-        let empty = Queue::<Crowded>::new(places(), u64::MAX);
+        let empty = Queue::<Crowded>::new(key_hasher(), u64::MAX);
         let mut queue = Timed::new(empty.clone());
         let mut model = Jobs::new();
         let mut tokens = Vec::new();
@@ -314,7 +314,7 @@ proptest! {
 #[test]
 fn many_that_are_over_at_once_end_in_batches_with_the_commands_that_follow() {
     const MANY: u16 = 2_500;
-    let mut map = Timed::new(Keyed::<MapKind>::new(places()));
+    let mut map = Timed::new(Keyed::<MapKind>::new(key_hasher()));
     let keys: Vec<_> = (0..MANY).map(bytes).collect();
     let entries = keys.iter().map(|key| Entry {
         key: Raw(key),

@@ -25,7 +25,7 @@ const MAX_EXPIRED_PER_COMMAND: usize = 1_000;
 /// Minimum milliseconds between ticks, unless timers are already due.
 const MIN_TICK_INTERVAL_MS: u64 = 50;
 /// Tokens start at the collection's creation time in milliseconds, multiplied by this.
-pub(crate) const TOKENS: u64 = 1 << 10;
+pub(crate) const TOKENS_PER_MS: u64 = 1 << 10;
 /// Minimum advance of the token base per epoch, in milliseconds, even if the clock is behind.
 const EPOCH_SKIP_MS: u64 = 1 << 10;
 
@@ -142,13 +142,13 @@ impl Timers {
     /// Returns the token granted by command `given`. Tokens grow even if the collection is
     /// recreated.
     pub(crate) const fn token(&self, given: u64) -> u64 {
-        let begun = self.clock.begun.saturating_mul(TOKENS);
+        let begun = self.clock.begun.saturating_mul(TOKENS_PER_MS);
         begun.saturating_add(given)
     }
 
     /// Makes all future tokens greater than `token`.
     pub(super) fn raise_tokens(&mut self, token: u64) {
-        self.clock.begun = self.clock.begun.max(token / TOKENS + 1);
+        self.clock.begun = self.clock.begun.max(token / TOKENS_PER_MS + 1);
     }
 
     /// Returns whether a command of this term would begin a new epoch.
@@ -214,7 +214,9 @@ impl Timers {
 
     /// Returns the maximum clock step for one command.
     fn max_step(&self) -> u64 {
-        self.next().map_or(MIN_STEP_LIMIT_MS, |left| (left / STEP_DIVISOR).max(MIN_STEP_LIMIT_MS))
+        self.next().map_or(MIN_STEP_LIMIT_MS, |left| {
+            (left / STEP_DIVISOR).max(MIN_STEP_LIMIT_MS)
+        })
     }
 
     fn pass(&mut self, cx: Cx) {
@@ -346,7 +348,11 @@ mod tests {
         timers.pass(at(1, 1_000 + 99 * HOUR));
         assert_eq!(timers.left(b"second"), Some(750));
         timers.pass(at(1, 1_000 + 99 * HOUR + 10));
-        assert_eq!(timers.left(b"second"), Some(740), "normal steps count in full");
+        assert_eq!(
+            timers.left(b"second"),
+            Some(740),
+            "normal steps count in full"
+        );
     }
 
     // Guarantees: G7

@@ -6,9 +6,9 @@ use {
             CollectionConfig, Error, StoreId, Token, Version, When,
             config::warn_if_split_brain_possible,
             disposal::Disposal,
-            give_back::{release_with_retry, release_in_background},
             lifecycle::lifecycle,
             lock_target::Target,
+            release::{release_in_background, release_with_retry},
             replicated::{Opening, Replicated, Role},
             state::{Lease, LeaseOperation, Raw, Schema, State, timers},
         },
@@ -278,7 +278,12 @@ impl Attempt {
     }
 
     /// Renews the lease until the lock is lost.
-    async fn keep_renewing(target: Target, name: Digest, lease: Duration, held: watch::Sender<Instant>) {
+    async fn keep_renewing(
+        target: Target,
+        name: Digest,
+        lease: Duration,
+        held: watch::Sender<Instant>,
+    ) {
         let attempt = &name.as_bytes()[..16];
         loop {
             let until = *held.borrow();
@@ -325,7 +330,8 @@ pub struct Guard {
 impl Guard {
     fn new(attempt: Attempt, (number, until): Held) -> Self {
         let (keeps, held) = watch::channel(until);
-        let keeping = Attempt::keep_renewing(attempt.target.clone(), attempt.name, attempt.lease, keeps);
+        let keeping =
+            Attempt::keep_renewing(attempt.target.clone(), attempt.name, attempt.lease, keeps);
         let keeping = attempt.target.tasks().spawn_owned(keeping);
         let lock = attempt.target.id();
         Self {

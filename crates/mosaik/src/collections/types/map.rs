@@ -14,7 +14,7 @@ use {
             handle::handle,
             replicated::{Opening, Replicated, Role},
             state::{
-                self, Entry, Item, Keyed, KeyedOperation, MapKind, Places, Raw, Schema,
+                self, Entry, Item, KeyHasher, Keyed, KeyedOperation, MapKind, Raw, Schema,
                 timers::millis,
             },
             type_names,
@@ -62,7 +62,7 @@ handle!(Map [K: Key, V: Value] [K, V] (K, V));
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
         let opening = Opening::new(store, config);
-        let empty = Keyed::new(Places::of::<K>(&opening.secret));
+        let empty = Keyed::new(KeyHasher::of::<K>(&opening.secret));
         let of = format!(
             "{} to {}",
             type_names::exact::<K>(),

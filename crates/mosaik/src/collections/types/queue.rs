@@ -13,7 +13,7 @@ use {
             error::Refusal,
             handle::handle,
             replicated::{Opening, Replicated, Role},
-            state::{Item, Places, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
+            state::{Item, KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
             type_names,
             value::Encoded,
         },
@@ -82,7 +82,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 {
     fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
         let opening = Opening::new(store, config);
-        let empty = Queue::new(Places::of::<K>(&opening.secret), CAP);
+        let empty = Queue::new(KeyHasher::of::<K>(&opening.secret), CAP);
         let (priority, key) = (type_names::exact::<P>(), type_names::exact::<K>());
         let room = match CAP {
             u64::MAX => String::new(),

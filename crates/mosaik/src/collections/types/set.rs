@@ -8,7 +8,7 @@ use {
             handle::handle,
             replicated::{Opening, Replicated, Role},
             state::{
-                Entry, Item, Keyed, KeyedOperation, Places, Raw, Schema, SetKind, timers::millis,
+                Entry, Item, KeyHasher, Keyed, KeyedOperation, Raw, Schema, SetKind, timers::millis,
             },
             type_names,
             value::Encoded,
@@ -48,7 +48,7 @@ handle!(Set [T: Key] [T] T);
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     fn open(network: &Network, store: StoreId, config: CollectionConfig, role: Role) -> Self {
         let opening = Opening::new(store, config);
-        let empty = Keyed::new(Places::of::<T>(&opening.secret));
+        let empty = Keyed::new(KeyHasher::of::<T>(&opening.secret));
         let of = (type_names::exact::<T>(), Schema::none());
         Self {
             shared: Replicated::open(network, role, opening, of, empty),

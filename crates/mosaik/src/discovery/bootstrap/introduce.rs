@@ -4,7 +4,7 @@ use {
     super::settling::{Settling, Step},
     crate::{
         discovery::{
-            Error, FoundBy, Obstacle, Place, SharedKey,
+            Error, FoundBy, Obstacle, SharedKey, StartOrder,
             io::{gossip::Gossip, lookup::Hints, transport::Transport},
             state::State,
         },
@@ -108,7 +108,7 @@ impl Introducer {
         }
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         let mut retries = 0;
-        let mut chances = self.transport.links().chances();
+        let mut connectivity = self.transport.links().connectivity();
         while !self.state.knows(&address.id) {
             let met = self.meet(address.clone()).await;
             drop(first.take());
@@ -123,7 +123,7 @@ impl Introducer {
             }
             tokio::select! {
                 () = tokio::time::sleep(backoff.next_jittered()) => retries += 1,
-                Ok(()) = chances.changed() => {
+                Ok(()) = connectivity.changed() => {
                     backoff.reset();
                     retries = 0;
                 }
@@ -184,7 +184,7 @@ impl Introducer {
     /// Fetches and validates a peer's entry. Fails if an earlier process uses this node's key.
     async fn who_are_you(&self, address: EndpointAddr) -> Result<SignedPeerEntry, Error> {
         let suspended = |first: SharedKey| Error::Other(first.to_string().into());
-        if let Place::After(first) = &*self.state.place().borrow() {
+        if let StartOrder::After(first) = &*self.state.start_order().borrow() {
             return Err(suspended(first.clone()));
         }
         let entry = self.transport.who_are_you(address).await?;

@@ -1,4 +1,4 @@
 //! Detects another process that uses this node's key, and decides which of the two was first.
 
-pub(super) mod life;
-pub(super) mod twin;
+pub(super) mod check;
+pub(super) mod incarnations;

@@ -112,7 +112,12 @@ fn server(layer: &Layer, active_view: &ActiveView, transport: &Transport) -> Alp
 }
 
 /// Starts a gossip layer and routes new connections to it.
-fn serve(links: &Links, endpoint: &Endpoint, active_view: &ActiveView, transport: &Transport) -> Layer {
+fn serve(
+    links: &Links,
+    endpoint: &Endpoint,
+    active_view: &ActiveView,
+    transport: &Transport,
+) -> Layer {
     let layer = Layer::builder()
         .max_message_size(links.limits().gossip_bytes + FRAMING_BYTES)
         .spawn(endpoint.clone());

@@ -5,14 +5,14 @@
 
 use {
     super::{
-        room::{Buffer, Reservation},
+        buffer::{Buffer, Reservation},
         wire::{Datagram, Greeting},
     },
     crate::{
         discovery::{
             Error, Obstacle,
             authority::node_key,
-            duplicate::twin::{Call, ProcessInfo},
+            duplicate::check::{Call, ProcessInfo},
             gate,
             state::State,
         },
@@ -147,7 +147,12 @@ impl Transport {
     }
 
     fn queue(&self, input: Input, reservation: Option<Reservation>) {
-        if self.0.inbox.try_send(Arrived { input, reservation }).is_err() {
+        if self
+            .0
+            .inbox
+            .try_send(Arrived { input, reservation })
+            .is_err()
+        {
             self.0.state.metrics.overloaded();
         }
     }
@@ -361,7 +366,9 @@ impl Transport {
         };
         match tokio::time::timeout(EXCHANGE_TIMEOUT, body).await {
             Ok(Some(_)) => Ok(()),
-            Ok(None) => Err(LinkError::Lost("the peer did not accept the message".into())),
+            Ok(None) => Err(LinkError::Lost(
+                "the peer did not accept the message".into(),
+            )),
             Err(_) => Err(LinkError::Timeout),
         }
     }

@@ -38,7 +38,11 @@ impl Greeting {
         match self {
             Self::Message(body) | Self::Duplicate(body) => {
                 let mut bytes = BytesMut::with_capacity(Self::OVERHEAD + body.len());
-                bytes.put_u8(if matches!(self, Self::Duplicate(_)) { 5 } else { 0 });
+                bytes.put_u8(if matches!(self, Self::Duplicate(_)) {
+                    5
+                } else {
+                    0
+                });
                 bytes.put_slice(body);
                 bytes.freeze()
             }

@@ -63,8 +63,8 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
     .unwrap();
     state.take_actions();
     state.leave();
-    let mut handed_on = state.handed_on();
-    assert_eq!(handed_on.try_recv(), Err(TryRecvError::Empty));
+    let mut dispatched = state.dispatched();
+    assert_eq!(dispatched.try_recv(), Err(TryRecvError::Empty));
     let mut leave_messages = 0;
     for action in state.take_actions() {
         match action {
@@ -76,7 +76,7 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
             other => panic!("{other:?}"),
         }
     }
-    assert_eq!(handed_on.try_recv(), Ok(()));
+    assert_eq!(dispatched.try_recv(), Ok(()));
 }
 
 /// Every node sees the departure, although the leaver waits only for acknowledgements.

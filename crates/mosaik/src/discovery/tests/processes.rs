@@ -252,7 +252,12 @@ fn timed_of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_not
         Process::start_with(&network, environment)
     };
     let first = start();
-    let note = scratch.0.path().join("mosaik").join(&network).join(&first.id);
+    let note = scratch
+        .0
+        .path()
+        .join("mosaik")
+        .join(&network)
+        .join(&first.id);
     let limit = Instant::now() + long_timeout();
     while !note.exists() {
         assert!(Instant::now() < limit, "no note");

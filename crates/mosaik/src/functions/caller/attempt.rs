@@ -2,7 +2,7 @@
 
 use {
     super::{
-        engine::{Answered, Failure, EncodedCall},
+        engine::{Answered, EncodedCall, Failure},
         pool::Pool,
         record::Slot,
     },
@@ -17,7 +17,7 @@ use {
                 self, Reason,
                 functions::{AnswerTooLarge, HandlerFailure, NoCapacity, UnknownType},
             },
-            links::{Answering, RequestStream, LinkError, Protocol, Request, Unanswered},
+            links::{Answering, LinkError, Protocol, Request, RequestStream, Unanswered},
         },
     },
     core::{sync::atomic::AtomicBool, time::Duration},
@@ -95,7 +95,9 @@ impl Pool {
         let Ok(request_bytes) = u32::try_from(encoded_call.request.len()) else {
             return Ended::Settled(Err(Failure::Encode(EncodeError::SerializeBufferFull)));
         };
-        let left = encoded_call.deadline.saturating_duration_since(Instant::now());
+        let left = encoded_call
+            .deadline
+            .saturating_duration_since(Instant::now());
         let ask = Ask {
             remaining_us: (!encoded_call.many).then_some(left.as_micros() as u64),
             request_bytes,
@@ -127,7 +129,11 @@ impl Pool {
         };
         let answering = match answering {
             Some(answering) => answering,
-            None => links.ask(to.peer.address(), CONNECT_TIMEOUT, &request).await,
+            None => {
+                links
+                    .ask(to.peer.address(), CONNECT_TIMEOUT, &request)
+                    .await
+            }
         };
         match answering {
             Ok(answering) => self.answered(slot, encoded_call, answering).await,
@@ -137,7 +143,12 @@ impl Pool {
         }
     }
 
-    async fn answered(&self, slot: &Slot, encoded_call: &EncodedCall, mut answering: Answering) -> Ended {
+    async fn answered(
+        &self,
+        slot: &Slot,
+        encoded_call: &EncodedCall,
+        mut answering: Answering,
+    ) -> Ended {
         let Some(reply) = Reply::decode(answering.reply.clone()) else {
             return Ended::Unknown(LinkError::Malformed);
         };

@@ -8,7 +8,7 @@ use {
     crate::{
         discovery::nearness::{self, Measuring},
         functions::status::{CandidateInfo, CandidatesMap},
-        tickets::LOOK_AGAIN,
+        tickets::RECHECK_INTERVAL,
     },
     core::{convert::Infallible, future::pending, time::Duration},
     std::sync::Arc,
@@ -61,7 +61,7 @@ async fn watch(pool: &Pool) {
             }
             () = throttled_change(&mut rtts) => {}
             Ok(()) = updates.changed() => {}
-            () = tokio::time::sleep(LOOK_AGAIN), if policy.needs_tickets() => {}
+            () = tokio::time::sleep(RECHECK_INTERVAL), if policy.needs_tickets() => {}
             never = measuring.run() => match never {},
         }
     }

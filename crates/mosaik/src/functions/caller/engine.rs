@@ -128,7 +128,13 @@ impl Progress {
     }
 
     /// Records the refusal of an attempt started at `started`.
-    fn refused(&mut self, peer: PeerId, retry_at: Option<Instant>, refusal: Refusal, started: Instant) {
+    fn refused(
+        &mut self,
+        peer: PeerId,
+        retry_at: Option<Instant>,
+        refusal: Refusal,
+        started: Instant,
+    ) {
         self.tried.insert(peer, retry_at);
         self.refusal = Some(refusal);
         self.refused_in = started.elapsed();
@@ -167,7 +173,9 @@ impl Pool {
         is_sent: &AtomicBool,
     ) -> Result<Answered, Failure> {
         if self.is_idempotent() && !encoded_call.many {
-            return self.settle_idempotent(encoded_call, progress, is_sent).await;
+            return self
+                .settle_idempotent(encoded_call, progress, is_sent)
+                .await;
         }
         loop {
             let (candidate, slot) = self.next(encoded_call, progress).await?;
@@ -286,7 +294,9 @@ impl Pool {
         let is_late = |candidate: &CandidateInfo, progress: &Progress| {
             progress.is_late(candidate.entry().id(), encoded_call.deadline)
         };
-        if let Choice::Handler(candidate, slot) = self.choose(&encoded_call.preference, &progress.tried) {
+        if let Choice::Handler(candidate, slot) =
+            self.choose(&encoded_call.preference, &progress.tried)
+        {
             if is_late(&candidate, progress) {
                 return Err(progress.failure());
             }
@@ -356,7 +366,12 @@ impl Pool {
     }
 
     /// Resolves when an idempotent request should be hedged because its handler is silent or slow.
-    async fn stalls(&self, encoded_call: &EncodedCall, progress: &Progress, latest: Option<PeerId>) {
+    async fn stalls(
+        &self,
+        encoded_call: &EncodedCall,
+        progress: &Progress,
+        latest: Option<PeerId>,
+    ) {
         let Some(latest) = latest.filter(|_| progress.running < MAX_ATTEMPTS) else {
             return pending().await;
         };
@@ -368,7 +383,9 @@ impl Pool {
         }
         let usual = self.settings.config.hedge_at;
         let usual = usual.and_then(|share| self.latencies.percentile(share));
-        let left = encoded_call.deadline.saturating_duration_since(Instant::now());
+        let left = encoded_call
+            .deadline
+            .saturating_duration_since(Instant::now());
         let hedge_delay = usual.unwrap_or(left / 3).max(Duration::from_millis(1));
         tokio::select! {
             () = self.settings.functions.0.links.silence(&latest) => {}

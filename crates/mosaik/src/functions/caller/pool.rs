@@ -71,7 +71,9 @@ impl Tried {
     /// Allows all handlers to be retried immediately.
     pub(super) fn allow_retries(&mut self) {
         let now = Instant::now();
-        self.0.iter_mut().for_each(|(_, retry_at)| *retry_at = Some(now));
+        self.0
+            .iter_mut()
+            .for_each(|(_, retry_at)| *retry_at = Some(now));
     }
 }
 

@@ -87,7 +87,9 @@ impl Record {
 
     pub(in crate::functions) fn load(&self) -> usize {
         let state = self.0.lock();
-        let others = state.others.filter(|(reported_at, _)| reported_at.elapsed() < LOAD_TTL);
+        let others = state
+            .others
+            .filter(|(reported_at, _)| reported_at.elapsed() < LOAD_TTL);
         state.open + others.map_or(0, |(_, others)| others)
     }
 
@@ -101,7 +103,12 @@ impl Record {
         Ok((now < state.broken_until, state.turn))
     }
 
-    pub(super) fn take(self: &Arc<Self>, now: Instant, turn: u64, slot_freed: &Arc<Notify>) -> Slot {
+    pub(super) fn take(
+        self: &Arc<Self>,
+        now: Instant,
+        turn: u64,
+        slot_freed: &Arc<Notify>,
+    ) -> Slot {
         let mut state = self.0.lock();
         if state.window.is_some_and(|window| state.open >= window) {
             // Let one call probe for more capacity.
@@ -182,7 +189,11 @@ impl Record {
     pub(super) fn release_idle(&self) -> bool {
         let mut state = self.0.lock();
         let old = |(since, _): &(Instant, RequestStream)| since.elapsed() >= IDLE_TIMEOUT;
-        let count = state.idle_streams.iter().take_while(|line| old(line)).count();
+        let count = state
+            .idle_streams
+            .iter()
+            .take_while(|line| old(line))
+            .count();
         let gone: Vec<_> = state.idle_streams.drain(..count).collect();
         let has_more = !state.idle_streams.is_empty();
         // Unlock first, because closing a sub-stream takes iroh's locks.
@@ -244,7 +255,11 @@ mod tests {
         assert!(is_full().is_some(), "only one call probes");
         open.clear();
         record.full();
-        assert_eq!(record.0.lock().window, Some(0), "other callers fill the handler");
+        assert_eq!(
+            record.0.lock().window,
+            Some(0),
+            "other callers fill the handler"
+        );
         tokio::time::sleep(FULL_MAX * 2).await;
         let slot = take();
         record.answered(1);

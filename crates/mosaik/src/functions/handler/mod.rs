@@ -4,7 +4,7 @@ mod answers;
 mod builder;
 mod handle;
 pub(crate) mod keys;
-mod room;
+mod quota;
 mod run;
 pub(super) mod server;
 mod serving;
@@ -17,4 +17,4 @@ pub use {
     keys::ClaimedCall,
     serving::Stats,
 };
-pub(super) use {builder::by_types, room::CallQuota, serving::Serving};
+pub(super) use {builder::by_types, quota::CallQuota, serving::Serving};

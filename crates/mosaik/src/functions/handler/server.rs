@@ -7,7 +7,7 @@ use {
     super::{
         answers::{Claim, Known},
         keys::{Claiming, SharedClaim},
-        room::QuotaPermit,
+        quota::QuotaPermit,
         run::{Outcome, Work},
         serving::{CallPermit, Serving},
     },
@@ -19,7 +19,7 @@ use {
             wire::{Ask, Frame, Reply},
         },
         peer::PeerInfo,
-        tickets::{self, LOOK_AGAIN},
+        tickets::{self, RECHECK_INTERVAL},
         transport::{
             close::{
                 Cancelled, HandshakeTimeout, ProtocolViolation, Reason, UnknownPeer,
@@ -160,7 +160,10 @@ async fn admit(
     if serving.many && !ask.many {
         return Err(DifferentType::REASON);
     }
-    let quota_permit = functions.0.quota.try_acquire(peer, ask.request_bytes as usize);
+    let quota_permit = functions
+        .0
+        .quota
+        .try_acquire(peer, ask.request_bytes as usize);
     let quota_permit = quota_permit.filter(|_| serving.has_capacity());
     Ok(Call {
         serving,
@@ -347,7 +350,7 @@ impl<'f> RunningCall<'f> {
         let mut updates = policy.updates();
         loop {
             tokio::select! {
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
+                () = tokio::time::sleep(RECHECK_INTERVAL) => {}
                 Ok(()) = updates.changed() => {}
             }
             // A caller that has left the catalog is not revalidated.

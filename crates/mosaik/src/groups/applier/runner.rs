@@ -14,7 +14,7 @@ use {
             replica::{CaughtUp, Replica},
             setup::{SaveError, SaveRequest, StoredState},
         },
-        Applied, Applier, PendingQuery, MAX_QUERIES, Work,
+        Applied, Applier, MAX_QUERIES, PendingQuery, Work,
     },
     core::{future::poll_fn, task::Poll},
     mosaik_protocol::consensus::{CommittedEntry, Outcome, ReadOutcome},
@@ -261,7 +261,7 @@ impl<M: StateMachine> Runner<M> {
             Ok(safe) => {
                 self.applier
                     .inbox
-                    .tell(Command::MayCompact { slot, epoch, safe });
+                    .notify(Command::MayCompact { slot, epoch, safe });
             }
             Err(why) => self.halt(why),
         }
@@ -379,7 +379,7 @@ impl<M: StateMachine> Runner<M> {
             let mut applied = self.applier.applied.lock();
             applied.upto = applied.upto.max(position.index);
         }
-        self.applier.inbox.tell(Command::Synced {
+        self.applier.inbox.notify(Command::Synced {
             slot: self.applier.slot,
             position,
             installed,
@@ -398,7 +398,7 @@ impl<M: StateMachine> Runner<M> {
             && let Some(carrier) = &self.applier.carrier
             && let writes @ 1.. = carrier.report_displaced()
         {
-            self.applier.shared.tell(Event::Displaced { writes });
+            self.applier.shared.notify(Event::Displaced { writes });
         }
     }
 
@@ -417,18 +417,20 @@ impl<M: StateMachine> Runner<M> {
         let mut applied = self.applier.applied.lock();
         applied.upto = applied.upto.max(last.entry.index);
         applied.unseen += bytes;
-        let tell = applied.unseen >= REPORT_BYTES && !applied.notified;
-        applied.notified |= tell;
+        let notify = applied.unseen >= REPORT_BYTES && !applied.notified;
+        applied.notified |= notify;
         drop(applied);
-        if tell {
-            self.applier.inbox.tell(Command::Applied(self.applier.slot));
+        if notify {
+            self.applier
+                .inbox
+                .notify(Command::Applied(self.applier.slot));
         }
     }
 
     fn halt(&mut self, why: Halted) {
         self.halted = Some(why.clone());
         let slot = self.applier.slot;
-        self.applier.inbox.tell(Command::Halted { slot, why });
+        self.applier.inbox.notify(Command::Halted { slot, why });
     }
 }
 

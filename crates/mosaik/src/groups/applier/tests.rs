@@ -10,7 +10,7 @@ use {
             StateMachine, StateSync, StateSyncProvider, StateSyncSession, SyncContext,
             SyncProviderContext, SyncSessionContext, Term,
             bond::{BondControl, BondState, PeerCell},
-            driver::{Command, Propose, Settled, Wish},
+            driver::{Action, Command, Propose, Settled},
             metrics::Metrics,
             replica::Outlet,
         },
@@ -150,7 +150,12 @@ impl StateSyncSession for ReplaceSession {
         Poll::Ready(self.target)
     }
 
-    fn receive(&mut self, payload: SyncMessage, _: PeerId, _: &mut dyn SyncSessionContext<Replace>) {
+    fn receive(
+        &mut self,
+        payload: SyncMessage,
+        _: PeerId,
+        _: &mut dyn SyncSessionContext<Replace>,
+    ) {
         if let SyncMessage::State(got) = payload {
             self.begun = true;
             self.got = (!got.is_empty()).then_some(got);
@@ -361,8 +366,8 @@ async fn a_panic_while_a_message_is_decoded_ends_the_bond_and_nothing_else() {
     assert_eq!(numbers(node.weak().await), [1, 2]);
     let sent = node.sent();
     let [
-        Command::Wish {
-            wish: Wish::CloseBond { .. },
+        Command::Action {
+            action: Action::CloseBond { .. },
             ..
         },
     ] = &sent[..]

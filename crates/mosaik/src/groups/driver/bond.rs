@@ -3,7 +3,7 @@
 use {
     super::{
         handshake::Handshake,
-        inbox::{Command, Inbox, Slot, Wish},
+        inbox::{Action, Command, Inbox, Slot},
         io::{Io, backoff, peer_key, random},
         member::Member,
         refusals::Evidence,
@@ -89,9 +89,9 @@ struct Control {
 
 impl BondControl for Control {
     fn close(&self, reason: ApplicationClose) {
-        self.inbox.tell(Command::Wish {
+        self.inbox.notify(Command::Action {
             slot: self.slot,
-            wish: Wish::CloseBond {
+            action: Action::CloseBond {
                 peer: self.peer,
                 code: code_of(&reason),
             },
@@ -185,7 +185,9 @@ impl Member {
     pub(super) fn on_hello(&mut self, peer: PeerId, hello: &Hello, io: &mut Io) {
         let rights = match self.admit(peer, hello, io) {
             HelloDecision::Accepted(rights) => rights,
-            HelloDecision::NeedsValidation(info) => return self.start_validation(info, Some(*hello), io),
+            HelloDecision::NeedsValidation(info) => {
+                return self.start_validation(info, Some(*hello), io);
+            }
             HelloDecision::Refused(reason) => {
                 if code_of(&reason) == reasons::NotAllowed::REASON.code {
                     self.authenticate_refusal(peer_key(&peer), hello, io);
@@ -295,7 +297,7 @@ impl Member {
         let slot = self.slot;
         io.links.tasks().spawn(async move {
             admission.asked(&info).await;
-            inbox.tell(Command::Validated { peer, slot });
+            inbox.notify(Command::Validated { peer, slot });
         });
     }
 
@@ -315,7 +317,7 @@ impl Member {
         let slot = self.slot;
         io.links.tasks().spawn(async move {
             if discovery.resolve(peer).await.is_some() {
-                inbox.tell(Command::Resolved { peer, slot });
+                inbox.notify(Command::Resolved { peer, slot });
             }
         });
     }
@@ -381,7 +383,7 @@ impl Member {
             .set(Timer::Bond(self.slot, key), &mut bond.timer, at);
         self.shared.metrics.bonds.increment(1.0);
         self.review_refusals(io);
-        self.shared.tell(Event::Bonded(peer));
+        self.shared.notify(Event::Bonded(peer));
         self.handle(Input::LinkUp(key), io);
     }
 
@@ -400,7 +402,7 @@ impl Member {
         self.shared.bonds.remove(&peer);
         up.state.set_closed(reason.clone());
         self.shared.metrics.bonds.decrement(1.0);
-        self.shared.tell(Event::Unbonded { peer, reason });
+        self.shared.notify(Event::Unbonded { peer, reason });
         self.handle(Input::LinkDown(key), io);
         self.review_refusals(io);
     }
@@ -455,7 +457,7 @@ impl Member {
         self.shared.metrics.refusals.increment(1);
         // `UnknownPeer` is not worth reporting: the missing entry is fetched immediately.
         if reason.error_code != close::UnknownPeer::REASON.code.into() {
-            self.shared.tell(Event::Refused { peer, reason, by });
+            self.shared.notify(Event::Refused { peer, reason, by });
         }
     }
 

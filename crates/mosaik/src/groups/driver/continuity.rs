@@ -78,7 +78,7 @@ impl Member {
             // Dropped first, because the last handle closes the store.
             drop(store);
             let result = copied.map(|_| to).map_err(|error| error.to_string());
-            inbox.tell(Command::SetAside { slot, result });
+            inbox.notify(Command::SetAside { slot, result });
         });
     }
 

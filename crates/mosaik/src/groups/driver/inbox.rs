@@ -92,7 +92,7 @@ impl Reply {
 
 /// A control request from the application.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wish {
+pub(crate) enum Action {
     /// Transfer leadership.
     Transfer(Option<PeerId>),
     /// Continue the group from this member alone.
@@ -154,9 +154,9 @@ pub(crate) enum Command {
         slot: Slot,
         question: ErasedQuery,
     },
-    Wish {
+    Action {
         slot: Slot,
-        wish: Wish,
+        action: Action,
     },
     Lane {
         peer: PeerId,
@@ -245,7 +245,7 @@ pub(crate) struct Inbox {
 
 impl Inbox {
     /// Queues a command. Returns `false` if the driver has ended.
-    pub(crate) fn tell(&self, command: Command) -> bool {
+    pub(crate) fn notify(&self, command: Command) -> bool {
         let mut queue = self.queue.lock();
         if queue.closed {
             return false;
@@ -331,7 +331,10 @@ mod tests {
         assert!(inbox.ask(request(), 2 * MAX_REQUEST_BYTES).is_ok());
         let refused = inbox.ask(request(), 1).map_err(|(refusal, _)| refusal);
         assert_eq!(refused, Err(Refusal::Overloaded));
-        assert!(inbox.tell(Command::Applied(1)), "internal commands are unbounded");
+        assert!(
+            inbox.notify(Command::Applied(1)),
+            "internal commands are unbounded"
+        );
         inbox.ready().await;
         let mut commands = Vec::new();
         inbox.take(&mut commands);
@@ -343,11 +346,11 @@ mod tests {
     fn a_closed_inbox_drops_what_nobody_will_answer() {
         let inbox = Inbox::default();
         let (done, mut closed) = oneshot::channel();
-        assert!(inbox.tell(Command::Close(done)));
+        assert!(inbox.notify(Command::Close(done)));
         inbox.close();
         assert!(closed.try_recv().is_err());
         let refused = inbox.ask(request(), 0).map_err(|(refusal, _)| refusal);
         assert_eq!(refused, Err(Refusal::Closed));
-        assert!(!inbox.tell(Command::Applied(1)));
+        assert!(!inbox.notify(Command::Applied(1)));
     }
 }

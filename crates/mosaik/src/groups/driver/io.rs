@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Command, Inbox, Slot, Wish},
+        inbox::{Action, Command, Inbox, Slot},
         peers::Peers,
         timers::Timers,
     },
@@ -123,8 +123,8 @@ impl Io {
 
     /// Closes a bond after the current step.
     pub(super) fn close_bond(&self, slot: Slot, peer: PeerId, code: u32) {
-        let wish = Wish::CloseBond { peer, code };
-        self.inbox.tell(Command::Wish { slot, wish });
+        let action = Action::CloseBond { peer, code };
+        self.inbox.notify(Command::Action { slot, action });
     }
 
     /// Spawns blocking disk work. Network shutdown waits for it.

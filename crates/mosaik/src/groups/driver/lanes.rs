@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Command, Inbox, LaneId, LaneEvent, Slot},
+        inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
         io::{Io, peer_key},
         member::Member,
         peers::Change,
@@ -72,7 +72,13 @@ pub(super) fn serve(
     });
 }
 
-async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, quotas: &Quotas, idle_timeout: Duration) {
+async fn accept(
+    incoming: Incoming,
+    lane: LaneId,
+    inbox: &Inbox,
+    quotas: &Quotas,
+    idle_timeout: Duration,
+) {
     let Ok(greeting) = Greeting::from_versioned(&incoming.greeting, MAX_HEADER_BYTES) else {
         incoming.refuse(ProtocolViolation).await;
         return;
@@ -83,8 +89,8 @@ async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, quotas: &Quotas
     let (alive, replaced) = oneshot::channel();
     let proven = Arc::new(AtomicBool::new(false));
     let (peer, kind) = (link.remote_id(), greeting.kind);
-    let tell = |event| {
-        inbox.tell(Command::Lane {
+    let notify = |event| {
+        inbox.notify(Command::Lane {
             peer,
             lane,
             kind,
@@ -96,7 +102,7 @@ async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, quotas: &Quotas
         alive,
         proven: Arc::clone(&proven),
     };
-    if !tell(accepted) {
+    if !notify(accepted) {
         return;
     }
     let mut inbound = IncomingLane {
@@ -107,12 +113,12 @@ async fn accept(incoming: Incoming, lane: LaneId, inbox: &Inbox, quotas: &Quotas
     };
     let violation = tokio::select! {
         biased;
-        violation = inbound.run(tell) => violation,
+        violation = inbound.run(notify) => violation,
         // The driver replaced or closed the lane.
         _ = replaced => None,
     };
     inbound.reader.stop(ProtocolViolation::REASON.code);
-    tell(LaneEvent::InEnded { violation });
+    notify(LaneEvent::InEnded { violation });
 }
 
 struct IncomingLane {
@@ -129,7 +135,7 @@ impl IncomingLane {
     }
 
     /// Reads until the lane ends. Returns the protocol violation, if any.
-    async fn run(&mut self, tell: impl Fn(LaneEvent) -> bool) -> Option<String> {
+    async fn run(&mut self, notify: impl Fn(LaneEvent) -> bool) -> Option<String> {
         loop {
             let mut frames = Vec::new();
             match self.read(&mut frames).await {
@@ -138,7 +144,7 @@ impl IncomingLane {
                     let wanted = (bytes >> 10).clamp(1, QUOTA_KIB) as u32;
                     let quota = Arc::clone(&self.quota);
                     let permit = quota.acquire_many_owned(wanted).await.ok()?;
-                    if !tell(LaneEvent::Frames { frames, permit }) {
+                    if !notify(LaneEvent::Frames { frames, permit }) {
                         return None;
                     }
                 }

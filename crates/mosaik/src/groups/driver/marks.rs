@@ -206,14 +206,18 @@ mod tests {
         let mut marks = Marks::default();
         marks.note(&entries(1..=10_000, 10));
         let everything = Index(u64::MAX);
-        let cut = marks.cut(all(&marks), everything).expect("a compaction point");
+        let cut = marks
+            .cut(all(&marks), everything)
+            .expect("a compaction point");
         let tail = 10_000 - cut.index.0;
         assert!(
             (TAIL_ENTRIES..TAIL_ENTRIES + STEP_ENTRIES).contains(&tail),
             "{tail}"
         );
         assert_eq!(cut.commands.0, cut.index.0 * 3);
-        let cut = marks.cut(all(&marks), Index(6_000)).expect("a compaction point");
+        let cut = marks
+            .cut(all(&marks), Index(6_000))
+            .expect("a compaction point");
         assert!(
             (2_000 - STEP_ENTRIES..=2_000).contains(&cut.index.0),
             "{cut:?}"
@@ -230,7 +234,9 @@ mod tests {
     fn large_entries_leave_a_short_tail() {
         let mut marks = Marks::default();
         marks.note(&entries(1..=100, 64 << 10));
-        let cut = marks.cut(all(&marks), Index(u64::MAX)).expect("a compaction point");
+        let cut = marks
+            .cut(all(&marks), Index(u64::MAX))
+            .expect("a compaction point");
         assert!((94..=96).contains(&cut.index.0), "{cut:?}");
     }
 
@@ -241,7 +247,9 @@ mod tests {
             marks.note(&entries(51 + start * 1_000..=50 + (start + 1) * 1_000, 1));
         }
         assert!(marks.samples.len() <= MAX_MARKS);
-        let cut = marks.cut(all(&marks), Index(600_000)).expect("a compaction point");
+        let cut = marks
+            .cut(all(&marks), Index(600_000))
+            .expect("a compaction point");
         assert_eq!(marks.commands_at(cut.index), cut.commands);
         marks.forget(cut.index);
         assert_eq!(marks.samples.front(), Some(&cut));

@@ -5,10 +5,10 @@ use {
         bond::Bond,
         carrying::Carrying,
         catalog::Listed,
-        cutting::Compaction,
-        holding::{Batch, Linger},
-        inbox::{Propose, ErasedQuery, Reply, Slot, Wish},
+        compaction::Compaction,
+        inbox::{Action, ErasedQuery, Propose, Reply, Slot},
         io::{Io, peer_key, wall_clock},
+        linger::{Batch, Linger},
         pacing::Pacing,
         probe::Probing,
         timers::Timer,
@@ -21,7 +21,7 @@ use {
             error::Halted,
             event::Event,
             lanes::Hello,
-            setup::{SharedGuard, Join, Machine, StoredState},
+            setup::{Join, Machine, SharedGuard, StoredState},
             status::{self, GroupStatus},
             store::{Done, Purpose, Store},
             when::Leadership,
@@ -250,27 +250,27 @@ impl Member {
     }
 
     /// Handles a control request from the application.
-    pub(super) fn on_wish(&mut self, wish: Wish, io: &mut Io) {
-        match wish {
-            Wish::Transfer(to) => {
+    pub(super) fn on_action(&mut self, action: Action, io: &mut Io) {
+        match action {
+            Action::Transfer(to) => {
                 let member = to.map(|peer| self.member_of(&peer));
                 // Never transfer leadership to a non-member.
                 if member != Some(None) {
                     self.handle(Input::Transfer(member.flatten()), io);
                 }
             }
-            Wish::Recover => self.handle(Input::Recover, io),
-            Wish::Remove(peer) => {
+            Action::Recover => self.handle(Input::Recover, io),
+            Action::Remove(peer) => {
                 if let Some(member) = self.member_of(&peer) {
                     self.handle(Input::Remove(member), io);
                 }
             }
-            Wish::Vote(preference) => {
+            Action::Vote(preference) => {
                 self.handle(Input::Vote(preference.into()), io);
                 self.bond_as_voter(io);
             }
-            Wish::Leave { for_good } => self.leave(for_good, io),
-            Wish::CloseBond { peer, code } => self.close_bond(peer_key(&peer), code, io),
+            Action::Leave { for_good } => self.leave(for_good, io),
+            Action::CloseBond { peer, code } => self.close_bond(peer_key(&peer), code, io),
         }
     }
 
@@ -532,7 +532,7 @@ impl Member {
 
     fn emit_events(&mut self) {
         for event in self.events.drain(..) {
-            self.shared.tell(event);
+            self.shared.notify(event);
         }
     }
 
@@ -606,7 +606,9 @@ impl Member {
             EndReason::Left => reasons::GroupNotFound::REASON.code,
             EndReason::Halted(_) => Cancelled::REASON.code,
         };
-        self.leaving.get_or_insert(Leaving { keeps_membership: true });
+        self.leaving.get_or_insert(Leaving {
+            keeps_membership: true,
+        });
         let keys: Vec<_> = self.bonds.keys().copied().collect();
         for key in keys {
             self.close_bond(key, code, io);

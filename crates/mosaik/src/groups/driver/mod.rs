@@ -9,14 +9,14 @@
 mod bond;
 mod carrying;
 mod catalog;
+mod compaction;
 mod continuity;
-mod cutting;
 mod disposal;
 mod handshake;
-mod holding;
 mod inbox;
 mod io;
 mod lanes;
+mod linger;
 mod marks;
 mod member;
 mod outputs;
@@ -28,7 +28,7 @@ mod run;
 mod timers;
 
 pub(super) use {
-    inbox::{Command, Inbox, Propose, ErasedQuery, Refusal, Reply, Settled, Slot, Wish},
+    inbox::{Action, Command, ErasedQuery, Inbox, Propose, Refusal, Reply, Settled, Slot},
     io::{random, wall_clock},
     member::HAND_OVER_WINDOWS,
     run::Driver,

@@ -4,7 +4,7 @@ use {
     super::{
         inbox::Command,
         io::{Io, peer_key},
-        member::{Member, EndReason},
+        member::{EndReason, Member},
         timers::Timer,
     },
     crate::{
@@ -126,7 +126,7 @@ impl Member {
                     let entries = store::fetch(&mut reader, group, range, max_bytes);
                     // Drop before reporting the result, because the last handle closes the store.
                     drop(reader);
-                    inbox.tell(Command::Fetched {
+                    inbox.notify(Command::Fetched {
                         slot,
                         from,
                         entries,
@@ -307,7 +307,7 @@ impl Member {
             "peer violated the protocol",
         );
         self.shared.metrics.violations.increment(1);
-        self.shared.tell(Event::Violation { peer, what });
+        self.shared.notify(Event::Violation { peer, what });
     }
 
     /// Handles a peer's consensus message. The error describes a protocol violation.
@@ -361,7 +361,7 @@ impl Member {
                     group = ?self.config.group_id(), peer = %peer.fmt_short(),
                     "ignored a write from a member without a writer ticket",
                 );
-                self.shared.tell(Event::NotAllowed(peer));
+                self.shared.notify(Event::NotAllowed(peer));
             }
         }
         authority == Authority::Member

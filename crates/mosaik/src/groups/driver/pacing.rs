@@ -121,7 +121,9 @@ impl Pacing {
     /// Returns the next delayed message that may be released.
     pub(super) fn next(&mut self, now: Instant) -> Option<Message> {
         self.refill(now);
-        let free = self.last_commit.is_none_or(|at| now.since(at) > ACTIVE_WINDOW);
+        let free = self
+            .last_commit
+            .is_none_or(|at| now.since(at) > ACTIVE_WINDOW);
         for paced in self.peers.values_mut() {
             let Some((message, bytes)) = paced.held.front() else {
                 continue;
@@ -152,7 +154,9 @@ impl Pacing {
     fn refill(&mut self, now: Instant) {
         let elapsed = now.since(self.refilled).as_secs_f64();
         self.refilled = now;
-        self.allowed = elapsed.mul_add(MIN_RATE, self.allowed).min(BURST_S * MIN_RATE);
+        self.allowed = elapsed
+            .mul_add(MIN_RATE, self.allowed)
+            .min(BURST_S * MIN_RATE);
     }
 }
 

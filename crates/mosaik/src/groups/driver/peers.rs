@@ -2,7 +2,7 @@
 
 use {
     super::{
-        inbox::{Command, Inbox, LaneId, LaneEvent, Slot},
+        inbox::{Command, Inbox, LaneEvent, LaneId, Slot},
         io::backoff,
         timers::{Timer, Timers},
     },
@@ -358,8 +358,8 @@ impl Peers {
         let known = self.discovery.entry(&peer);
         let address = known.map_or_else(|| EndpointAddr::from(peer), |info| info.address().clone());
         self.links.tasks().spawn(async move {
-            let tell = |event| {
-                inbox.tell(Command::Lane {
+            let notify = |event| {
+                inbox.notify(Command::Lane {
                     peer,
                     lane,
                     kind,
@@ -369,13 +369,13 @@ impl Peers {
             match lanes::open(&links, address, kind, &flushes).await {
                 Ok(opened) => {
                     let link = opened.link.clone();
-                    if tell(LaneEvent::Opened(Ok((opened.sender, link)))) {
+                    if notify(LaneEvent::Opened(Ok((opened.sender, link)))) {
                         opened.writer.run(opened.send, opened.link).await;
-                        tell(LaneEvent::OutEnded);
+                        notify(LaneEvent::OutEnded);
                     }
                 }
                 Err(error) => {
-                    tell(LaneEvent::Opened(Err(error)));
+                    notify(LaneEvent::Opened(Err(error)));
                 }
             }
         });

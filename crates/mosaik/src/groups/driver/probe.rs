@@ -122,7 +122,7 @@ impl Member {
                 "a peer uses this group's key with different settings",
             );
         }
-        self.shared.tell(Event::Mismatch { peer, differs });
+        self.shared.notify(Event::Mismatch { peer, differs });
     }
 }
 

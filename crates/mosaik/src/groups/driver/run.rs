@@ -3,10 +3,10 @@
 use {
     super::{
         catalog::SeenVersions,
-        inbox::{Command, Inbox, Propose, Slot, Wish},
+        inbox::{Action, Command, Inbox, Propose, Slot},
         io::Io,
         lanes,
-        member::{Member, NotStarted, EndReason},
+        member::{EndReason, Member, NotStarted},
         timers::Timer,
     },
     crate::{
@@ -135,7 +135,7 @@ impl Driver {
     /// Runs until the network closes.
     pub(crate) async fn run(mut self) {
         let inbox = Arc::clone(&self.io.inbox);
-        let mut chances = self.io.links.chances();
+        let mut connectivity = self.io.links.connectivity();
         let _close = CloseInbox(Arc::clone(&inbox));
         let mut commands = Vec::new();
         let mut busy = false;
@@ -162,7 +162,7 @@ impl Driver {
                     }
                     true
                 }
-                Ok(()) = chances.changed() => {
+                Ok(()) = connectivity.changed() => {
                     self.io.peers.try_again(&mut self.io.timers);
                     false
                 }
@@ -200,7 +200,7 @@ impl Driver {
             Command::Join(join) => self.join(join),
             Command::Propose(Propose { slot, .. })
             | Command::Read { slot, .. }
-            | Command::Wish { slot, .. }
+            | Command::Action { slot, .. }
                 if self.opening.contains_key(&slot) =>
             {
                 self.stash(slot, command);
@@ -210,8 +210,8 @@ impl Driver {
                 // If the group is gone, dropping the read notifies its caller.
                 self.with(slot, |member, io| member.read(question, io));
             }
-            Command::Wish { slot, wish } => {
-                self.with(slot, |member, io| member.on_wish(wish, io));
+            Command::Action { slot, action } => {
+                self.with(slot, |member, io| member.on_action(action, io));
             }
             Command::Lane {
                 peer,
@@ -338,7 +338,7 @@ impl Driver {
             });
             // Drop before reporting the result, because the last handle closes the store.
             drop(reader);
-            inbox.tell(Command::Opened { join, opened });
+            inbox.notify(Command::Opened { join, opened });
         });
     }
 
@@ -375,11 +375,11 @@ impl Driver {
                 machine.refuse(question, ReadOutcome::Overloaded);
             }
             // Never drop a leave request, even if the stash is full.
-            Command::Wish {
-                wish: Wish::Leave { .. },
+            Command::Action {
+                action: Action::Leave { .. },
                 ..
             } => stashed.push(command),
-            Command::Wish { .. } if is_full => {
+            Command::Action { .. } if is_full => {
                 tracing::warn!(
                     "a request was dropped: too many are waiting for the group to start"
                 );
@@ -450,8 +450,8 @@ impl Driver {
             join.refuse(None);
         }
         for slot in self.opening.keys().copied().collect::<Vec<_>>() {
-            let wish = Wish::Leave { for_good: false };
-            self.stash(slot, Command::Wish { slot, wish });
+            let action = Action::Leave { for_good: false };
+            self.stash(slot, Command::Action { slot, action });
         }
         for (slot, member) in &mut self.members {
             member.leave(false, &mut self.io);

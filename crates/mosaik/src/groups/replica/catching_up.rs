@@ -6,7 +6,7 @@ use {
             config::Durability,
             context::ApplyContext,
             cursor::Cursor,
-            driver::{Command, Wish},
+            driver::{Action, Command},
             error::Halted,
             event::Event,
             index::Index,
@@ -215,10 +215,10 @@ impl<M: StateMachine> Replica<M> {
         let what = "malformed state sync message".to_owned();
         tracing::warn!(peer = %peer.fmt_short(), what, "peer violated the protocol");
         outlet.shared.metrics.violations.increment(1);
-        outlet.shared.tell(Event::Violation { peer, what });
-        outlet.inbox.tell(Command::Wish {
+        outlet.shared.notify(Event::Violation { peer, what });
+        outlet.inbox.notify(Command::Action {
             slot: outlet.slot,
-            wish: Wish::CloseBond {
+            action: Action::CloseBond {
                 peer,
                 code: ProtocolViolation::REASON.code,
             },

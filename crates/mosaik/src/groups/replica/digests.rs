@@ -92,7 +92,9 @@ impl<M: StateMachine> Replica<M> {
         for peer in parts.bonds().all_peers() {
             parts.send(peer, Kind::Digest, &payload);
         }
-        let reached = digests.ahead.extract_if(.., |_, payload| payload.index <= index);
+        let reached = digests
+            .ahead
+            .extract_if(.., |_, payload| payload.index <= index);
         for (peer, payload) in reached.collect::<Vec<_>>() {
             compare(parts, digests, peer, &payload);
         }
@@ -122,7 +124,12 @@ impl<M: StateMachine> Replica<M> {
 }
 
 /// Reports a peer whose digest differs from ours.
-fn compare<M: StateMachine>(parts: &Parts<M>, digests: &Digests, peer: PeerId, payload: &Statement) {
+fn compare<M: StateMachine>(
+    parts: &Parts<M>,
+    digests: &Digests,
+    peer: PeerId,
+    payload: &Statement,
+) {
     let Some(own) = digests.own.get(&payload.index) else {
         return;
     };
@@ -135,7 +142,7 @@ fn compare<M: StateMachine>(parts: &Parts<M>, digests: &Digests, peer: PeerId, p
         "the states of two members differ: the state machine is not deterministic",
     );
     shared.metrics.divergences.increment(1);
-    shared.tell(Event::Diverged {
+    shared.notify(Event::Diverged {
         peer,
         index: payload.index,
     });

@@ -217,7 +217,7 @@ impl<M: StateMachine> Replica<M> {
         }
         let shared = &self.parts.outlet.shared;
         shared.metrics.quarantines.increment(count);
-        shared.tell(Event::Quarantined { index, message });
+        shared.notify(Event::Quarantined { index, message });
     }
 
     /// Fails if commands are missing between the state and `entries`.
@@ -227,8 +227,7 @@ impl<M: StateMachine> Replica<M> {
         if is_known || first.is_none_or(|before| before <= applied) {
             return Ok(());
         }
-        let why =
-            format!("commands are missing after {applied}: the state is inconsistent");
+        let why = format!("commands are missing after {applied}: the state is inconsistent");
         Err(Halted::Other(why.into()))
     }
 
@@ -312,7 +311,7 @@ impl<M: StateMachine> Replica<M> {
         tracing::error!(%index, %message, "state machine panicked: the command is skipped");
         let shared = &self.parts.outlet.shared;
         shared.metrics.quarantines.increment(1);
-        shared.tell(Event::Quarantined {
+        shared.notify(Event::Quarantined {
             index: *index,
             message: message.to_string(),
         });

@@ -71,7 +71,7 @@ impl<M: StateMachine> Parts<M> {
         let mut message = BytesMut::with_capacity(1 + payload.len());
         message.put_u8(kind as u8);
         message.put_slice(payload);
-        self.outlet.inbox.tell(Command::Sync {
+        self.outlet.inbox.notify(Command::Sync {
             slot: self.outlet.slot,
             peer,
             message: message.freeze(),

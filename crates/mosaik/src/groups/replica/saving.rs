@@ -136,7 +136,10 @@ fn save<M: StateMachine>(
         is_cancelled,
     };
     let saved = guarded("state machine", || machine.save(&mut out))?;
-    let Stoppable { to: out, is_cancelled } = out;
+    let Stoppable {
+        to: out,
+        is_cancelled,
+    } = out;
     if is_cancelled() {
         return Ok(Err(SaveError::Ended));
     }
@@ -178,7 +181,13 @@ impl<M: StateMachine> Replica<M> {
         if self.is_partial {
             return Ok(Err(SaveError::Ended));
         }
-        save(&self.parts.machine, self.committed(), store, group, is_cancelled)
+        save(
+            &self.parts.machine,
+            self.committed(),
+            store,
+            group,
+            is_cancelled,
+        )
     }
 
     /// Returns a copy of the state to save in the background, if the machine supports that.

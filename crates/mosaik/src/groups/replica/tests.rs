@@ -6,7 +6,7 @@ use {
             ApplyContext, Index, LogReplaySync, StateMachine, Storage, Term,
             bond::{BondControl, BondState, PeerCell},
             consensus::{ConsensusConfig, PanicPolicy},
-            driver::{Command, Inbox, Wish},
+            driver::{Action, Command, Inbox},
             log_store::InMemoryLogStore,
             metrics::Metrics,
             setup::Shared,
@@ -545,10 +545,10 @@ fn a_peer_that_talks_nonsense_loses_its_bond() {
     let peer = *entry_of(2).id();
     node.replica.receive(peer, &[0xff; 40]).unwrap();
     let payload = node.commands();
-    let [Command::Wish { slot: 7, wish }] = &payload[..] else {
+    let [Command::Action { slot: 7, action }] = &payload[..] else {
         panic!("{payload:?}");
     };
-    assert!(matches!(wish, Wish::CloseBond { peer: cut, .. } if *cut == peer));
+    assert!(matches!(action, Action::CloseBond { peer: cut, .. } if *cut == peer));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        ConsumerEvent, coordinator, handle::Consumer, places::ResumeOffsets, preferred::Preferred,
+        ConsumerEvent, coordinator, handle::Consumer, offsets::ResumeOffsets, preferred::Preferred,
         queue::Queue, sources::Sources,
     },
     crate::{

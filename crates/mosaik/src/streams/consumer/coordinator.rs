@@ -3,7 +3,7 @@
 use {
     super::{
         ConsumerEvent,
-        builder::{Shared, Advertisement},
+        builder::{Advertisement, Shared},
         nearness::{self, Measuring},
         worker::{self, Target, Unwanted},
     },
@@ -11,7 +11,7 @@ use {
         discovery::Catalog,
         peer::{PeerEntryVersion, PeerInfo},
         primitives::Datum,
-        tickets::{Expiration, LOOK_AGAIN},
+        tickets::{Expiration, RECHECK_INTERVAL},
         util::PeerId,
     },
     core::time::Duration,
@@ -87,7 +87,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement
     let mut admissions = shared.policy.updates();
     let has_preferred = shared.preferred.is_some();
     let mut sources = shared.sources.updates();
-    let mut recheck = tokio::time::interval(LOOK_AGAIN);
+    let mut recheck = tokio::time::interval(RECHECK_INTERVAL);
     recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let now = Credentials::of(&catalog.borrow_and_update());

@@ -4,7 +4,7 @@ mod builder;
 mod coordinator;
 mod event;
 mod handle;
-mod places;
+mod offsets;
 mod preferred;
 mod queue;
 mod reader;

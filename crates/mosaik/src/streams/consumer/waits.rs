@@ -36,7 +36,11 @@ impl RetryDelays {
             self.longest = self.longest.max(wait);
         }
         let wait = wait.unwrap_or(self.longest);
-        if full { wait.min(NO_CAPACITY_DELAY) } else { wait }
+        if full {
+            wait.min(NO_CAPACITY_DELAY)
+        } else {
+            wait
+        }
     }
 }
 
@@ -85,6 +89,9 @@ mod tests {
     #[test]
     fn a_full_producer_is_asked_again_soon_however_long_the_backoff_waits() {
         let mut waits = waits(Two(0));
-        assert_eq!((0..4).map(|_| waits.next(true)).max(), Some(NO_CAPACITY_DELAY));
+        assert_eq!(
+            (0..4).map(|_| waits.next(true)).max(),
+            Some(NO_CAPACITY_DELAY)
+        );
     }
 }

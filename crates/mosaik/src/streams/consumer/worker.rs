@@ -4,7 +4,7 @@ use {
     super::{
         builder::Shared,
         event::ConsumerEvent,
-        places::{OffsetGuard, Received},
+        offsets::{OffsetGuard, Received},
         queue::{Batch, LaneGuard},
         reader::{Read, Reader, ReaderError},
         sources::{SourceState, Sources},
@@ -140,7 +140,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
                 }
                 waits.reset();
             }
-            () = shared.streams.0.links.chance(&producer) => waits.reset(),
+            () = shared.streams.0.links.may_be_reachable(&producer) => waits.reset(),
         }
     }
     drop(guard);
@@ -265,7 +265,10 @@ impl<'s, D: Datum> Attempt<'s, D> {
         if [Success::REASON, GracefulShutdown::REASON].contains(&reason) {
             // Send the final report now: the producer awaits it, and this process may exit.
             let last = reporter.end(offset.received.delivered);
-            if tokio::time::timeout(FINAL_REPORT_TIMEOUT, last).await.is_err() {
+            if tokio::time::timeout(FINAL_REPORT_TIMEOUT, last)
+                .await
+                .is_err()
+            {
                 tracing::debug!("the final report timed out");
             }
         } else {
@@ -289,7 +292,9 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 (SourceState::Lost, true, None)
             }
             Ended::Connected(_) => (SourceState::Expected, true, Some(Instant::now())),
-            Ended::Refused(Some(StreamNotFound::REASON)) if reconnecting_since.is_none() => return None,
+            Ended::Refused(Some(StreamNotFound::REASON)) if reconnecting_since.is_none() => {
+                return None;
+            }
             Ended::Refused(Some(StreamNotFound::REASON)) => (SourceState::Lost, false, None),
             Ended::Refused(Some(_)) => (SourceState::Refused, false, None),
             Ended::Refused(None) => {

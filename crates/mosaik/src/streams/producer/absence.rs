@@ -247,7 +247,11 @@ mod tests {
         let second = producer.subscribe(consumer, &even(), resume).unwrap();
         assert_eq!(second.missed, Missed::Counted(3));
         let other = producer.subscribe(peer(), &even(), resume).unwrap();
-        assert_eq!(other.missed, Missed::Uncounted, "the subscription is another peer's");
+        assert_eq!(
+            other.missed,
+            Missed::Uncounted,
+            "the subscription is another peer's"
+        );
     }
 
     #[test]

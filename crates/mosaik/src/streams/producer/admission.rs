@@ -5,7 +5,7 @@ use {
     crate::{
         discovery::Discovery,
         peer::{PeerEntryVersion, PeerInfo},
-        tickets::{Expiration, LOOK_AGAIN},
+        tickets::{Expiration, RECHECK_INTERVAL},
     },
     core::{future::pending, time::Duration},
     parking_lot::Mutex,
@@ -106,7 +106,7 @@ pub(in crate::streams) async fn expired<T>(
     loop {
         let left = until(&admission.borrow_and_update()).remaining();
         // Cap the wait, since the wall clock may jump or the machine may sleep.
-        let left = left.map(|left| left.to_std().unwrap_or_default().min(LOOK_AGAIN));
+        let left = left.map(|left| left.to_std().unwrap_or_default().min(RECHECK_INTERVAL));
         if left.is_some_and(|left| left.is_zero()) {
             return;
         }

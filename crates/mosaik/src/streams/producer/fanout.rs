@@ -160,7 +160,11 @@ impl WriterState {
 impl Subscription {
     /// Returns the total items offered to this subscription, given the ring's `head`.
     const fn offered(&self, head: u64) -> u64 {
-        let shared = if self.is_filtered { 0 } else { head - self.joined };
+        let shared = if self.is_filtered {
+            0
+        } else {
+            head - self.joined
+        };
         self.own_offered + shared
     }
 
@@ -392,7 +396,11 @@ impl Fanout {
     }
 
     fn wake_unfiltered(&mut self, wake: &mut Vec<Waker>) {
-        for subscription in self.subscriptions.values_mut().filter(|one| !one.is_filtered) {
+        for subscription in self
+            .subscriptions
+            .values_mut()
+            .filter(|one| !one.is_filtered)
+        {
             if let Some(waker) = subscription.waker.take() {
                 self.parked -= 1;
                 wake.push(waker);

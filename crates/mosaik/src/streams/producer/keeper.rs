@@ -15,7 +15,7 @@ use {
         discovery::Event,
         peer::PeerInfo,
         streams::Streams,
-        tickets::LOOK_AGAIN,
+        tickets::RECHECK_INTERVAL,
         transport::close::{NotAllowed, TooSlow},
     },
     core::time::Duration,
@@ -70,7 +70,11 @@ impl LagDetector {
     /// Checks a full queue and returns the subscriptions to disconnect.
     fn check(&mut self, progress_snapshots: &[Progress]) -> Vec<SubscriptionId> {
         // The queue is full, so the largest lag equals the buffer's size.
-        let buffer = progress_snapshots.iter().map(|one| one.lag).max().unwrap_or(0);
+        let buffer = progress_snapshots
+            .iter()
+            .map(|one| one.lag)
+            .max()
+            .unwrap_or(0);
         let someone_keeps_up = progress_snapshots.iter().any(|one| one.lag <= buffer / 2);
         let mut records = HashMap::with_capacity(progress_snapshots.len());
         let mut slow = Vec::new();
@@ -133,7 +137,7 @@ async fn disconnect_slow(shared: &Shared) {
 async fn revalidate(streams: &Streams, shared: &Shared) {
     let mut events = streams.0.discovery.events();
     let mut updates = shared.policy.updates();
-    let mut recheck = tokio::time::interval(LOOK_AGAIN);
+    let mut recheck = tokio::time::interval(RECHECK_INTERVAL);
     recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let changed = tokio::select! {
@@ -160,12 +164,7 @@ async fn revalidate(streams: &Streams, shared: &Shared) {
 }
 
 /// Revalidates one subscriber. Falls back to `consumer` if the peer has left the catalog.
-pub(super) fn recheck(
-    streams: &Streams,
-    shared: &Shared,
-    id: SubscriptionId,
-    consumer: &PeerInfo,
-) {
+pub(super) fn recheck(streams: &Streams, shared: &Shared, id: SubscriptionId, consumer: &PeerInfo) {
     let known = streams.0.discovery.entry(consumer.id());
     let peer = known.as_ref().unwrap_or(consumer);
     match shared.policy.known(peer) {

@@ -118,7 +118,12 @@ async fn admit(
 }
 
 /// Replies with the item shape, so that the consumer can diagnose the type mismatch.
-async fn reject_mismatch(streams: &Streams, incoming: Incoming, admitted: &Admitted, mismatch: &Mismatch) {
+async fn reject_mismatch(
+    streams: &Streams,
+    incoming: Incoming,
+    admitted: &Admitted,
+    mismatch: &Mismatch,
+) {
     let shared = &admitted.shared;
     shared.meter.rejected.increment(1);
     shared.arrivals.add(incoming.peer);

@@ -2,10 +2,10 @@
 
 use {
     super::{
-        absence::{Absences, Missed, FilteredSubscription},
+        absence::{Absences, FilteredSubscription, Missed},
         admission::Admissions,
         builder::ProducerConfig,
-        fanout::{Batch, Capacity, Fanout, FrameSource, WriterState, SubscriptionId},
+        fanout::{Batch, Capacity, Fanout, FrameSource, SubscriptionId, WriterState},
         opening::Arrivals,
         tally::{Delivered, Loss, Tally, Undelivered},
         writer::Ended,

@@ -136,7 +136,11 @@ async fn cut(subscription: &Subscription) -> Ended {
 /// applies only during network shutdown.
 async fn stuck(subscription: &Subscription) -> Ended {
     const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-    let Subscription { shared, writer_state, .. } = subscription;
+    let Subscription {
+        shared,
+        writer_state,
+        ..
+    } = subscription;
     shared.closed().await;
     if !shared.config.disconnect_lagging {
         // Cannot fail: `shared` owns the sender.

@@ -51,10 +51,7 @@ const PENDING: Denial = Denial::fixed(
     "unproven",
     "the peer's attestation of this connection is pending",
 );
-const UNPROVEN: Denial = Denial::fixed(
-    "unproven",
-    "the peer has not attested this connection",
-);
+const UNPROVEN: Denial = Denial::fixed("unproven", "the peer has not attested this connection");
 const OTHER_PROCESSOR: Denial = Denial::fixed(
     "other_processor",
     "the peer's ticket and this connection were attested by different processors",

@@ -86,9 +86,7 @@ impl TdxTicket {
     fn encode(&self) -> Vec<u8> {
         let evidence = self.quote.as_bytes().to_vec();
         let ticket = mosaik_attest::Ticket::new(Platform::Tdx, self.statement.clone(), evidence);
-        ticket
-            .expect("a parsed quote fits in a ticket")
-            .encode()
+        ticket.expect("a parsed quote fits in a ticket").encode()
     }
 }
 

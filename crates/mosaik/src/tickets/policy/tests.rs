@@ -149,7 +149,11 @@ async fn an_answer_is_kept_until_the_entry_or_the_validator_changes_or_the_ticke
     validator.changes.as_ref().expect("it has them").tell();
     assert!(updates.has_changed().expect("the policy is alive"));
     updates.mark_unchanged();
-    assert_eq!(policy.known(&info(&peer)), None, "the verdict is invalidated");
+    assert_eq!(
+        policy.known(&info(&peer)),
+        None,
+        "the verdict is invalidated"
+    );
     updates.changed().await.expect("the policy is alive");
     assert!(policy.admit(&info(&peer)).await.is_ok());
     while policy

@@ -71,7 +71,7 @@ pub(super) async fn watch(links: Links) {
                 } else {
                     links.0.meter.lost.increment(1);
                     // The peer may already have reconnected over another path.
-                    links.end_astray(&conn.peer(), |_| false);
+                    links.close_unroutable(&conn.peer(), |_| false);
                 }
             } else {
                 close_if_unused(&links, conn, now);
@@ -106,7 +106,7 @@ impl Links {
     ///
     /// iroh keeps a peer's last path while any connection to it is open. A new connection that the
     /// peer makes over another path then has no selected path.
-    pub(crate) fn end_astray(&self, peer: &PeerId, is_dead: impl Fn(&PeerPath) -> bool) {
+    pub(crate) fn close_unroutable(&self, peer: &PeerId, is_dead: impl Fn(&PeerPath) -> bool) {
         let mut conns = self.connections();
         conns.retain(|conn| conn.peer() == *peer && !conn.is_lost());
         let mut paths = conns.iter().map(|conn| conn.path().0);
@@ -181,7 +181,11 @@ fn close_if_unused(links: &Links, conn: &Arc<Conn>, now: Instant) {
         && links
             .best(&conn.peer())
             .is_some_and(|best| !Arc::ptr_eq(&best, conn));
-    let max_wait = if second { DUPLICATE_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
+    let max_wait = if second {
+        DUPLICATE_IDLE_TIMEOUT
+    } else {
+        IDLE_TIMEOUT
+    };
     if now.saturating_duration_since(conn.idle_since()) >= max_wait && conn.retire() {
         close(&conn.connection, Success::REASON);
     }

@@ -43,7 +43,7 @@ pub(crate) use each::{Hold, Watcher};
 pub use error::LinkError;
 pub(crate) use {
     accept::{Begun, Incoming, accepted},
-    ask::{Answering, RequestStream, Request, Unanswered},
+    ask::{Answering, Request, RequestStream, Unanswered},
     conn::LinkUse,
     guests::{AlpnServer, Others},
     header::Protocol,

@@ -61,7 +61,8 @@ impl Reader {
             }
             if self.partial.capacity() < self.partial.len() + part.len() {
                 let arrived = self.partial.len() + part.len();
-                self.partial.reserve(missing.min(arrived.max(MAX_PREALLOCATION)));
+                self.partial
+                    .reserve(missing.min(arrived.max(MAX_PREALLOCATION)));
             }
             self.partial.extend_from_slice(&part);
             if self.partial.len() == len {

@@ -97,7 +97,7 @@ pub(super) struct Inner {
     datagrams: RwLock<HashMap<u8, DatagramServer>>,
     events: broadcast::Sender<LinkEvent>,
     /// Incremented when connectivity may have returned.
-    chances: watch::Sender<u64>,
+    connectivity: watch::Sender<u64>,
     relays: RelayMap,
     pub(super) others: Others,
     pub(super) watchers: Watchers,
@@ -139,7 +139,7 @@ impl Links {
             alpns: RwLock::default(),
             datagrams: RwLock::default(),
             events: broadcast::channel(EVENTS_BACKLOG).0,
-            chances: watch::Sender::new(0),
+            connectivity: watch::Sender::new(0),
             relays,
             others,
             watchers: Watchers::default(),
@@ -170,17 +170,17 @@ impl Links {
 
     /// Notifies retry loops that connectivity may have returned: after system sleep, an address
     /// change, or a new connection when there was none.
-    pub(crate) fn chances(&self) -> watch::Receiver<u64> {
-        self.0.chances.subscribe()
+    pub(crate) fn connectivity(&self) -> watch::Receiver<u64> {
+        self.0.connectivity.subscribe()
     }
 
-    /// Resolves when [`chances`](Self::chances) changes or `peer` connects.
-    pub(crate) async fn chance(&self, peer: &PeerId) {
-        let (mut chances, mut events) = (self.chances(), self.events());
+    /// Resolves when [`connectivity`](Self::connectivity) changes or `peer` connects.
+    pub(crate) async fn may_be_reachable(&self, peer: &PeerId) {
+        let (mut connectivity, mut events) = (self.connectivity(), self.events());
         loop {
             tokio::select! {
                 // Both senders outlive this borrow of `self`.
-                _ = chances.changed() => return,
+                _ = connectivity.changed() => return,
                 event = events.recv() => if event == Ok(LinkEvent::Up(*peer)) {
                     return;
                 },
@@ -298,7 +298,7 @@ impl Links {
         for conn in self.connections() {
             liveness::send_ping(&conn);
         }
-        self.0.chances.send_modify(|count| *count += 1);
+        self.0.connectivity.send_modify(|count| *count += 1);
     }
 
     /// Opens a sub-stream to `peer`, dialling it if there is no link.
@@ -419,7 +419,7 @@ impl Links {
         }
         drop(table);
         if is_back {
-            self.0.chances.send_modify(|count| *count += 1);
+            self.0.connectivity.send_modify(|count| *count += 1);
         }
         self.0.watchers.notify(&conn.peer(), hold.as_ref());
         self.0.meter.opened.increment(1);

@@ -184,7 +184,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
                     return;
                 };
                 for peer in links.connected() {
-                    links.end_astray(&peer, |way| {
+                    links.close_unroutable(&peer, |way| {
                         matches!(way, PeerPath::Relay(relay) if relays.is_dead(relay))
                     });
                 }

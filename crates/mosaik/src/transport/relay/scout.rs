@@ -101,13 +101,13 @@ impl HealthChecker {
         tracing::info!(relay = %relay.url, "the relay accepts no connections");
         let (checker, url) = (self.clone(), relay.url.clone());
         self.tasks().spawn(async move {
-            let mut chances = checker.links.chances();
+            let mut connectivity = checker.links.connectivity();
             let mut changes = checker.relays.changes();
             let mut wait = Backoff::new(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
             loop {
                 tokio::select! {
                     () = tokio::time::sleep(wait.delay()) => wait.double(),
-                    _ = chances.changed() => wait.reset(),
+                    _ = connectivity.changed() => wait.reset(),
                     // Another relay may have died, so probe this one sooner.
                     _ = changes.changed() => wait.reset(),
                 }

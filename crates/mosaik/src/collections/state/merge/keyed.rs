@@ -190,7 +190,7 @@ impl<K: Kind> Rules<Self> for Keyed<K> {
             KeyedOperation::Add { key, .. } => written.push(*key),
             // The conditions were checked above, with expired entries counting as absent.
             KeyedOperation::Transact { expected, .. } => {
-                expected.retain(|(_, value)| value.is_some())
+                expected.retain(|(_, value)| value.is_some());
             }
             _ => {}
         }

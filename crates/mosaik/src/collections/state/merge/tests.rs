@@ -7,7 +7,7 @@ use {
         ListOperation, MapKind, Pushed, Queue, QueueOperation, Queued, Raw, SetKind, State,
         keyed::Kind,
         snapshot::{Command, Content, encode},
-        tests::{places, saved_and_restored},
+        tests::{key_hasher, saved_and_restored},
     },
     bytes::Bytes,
     mosaik_protocol::consensus::Term,
@@ -283,7 +283,7 @@ fn steps() -> impl Strategy<Value = Vec<(u8, u8, u8)>> {
 /// Runs writes with times to live on one side. Two merges in a row must keep its entries and
 /// their remaining times.
 fn merge_ttls<K: Kind>(steps: &[(u8, u8, u8)]) {
-    let mut base = Side::new(Keyed::<K>::new(places()));
+    let mut base = Side::new(Keyed::<K>::new(key_hasher()));
     base.wait(200);
     let (mut winner, mut loser) = (base.fork(), base.fork());
     for (step, key, amount) in steps {
@@ -323,7 +323,7 @@ proptest! {
     fn a_write_to_a_map_carries_over_whole_or_is_reported(
         shared in writes(), won in writes(), lost in writes(),
     ) {
-        let mut base = written(Side::new(Keyed::new(places())), &shared);
+        let mut base = written(Side::new(Keyed::new(key_hasher())), &shared);
         let (mut winner, mut loser) = (written(base.fork(), &won), base.fork());
         let (mut merged, mut displaced) = (model(winner.state().items()), Vec::new());
         for write in &lost {
@@ -358,7 +358,7 @@ proptest! {
             Write::Change(when, _) => when.is_empty(),
             other => matches!(other, Write::Clear),
         });
-        let base = MapSide::new(Keyed::new(places()));
+        let base = MapSide::new(Keyed::new(key_hasher()));
         let (mut winner, mut loser) = (written(base.fork(), &won), written(base, &lost));
         loser.copy.journal.forget(loser.cx.index);
         let before = model(winner.state().items());
@@ -376,7 +376,7 @@ proptest! {
 
     #[test]
     fn work_on_a_queue_carries_over_and_spares_other_jobs(shared in steps(), lost in steps()) {
-        let mut base = Side::new(Queue::<u8>::new(places(), 99));
+        let mut base = Side::new(Queue::<u8>::new(key_hasher(), 99));
         work(&mut base, &shared);
         let (mut winner, mut loser) = (base.fork(), base.fork());
         winner.run(push(&9, &9));
@@ -406,7 +406,7 @@ proptest! {
 
 #[test]
 fn an_entry_that_had_expired_does_not_displace_its_successor() {
-    let mut winner = MapSide::new(Keyed::new(places()));
+    let mut winner = MapSide::new(Keyed::new(key_hasher()));
     let mut loser = winner.fork();
     loser.run(KeyedOperation::Insert(Entry {
         ttl: Some(200),
@@ -429,7 +429,7 @@ fn expiry_on_the_loser_does_not_end_an_entry_that_the_winner_renewed() {
             ..entry(&1, &1)
         })
     };
-    let mut winner = MapSide::new(Keyed::new(places()));
+    let mut winner = MapSide::new(Keyed::new(key_hasher()));
     winner.run(renew());
     let mut loser = winner.fork();
     loser.run(renew());
@@ -444,7 +444,7 @@ fn expiry_on_the_loser_does_not_end_an_entry_that_the_winner_renewed() {
 
 #[test]
 fn a_write_without_room_for_its_condition_is_reported() {
-    let mut winner = MapSide::new(Keyed::new(places()));
+    let mut winner = MapSide::new(Keyed::new(key_hasher()));
     let mut loser = winner.fork();
     loser.run(KeyedOperation::Insert(entry(&1, &2)));
     let carried = loser.carried(0, true).remove(0);
@@ -503,7 +503,7 @@ fn a_new_epoch_waits_out_one_lease_and_issues_higher_tokens() {
 
 #[test]
 fn a_new_epoch_delays_claims_of_earlier_jobs_only() {
-    let mut side = Side::new(Queue::<u8>::new(places(), 99));
+    let mut side = Side::new(Queue::<u8>::new(key_hasher(), 99));
     side.run(push(&1, &1));
     side.cx.term = Term(1).next_epoch().0;
     side.run(push(&2, &2));

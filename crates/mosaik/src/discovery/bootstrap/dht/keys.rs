@@ -108,7 +108,11 @@ mod tests {
             Keys::new(&network, Some(&secret.hashed())),
         ];
         for other in &others {
-            assert_ne!(info_hash, other.info_hash(hours(0)), "the name and the secret");
+            assert_ne!(
+                info_hash,
+                other.info_hash(hours(0)),
+                "the name and the secret"
+            );
         }
         let slot = |number| {
             let epoch = hours(0);

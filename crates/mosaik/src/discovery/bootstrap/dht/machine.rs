@@ -5,7 +5,7 @@
 
 use {
     super::{
-        keys::{Epoch, Keys, InfoHash, Slot, SlotId},
+        keys::{Epoch, InfoHash, Keys, Slot, SlotId},
         record::{self, Record},
     },
     crate::util::{Backoff, NetworkId, PeerId},
@@ -271,7 +271,6 @@ impl Machine {
         self.publish_soon(now);
     }
 
-
     const fn may_publish(&self) -> bool {
         self.identity.publishes && self.address.is_some() && !self.publishing
     }
@@ -330,7 +329,6 @@ impl Machine {
         self.publish_at = now + if self.known == 0 { alone } else { usual };
     }
 
-
     fn start_lookup(&mut self, wall: UnixMillis, out: &mut VecDeque<Output>) {
         let before = UnixMillis(wall.0.saturating_sub(PUBLISH_MAX.as_millis() as u64));
         let ahead = UnixMillis(wall.0.saturating_add(MAX_CLOCK_SKEW.as_millis() as u64));
@@ -354,7 +352,9 @@ impl Machine {
         addresses: &[SocketAddrV4],
         out: &mut VecDeque<Output>,
     ) {
-        let Some(lookup) = &mut self.lookup else { return };
+        let Some(lookup) = &mut self.lookup else {
+            return;
+        };
         let slots = addresses.iter().map(|address| {
             let number = address.port();
             (SlotId { epoch, number }, *address.ip())
@@ -435,7 +435,9 @@ impl Machine {
         values: &[Vec<u8>],
         out: &mut VecDeque<Output>,
     ) {
-        let Some(lookup) = &mut self.lookup else { return };
+        let Some(lookup) = &mut self.lookup else {
+            return;
+        };
         lookup.requests = lookup.requests.saturating_sub(1);
         let is_over = lookup.requests == 0;
         let Identity {
@@ -471,7 +473,9 @@ impl Machine {
         let found = found.filter_map(|seen| Some((seen.contact_attempts, seen.record.as_ref()?)));
         let mut found: Vec<_> = found.collect();
         // Recent publishers are the most likely to be alive.
-        found.sort_by_key(|(contact_attempts, record)| (*contact_attempts, core::cmp::Reverse(record.issued)));
+        found.sort_by_key(|(contact_attempts, record)| {
+            (*contact_attempts, core::cmp::Reverse(record.issued))
+        });
         let records: Vec<Record> = found
             .into_iter()
             .map(|(_, record)| record.clone())

@@ -339,7 +339,10 @@ mod tests {
             "[2a00:1450::1]:1",
             "https://relay.example.org/",
         ] {
-            assert!(external_address(&address(&[public]), false).is_some(), "{public}");
+            assert!(
+                external_address(&address(&[public]), false).is_some(),
+                "{public}"
+            );
         }
     }
 }

@@ -185,7 +185,8 @@ async fn execute(table: Arc<impl Table>, request: Request) -> Input {
             number,
         } => {
             // Write before announcing, so that an attacker cannot claim the slot first.
-            let published = table.put(&slot, &value).await && table.announce(info_hash, number).await;
+            let published =
+                table.put(&slot, &value).await && table.announce(info_hash, number).await;
             Input::Published(published)
         }
     }

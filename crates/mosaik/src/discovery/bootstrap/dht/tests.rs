@@ -2,7 +2,7 @@
 
 use {
     super::{
-        keys::{Epoch, Keys, InfoHash, Slot, SlotId},
+        keys::{Epoch, InfoHash, Keys, Slot, SlotId},
         machine::{Identity, Input, Machine},
         record::Record,
         run::Driver,
@@ -110,7 +110,11 @@ impl Table for User {
         time::sleep(LATENCY).await;
         let mut state = self.0.state.lock();
         state.requests += 1;
-        let all = state.announcements.get(&info_hash).cloned().unwrap_or_default();
+        let all = state
+            .announcements
+            .get(&info_hash)
+            .cloned()
+            .unwrap_or_default();
         let mut all: Vec<_> = all.into();
         let mut returned = Vec::new();
         while returned.len() < MAX_RETURNED && !all.is_empty() {

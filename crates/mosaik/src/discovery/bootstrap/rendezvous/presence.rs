@@ -105,7 +105,11 @@ fn sweep_file(directory: &Directory, name: &str, retention: Duration) -> io::Res
     let metadata = file.metadata()?;
     if metadata.len() == 0 {
         file.write_all(b"ended\n")?;
-    } else if metadata.modified()?.elapsed().is_ok_and(|age| age > retention) {
+    } else if metadata
+        .modified()?
+        .elapsed()
+        .is_ok_and(|age| age > retention)
+    {
         fs::unlinkat(&directory.0, name, AtFlags::empty())?;
     }
     Ok(())

@@ -158,7 +158,11 @@ impl Watcher {
     }
 
     fn meet(&self, mut unknown: Vec<EndpointAddr>) {
-        let meet = if unknown.len() <= FEW_PEERS { FEW_PEERS } else { CONTACTS_PER_POLL };
+        let meet = if unknown.len() <= FEW_PEERS {
+            FEW_PEERS
+        } else {
+            CONTACTS_PER_POLL
+        };
         for _ in 0..meet {
             if unknown.is_empty() {
                 return;
@@ -250,7 +254,10 @@ impl NoteFiles {
                 return Ok(());
             }
         }
-        let note = new.or(ours.as_ref()).ok_or("this node's note is missing")?.clone();
+        let note = new
+            .or(ours.as_ref())
+            .ok_or("this node's note is missing")?
+            .clone();
         let written = directory.write(&me, &note);
         written.map_err(|error| error.to_string())?;
         *ours = Some(note);

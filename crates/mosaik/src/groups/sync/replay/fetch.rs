@@ -265,7 +265,9 @@ impl Fetch {
         let others = peers.iter().copied().filter(|peer| {
             *peer != parts.first && !self.tried.contains(peer) && !self.unreadable.contains(peer)
         });
-        let invited = parts.invited.insert(others.take(MAX_EXTRA_SOURCES).collect());
+        let invited = parts
+            .invited
+            .insert(others.take(MAX_EXTRA_SOURCES).collect());
         invited.iter().map(|peer| (*peer, Wanted::State)).collect()
     }
 

@@ -16,8 +16,8 @@
 //! [`StateMachine::save`]: crate::groups::StateMachine::save
 //! [`StateMachine::restore`]: crate::groups::StateMachine::restore
 
+mod cache;
 mod config;
-mod copies;
 mod fetch;
 mod message;
 mod plan;

@@ -3,7 +3,7 @@
 use {
     super::{
         LogReplaySync, LogReplaySyncMessage,
-        copies::{SnapshotCache, Lookup, can_save},
+        cache::{Lookup, SnapshotCache, can_save},
         fetch::LeftoverParts,
         message::{RESPONSE_BYTES, RESPONSE_COMMANDS},
     },
@@ -109,10 +109,12 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
                 let held = held(cx);
                 entries(cx.log(), range, &held)
             }
-            LogReplaySyncMessage::StateRequest(min_index) => match self.state(sender, min_index, cx) {
-                Some(answer) => answer,
-                None => return Ok(()),
-            },
+            LogReplaySyncMessage::StateRequest(min_index) => {
+                match self.state(sender, min_index, cx) {
+                    Some(answer) => answer,
+                    None => return Ok(()),
+                }
+            }
             LogReplaySyncMessage::PartRequest(part) => {
                 LogReplaySyncMessage::PartResponse(part, self.snapshots.part(&part))
             }
@@ -150,18 +152,20 @@ impl<M: StateMachine> LogReplayProvider<M> {
         cx: &dyn SyncProviderContext<LogReplaySync<M>>,
     ) -> Option<LogReplaySyncMessage<M::Command>> {
         let at = (cx.committed(), cx.lineage());
-        Some(match self.snapshots.get(min_index, at, cx.state_machine()) {
-            Lookup::State(snapshot) => LogReplaySyncMessage::StateResponse {
-                position: snapshot.position,
-                lineage: snapshot.lineage,
-                parts: snapshot.parts(),
+        Some(
+            match self.snapshots.get(min_index, at, cx.state_machine()) {
+                Lookup::State(snapshot) => LogReplaySyncMessage::StateResponse {
+                    position: snapshot.position,
+                    lineage: snapshot.lineage,
+                    parts: snapshot.parts(),
+                },
+                Lookup::Saving => {
+                    self.waiting.insert(peer, min_index);
+                    return None;
+                }
+                Lookup::None => LogReplaySyncMessage::StateUnavailable,
             },
-            Lookup::Saving => {
-                self.waiting.insert(peer, min_index);
-                return None;
-            }
-            Lookup::None => LogReplaySyncMessage::StateUnavailable,
-        })
+        )
     }
 }
 

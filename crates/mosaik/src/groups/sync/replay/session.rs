@@ -3,7 +3,7 @@
 use {
     super::{
         LogReplaySync, LogReplaySyncMessage,
-        copies::run_blocking,
+        cache::run_blocking,
         fetch::{Fetch, State, Wanted},
         message::RESPONSE_COMMANDS,
         plan::Plan,
@@ -251,9 +251,7 @@ impl<M: StateMachine> LogReplaySession<M> {
             Err(why) => {
                 tracing::warn!(peer = %from.fmt_short(), why, "failed to restore a member's snapshot");
                 if self.state.refuse(from, &peers) {
-                    driver.fail(format!(
-                        "failed to restore any member's snapshot: {why}"
-                    ));
+                    driver.fail(format!("failed to restore any member's snapshot: {why}"));
                 }
             }
         }

@@ -199,7 +199,11 @@ async fn saved_states_are_few_and_do_not_stay() {
             states.push(parts[0]);
         }
     }
-    assert_eq!(states.len(), 2, "recently requested snapshots are not evicted");
+    assert_eq!(
+        states.len(),
+        2,
+        "recently requested snapshots are not evicted"
+    );
     let start = Instant::now();
     poll_fn(|cx| provider.poll(cx, member)).await;
     assert!(start.elapsed() >= Duration::from_secs(30));

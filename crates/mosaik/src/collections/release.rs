@@ -78,7 +78,11 @@ mod tests {
     async fn what_is_dropped_while_there_is_no_leader_is_given_back_to_the_next_one() {
         let attempts = Arc::<AtomicU32>::default();
         let released = release_with_retry(answers(&attempts, 7));
-        assert_eq!(attempts.load(Ordering::SeqCst), 1, "the first attempt is eager");
+        assert_eq!(
+            attempts.load(Ordering::SeqCst),
+            1,
+            "the first attempt is eager"
+        );
         assert!(released.await.expect("a retry succeeds").applied());
         assert_eq!(attempts.load(Ordering::SeqCst), 8);
 

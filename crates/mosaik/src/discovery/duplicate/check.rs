@@ -9,7 +9,7 @@
 //!
 //! A node cannot dial its own id, so it connects with a temporary key. This needs a direct path or
 //! a relay. Without either, the two detect each other from their entries (see
-//! [`life`](super::life)), but only after the later one has joined.
+//! [`super::incarnations`]), but only after the later one has joined.
 
 use {
     crate::{
@@ -134,7 +134,9 @@ impl Caller {
                     let temp = TempEndpoint::open(&self.links, endpoint);
                     self.wait_for_exit(&temp, &address, &secret).await;
                 }
-                Err(error) => tracing::debug!(%error, "cannot bind an endpoint to contact a duplicate"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot bind an endpoint to contact a duplicate");
+                }
             }
             // A queued suspect may still turn out to have started first.
             if self.wanted.is_empty() {
@@ -191,7 +193,12 @@ impl TempEndpoint {
         }
     }
 
-    async fn ask(&self, address: &EndpointAddr, mine: ProcessInfo, secret: &SecretKey) -> Option<ProcessInfo> {
+    async fn ask(
+        &self,
+        address: &EndpointAddr,
+        mine: ProcessInfo,
+        secret: &SecretKey,
+    ) -> Option<ProcessInfo> {
         let open = |greeting: Greeting| {
             let (address, greeting) = (address.clone(), greeting.encode());
             self.links

@@ -1,7 +1,7 @@
 //! [`SnapshotCache`]: a short-lived in-memory cache of snapshots for other members.
 
 use {
-    super::message::{PART_BYTES, MAX_PARTS},
+    super::message::{MAX_PARTS, PART_BYTES},
     crate::groups::{cursor::Cursor, index::Index, machine::StateMachine},
     bytes::{Bytes, BytesMut},
     core::{
@@ -89,7 +89,9 @@ impl SnapshotCache {
         machine: &M,
     ) -> Lookup<'_> {
         let now = Instant::now();
-        let fits = |snapshot: &SavedState| snapshot.position.index() >= min_index && snapshot.lineage == lineage;
+        let fits = |snapshot: &SavedState| {
+            snapshot.position.index() >= min_index && snapshot.lineage == lineage
+        };
         let found = match self.held.iter().position(fits) {
             Some(found) => found,
             None if self.saving.is_some() => return Lookup::Saving,
@@ -182,8 +184,12 @@ impl SnapshotCache {
     /// Drops idle snapshots and returns the next expiry.
     pub(super) fn expire(&mut self) -> Option<Instant> {
         let now = Instant::now();
-        self.held.retain(|snapshot| now < snapshot.last_used + self.ttl);
-        self.held.iter().map(|snapshot| snapshot.last_used + self.ttl).min()
+        self.held
+            .retain(|snapshot| now < snapshot.last_used + self.ttl);
+        self.held
+            .iter()
+            .map(|snapshot| snapshot.last_used + self.ttl)
+            .min()
     }
 }
 
@@ -252,7 +258,9 @@ pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
     impl Write for Touched {
         fn write(&mut self, data: &[u8]) -> io::Result<usize> {
             self.0 |= !data.is_empty();
-            Err(io::Error::other("write aborted: only checking for snapshot support"))
+            Err(io::Error::other(
+                "write aborted: only checking for snapshot support",
+            ))
         }
 
         fn flush(&mut self) -> io::Result<()> {

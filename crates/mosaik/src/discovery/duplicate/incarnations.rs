@@ -7,7 +7,7 @@
 //! then stops publishing for a while.
 //!
 //! A node that resumes from a data directory checks for a duplicate before it publishes anything:
-//! see [`twin`](super::twin).
+//! see [`check`](super::check).
 
 use {
     crate::peer::{Life, PeerEntry, PeerEntryVersion},
@@ -34,7 +34,7 @@ pub struct SharedKey {
 
 /// This node's start order among the processes that use its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum StartOrder {
     /// The duplicate identity check has not finished.
     Unknown,
     /// This node started first, or has no duplicate.
@@ -201,9 +201,15 @@ mod tests {
         assert_eq!(incarnations.read(&last, Instant::now()).name, Some(life(1)));
         incarnations.published();
         // A stale entry changes nothing, even if repeated or seen by a third incarnation.
-        assert_eq!(incarnations.read(&last, Instant::now()), Reaction::default());
+        assert_eq!(
+            incarnations.read(&last, Instant::now()),
+            Reaction::default()
+        );
         let third = entry(life(1), Some(life(9)));
-        assert_eq!(incarnations.read(&third, Instant::now()), Reaction::default());
+        assert_eq!(
+            incarnations.read(&third, Instant::now()),
+            Reaction::default()
+        );
         assert!(!incarnations.yields(Instant::now()));
     }
 

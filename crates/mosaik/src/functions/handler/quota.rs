@@ -67,7 +67,10 @@ mod tests {
         let mut small = small;
         small.resize(300_000);
         drop(large);
-        assert!(quota.try_acquire(one, 0).is_none(), "the response is unread");
+        assert!(
+            quota.try_acquire(one, 0).is_none(),
+            "the response is unread"
+        );
         drop(small);
         assert!(quota.try_acquire(one, 100_000).is_some());
         assert!(quota.0.is_unused());

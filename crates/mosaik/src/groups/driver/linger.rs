@@ -165,7 +165,10 @@ mod tests {
         let mut linger = Linger::default();
         assert!(linger.should_wait(batch(5, 6), at(0)));
         assert_eq!(linger.until(), Some(at(1_000)));
-        assert!(!linger.should_wait(batch(5, 6), at(1_000)), "linger timed out");
+        assert!(
+            !linger.should_wait(batch(5, 6), at(1_000)),
+            "linger timed out"
+        );
         assert!(!linger.should_wait(batch(6, 6), at(1_001)), "large enough");
         assert!(!linger.should_wait(batch(FULL_BATCH, 100), at(1_002)));
         assert_eq!(linger.until(), None);

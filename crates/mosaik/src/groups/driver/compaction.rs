@@ -182,7 +182,9 @@ impl Member {
             Stage::Idle if self.compaction.marks.is_due(self.compaction.stored_bytes) => {
                 // A leader repeats its snapshot offer after four election timeouts.
                 let timeout = self.config.consensus().election_timeout * 6;
-                let waited_for = self.compaction.is_being_fetched(io.now, timeout, self.dispatched);
+                let waited_for = self
+                    .compaction
+                    .is_being_fetched(io.now, timeout, self.dispatched);
                 if !waited_for {
                     self.compaction.marks.asked();
                     self.compaction.stage = Stage::Asked;
@@ -359,11 +361,17 @@ impl Member {
     }
 
     /// Handles the result of installing a snapshot.
-    pub(super) fn on_installed(&mut self, attempt: u64, result: Result<(), StoreError>, io: &mut Io) {
+    pub(super) fn on_installed(
+        &mut self,
+        attempt: u64,
+        result: Result<(), StoreError>,
+        io: &mut Io,
+    ) {
         if attempt != self.compaction.attempt {
             return;
         }
-        let Stage::Installing { snapshot, bytes } = std::mem::take(&mut self.compaction.stage) else {
+        let Stage::Installing { snapshot, bytes } = std::mem::take(&mut self.compaction.stage)
+        else {
             return;
         };
         let deferred = self.compaction.thaw();
