@@ -33,7 +33,7 @@ impl Limiter {
             if left.add(client.to_owned(), -1).await?.applied() {
                 return Ok(true);
             }
-            if left.contains_key(client) {
+            if left.get(client) == Some(0) {
                 return Ok(false);
             }
             let begins = left

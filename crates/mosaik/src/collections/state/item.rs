@@ -69,6 +69,7 @@ impl Item {
                 data.extend_from_slice(part);
             }
             let item = Self(data.as_slice().into());
+            data.clear();
             data.shrink_to(SCRATCH_BYTES);
             item
         })

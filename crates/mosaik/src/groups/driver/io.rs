@@ -94,14 +94,7 @@ impl Io {
 
     /// Returns the next timer's deadline as a Tokio instant.
     pub(super) fn wake_at(&self) -> Option<tokio::time::Instant> {
-        let at = self.timers.next().filter(|at| *at < Instant::FAR_FUTURE)?;
-        Some(self.runtime_time(at))
-    }
-
-    /// Converts a driver instant to a Tokio instant, capped at one year after startup.
-    fn runtime_time(&self, at: Instant) -> tokio::time::Instant {
-        let wait = at.since(Instant::ZERO).min(Duration::from_hours(24 * 365));
-        self.origin + wait
+        Some(self.origin + self.timers.wake_at(self.now)?.since(Instant::ZERO))
     }
 
     /// Returns the timeout for leaving a group.

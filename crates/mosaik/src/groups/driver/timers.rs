@@ -44,6 +44,13 @@ impl Timers {
         self.0.first().map(|(at, _)| *at)
     }
 
+    /// Returns when the driver must wake up next. The wait is capped, because a distant deadline
+    /// could overflow the runtime's clock.
+    pub(super) fn wake_at(&self, now: Instant) -> Option<Instant> {
+        let at = self.next().filter(|at| *at < Instant::FAR_FUTURE)?;
+        Some(at.min(now + core::time::Duration::from_hours(24)))
+    }
+
     /// Takes the first timer that is due.
     pub(super) fn pop(&mut self, now: Instant) -> Option<Timer> {
         let (at, timer) = *self.0.first()?;
@@ -58,6 +65,16 @@ impl Timers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_driver_sleeps_until_its_timer_whatever_its_uptime() {
+        for days in [0, 1, 366, 36_600] {
+            let [now, due] = [0, 500].map(|later| Instant::from_millis(days * 86_400_000 + later));
+            let mut timers = Timers::default();
+            timers.set(Timer::Core(1), &mut None, Some(due));
+            assert_eq!(timers.wake_at(now), Some(due));
+        }
+    }
 
     #[test]
     fn timers_move_and_come_in_order() {
