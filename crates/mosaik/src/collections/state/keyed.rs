@@ -9,6 +9,7 @@ use {
     },
     core::marker::PhantomData,
     serde::{Deserialize, Serialize, de::DeserializeOwned},
+    std::collections::BTreeSet,
 };
 
 /// An entry to insert.
@@ -157,7 +158,7 @@ impl<K: Kind> Keyed<K> {
             self.note_read(key, notes);
             return false;
         }
-        self.set_ttl(key, ttl);
+        self.set_ttl(key, ttl, notes);
         self.put(key, value.0, cx, notes);
         true
     }
@@ -169,13 +170,29 @@ impl<K: Kind> Keyed<K> {
         }
     }
 
+    /// Records the entries that a transaction expects but does not replace.
+    fn note_conditions(&self, expected: &[Pair<'_>], changes: &[Edit<'_>], notes: &mut Notes) {
+        let keys = expected.iter().map(|(key, _)| key.0);
+        let mut keys: BTreeSet<_> = keys.filter(|key| self.left(key).is_some()).collect();
+        for Edit::Insert(Entry { key, .. }) | Edit::Remove(key) in changes {
+            keys.remove(key.0);
+        }
+        for key in keys {
+            self.note_read(Raw(key), notes);
+        }
+    }
+
     fn put(&mut self, key: Raw<'_>, value: &[u8], cx: Cx, notes: &mut Notes) {
         let item = Item::new(cx.schema, key.0, value);
         let after = notes.keep(&item);
         notes.put(0, self.table.insert(item), after);
     }
 
-    fn set_ttl(&mut self, key: Raw<'_>, ttl: Option<u64>) {
+    fn set_ttl(&mut self, key: Raw<'_>, ttl: Option<u64>, notes: &mut Notes) {
+        // A merge must be able to tell a renewal from a write that shortens the time.
+        if ttl.is_some() && ttl >= self.timers.left(key.0) {
+            self.note_read(key, notes);
+        }
         match ttl {
             Some(ttl) => self.timers.set(key.0, ttl, 0),
             None => drop(self.timers.remove(key.0)),
@@ -261,9 +278,7 @@ impl<K: Kind> State for Keyed<K> {
             KeyedOperation::Transact { expected, changes } => {
                 let condition_holds = self.condition_holds(&expected);
                 if condition_holds {
-                    for (key, _) in expected {
-                        self.note_read(key, notes);
-                    }
+                    self.note_conditions(&expected, &changes, notes);
                     for edit in changes {
                         self.edit(edit, cx, notes);
                     }
@@ -275,7 +290,7 @@ impl<K: Kind> State for Keyed<K> {
                     return false;
                 };
                 notes.findings.found.push(item.clone());
-                self.set_ttl(key, ttl);
+                self.set_ttl(key, ttl, notes);
                 true
             }
             KeyedOperation::Add { key, delta, of } => {

@@ -124,9 +124,23 @@ impl Timers {
     }
 
     /// Lets [`Self::shorten`] move an entry's deadline, but not to before that of `replaced`.
-    pub(super) fn allow_shortening(&mut self, key: &[u8], replaced: Option<Timer>) {
-        if let Some(timer) = self.by_key.get_mut(key) {
-            timer.given = replaced.map_or(1, Timer::earliest);
+    /// A renewal also keeps that deadline if it is the later one.
+    pub(super) fn allow_shortening(
+        &mut self,
+        key: &[u8],
+        replaced: Option<Timer>,
+        is_renewal: bool,
+    ) {
+        if let Some(Timer { due, .. }) = self.get(key) {
+            let given = replaced.map_or(1, Timer::earliest);
+            let due = if is_renewal { due.max(given) } else { due };
+            self.put(
+                key.into(),
+                Timer {
+                    due,
+                    given: given.min(due),
+                },
+            );
         }
     }
 

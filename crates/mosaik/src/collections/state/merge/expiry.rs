@@ -17,6 +17,18 @@ pub(super) struct Ttl {
     key: Vec<u8>,
     /// Milliseconds left on the losing side. `None` if a later write uses the entry.
     left: Option<u64>,
+    /// Whether the entry already had a TTL, which the write did not shorten.
+    is_renewal: bool,
+}
+
+impl Trailer {
+    /// Returns whether the losing side would keep an entry for longer than `state` does.
+    pub(super) fn outlives(&self, state: &impl State) -> bool {
+        let left = |key| state.timers()?.left(key);
+        self.ttls
+            .iter()
+            .any(|ttl| left(&ttl.key).is_some_and(|left| ttl.left > Some(left)))
+    }
 }
 
 /// An entry expires before the command with the same index runs, hence the order.
@@ -29,6 +41,7 @@ enum Event {
 /// On the losing side: when each entry with a TTL was used and when it expired.
 pub(super) struct Timeline<'a, S> {
     content: &'a Content<S>,
+    journal: &'a Journal,
     events: HashMap<&'a [u8], Vec<(u64, Event)>>,
 }
 
@@ -56,11 +69,16 @@ impl<'a, S: State> Timeline<'a, S> {
         for events in events.values_mut() {
             events.sort_unstable();
         }
-        Self { content, events }
+        Self {
+            content,
+            journal,
+            events,
+        }
     }
 
     /// Returns the TTLs to send with the operation at `index`.
     pub(super) fn ttls(&self, index: u64, operation: &S::Operation<'_>) -> Vec<Ttl> {
+        let renewed = self.journal.read(index);
         let ttls = S::Merge::keys(operation).into_iter().filter_map(|key| {
             let events = self.events.get(key.0).map_or(&[][..], Vec::as_slice);
             let left = match events.get(events.partition_point(|(at, _)| *at <= index)) {
@@ -68,8 +86,11 @@ impl<'a, S: State> Timeline<'a, S> {
                 Some((_, Event::Expired)) => Some(0),
                 None => Some(self.content.state.timers()?.left(key.0)?),
             };
-            let key = key.0.to_vec();
-            Some(Ttl { key, left })
+            Some(Ttl {
+                key: key.0.to_vec(),
+                left,
+                is_renewal: renewed.contains(key.0),
+            })
         });
         ttls.collect()
     }
@@ -109,8 +130,11 @@ impl<S: State> Content<S> {
             let Some(timers) = self.state.timers_mut() else {
                 return;
             };
-            if timers.get(&ttl.key) != timer {
-                timers.allow_shortening(&ttl.key, timer.filter(|_| is_same));
+            if ttl.is_renewal && is_same && timer.is_none() {
+                // The winner made the entry permanent.
+                timers.remove(&ttl.key);
+            } else if timers.get(&ttl.key) != timer {
+                timers.allow_shortening(&ttl.key, timer.filter(|_| is_same), ttl.is_renewal);
             }
             if let Some(left) = ttl.left {
                 timers.shorten(&ttl.key, left);

@@ -19,7 +19,7 @@ pub(crate) struct Findings {
     pub(crate) found: Vec<Item>,
     /// Items whose time to live ended just before the command.
     pub(crate) expired: Vec<Item>,
-    /// Items with a time to live that the command depended on.
+    /// Items with a time to live that the command renewed, or depended on without a change.
     pub(crate) read: Vec<Item>,
     is_incomplete: bool,
 }

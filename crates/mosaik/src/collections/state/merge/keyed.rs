@@ -231,7 +231,7 @@ fn report_edits<K: Kind>(
 ) -> Option<Report> {
     let last: BTreeMap<_, _> = edits.iter().map(|edit| (result(edit).0.0, edit)).collect();
     let (mut written, mut removed) = (Vec::new(), Vec::new());
-    let mut is_done = trailer.is_blind;
+    let mut is_done = trailer.is_blind && !trailer.outlives(state);
     for (key, edit) in last {
         let current = state.table.get(key);
         match edit {

@@ -443,6 +443,38 @@ fn expiry_on_the_loser_does_not_end_an_entry_that_the_winner_renewed() {
 }
 
 #[test]
+fn a_value_that_both_sides_wrote_ends_early_only_with_a_report() {
+    let ttls = [Some(200), Some(500), Some(900), None];
+    for (won, lost) in ttls
+        .into_iter()
+        .flat_map(|won| ttls.map(|lost| (won, lost)))
+    {
+        for writes in 1..=3 {
+            let set = |ttl| {
+                KeyedOperation::Insert(Entry {
+                    ttl,
+                    ..entry(&1, &1)
+                })
+            };
+            let mut winner = MapSide::new(Keyed::new(key_hasher()));
+            let mut loser = winner.fork();
+            winner.run(set(won));
+            for _ in 0..writes {
+                loser.run(set(lost));
+            }
+            loser.wait(300);
+            let left = |side: &MapSide| {
+                (side.state().len() == 1).then(|| side.state().left(&[1]).unwrap_or(u64::MAX))
+            };
+            let before = left(&winner);
+            winner.absorb(&loser);
+            assert!(left(&winner) >= before, "{won:?} {lost:?} {writes}");
+            assert!(left(&winner) >= left(&loser) || winner.displaced() > 0);
+        }
+    }
+}
+
+#[test]
 fn a_write_without_room_for_its_condition_is_reported() {
     let mut winner = MapSide::new(Keyed::new(key_hasher()));
     let mut loser = winner.fork();
