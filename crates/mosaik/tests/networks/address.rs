@@ -10,9 +10,9 @@ use {
     testkit::seconds,
 };
 
-/// Detecting a wake-up takes up to 1.7 s, a repeated handshake 2 s, and discovery's retry delay
-/// 5 s. Waiting for iroh's idle timeout instead would take 30 s.
-const RECONNECT_SECONDS: u32 = 10;
+/// Detecting a wake-up takes up to 1.7 s, and a repeated handshake 2 s. iroh's idle timeout alone
+/// would act 5 s after an outage, or 30 s after a change of address.
+const RECONNECT_SECONDS: u32 = 5;
 /// Long enough for the peer to give up on the node.
 const OUTAGE: Duration = Duration::from_secs(25);
 
