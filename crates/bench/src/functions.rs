@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        measure::{Counter, Rate, ended, median},
+        measure::{Counter, Rate, abort, median},
         nodes,
-        raw::{PING_BYTES, Pair, RAW_BYTES_AT_GOAL},
+        raw::{PING_BYTES, RAW_BYTES_AT_GOAL, raw_rate, raw_round_trip},
         report::{Figure, Goal, Outcome},
     },
     core::time::Duration,
@@ -22,36 +22,25 @@ pub(crate) const FIGURES: &[Figure] = &[
         "calls-one",
         "one call after another, 64 B, from the main task",
         "µs",
-        Some("raw round trip"),
-        Some(Goal::RatioAtMost(1.4)),
-    ),
-    Figure::new(
-        "calls-64",
-        "64 waiting calls, 64 B",
-        "calls/s",
-        Some("60 k at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
-    Figure::new(
-        "calls-10m",
-        "answers of 10 MiB, one after another",
-        "MB/s",
-        Some("raw"),
-        Some(Goal::RatioAtLeast(0.7)),
-    ),
+    )
+    .against("raw round trip")
+    .with_goal(Goal::RatioAtMost(1.4)),
+    Figure::new("calls-64", "64 waiting calls, 64 B", "calls/s")
+        .against("60 k at raw 900 MB/s")
+        .with_goal(Goal::RatioAtLeast(1.0)),
+    Figure::new("calls-10m", "answers of 10 MiB, one after another", "MB/s")
+        .against("raw")
+        .with_goal(Goal::RatioAtLeast(0.7)),
     Figure::new(
         "calls-killed",
         "handler killed with 1,000 idempotent calls: the last answer",
         "s",
-        None,
-        Some(Goal::AtMost(1.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(1.0)),
     Figure::new(
         "calls-crowded",
         "10,000 calls of 1 ms at once, two handlers for 32 each",
         "calls/s",
-        None,
-        None,
     ),
 ];
 
@@ -75,9 +64,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
     Some(match name {
         "calls-one" => runtime.block_on(one_by_one(window)),
         "calls-64" => runtime.block_on(async {
-            let pair = Pair::connect(None).await;
-            let raw = pair.byte_rate(window).await;
-            pair.close().await;
+            let raw = raw_rate(None, window).await;
             let calls = waiting(window).await;
             Outcome::rates(calls, raw.per(RAW_BYTES_AT_GOAL / CALL_RATE_GOAL))
         }),
@@ -130,9 +117,7 @@ fn small() -> (u32, Bytes) {
 }
 
 async fn one_by_one(window: Duration) -> Outcome {
-    let pair = Pair::connect(None).await;
-    let raw = pair.round_trip(window).await;
-    pair.close().await;
+    let raw = raw_round_trip(window).await;
     let stage = Stage::set().await;
     let mut samples = Vec::with_capacity(1 << 17);
     for _ in 0..200 {
@@ -162,19 +147,14 @@ async fn waiting(window: Duration) -> Rate {
     });
     let calls: Vec<JoinHandle<()>> = calls.collect();
     let rate = counter.rate(window).await;
-    for call in calls {
-        call.abort();
-        ended(call).await;
-    }
+    abort(calls).await;
     stage.close().await;
     rate
 }
 
 async fn large(window: Duration) -> Outcome {
     const LEN: usize = 10 << 20;
-    let pair = Pair::connect(None).await;
-    let raw = pair.byte_rate(window).await;
-    pair.close().await;
+    let raw = raw_rate(None, window).await;
     let stage = Stage::set().await;
     let (caller, counter) = (stage.caller.clone(), Counter::default());
     let counted = counter.clone();
@@ -185,8 +165,7 @@ async fn large(window: Duration) -> Outcome {
         }
     });
     let rate = counter.rate(window).await;
-    calls.abort();
-    ended(calls).await;
+    abort([calls]).await;
     stage.close().await;
     Outcome::rates(rate.per(MEGABYTE), raw.per(MEGABYTE))
 }

@@ -100,6 +100,14 @@ pub(crate) fn median_of(figures: &mut [f64]) -> f64 {
     figures[figures.len() / 2]
 }
 
+/// Aborts the tasks in turn, and waits for each to end.
+pub(crate) async fn abort(tasks: impl IntoIterator<Item = JoinHandle<()>>) {
+    for task in tasks {
+        task.abort();
+        ended(task).await;
+    }
+}
+
 /// Waits for a task that was aborted or is about to end.
 pub(crate) async fn ended(task: JoinHandle<()>) {
     match task.await {

@@ -25,8 +25,24 @@ pub(crate) const PING_BYTES: usize = 64;
 /// Number of round trips before sampling starts.
 const WARM_UP_PINGS: usize = 200;
 
+/// Measures the throughput of a new connection in bytes.
+pub(crate) async fn raw_rate(config: Option<&QuicTransportConfig>, window: Duration) -> Rate {
+    let pair = Pair::connect(config).await;
+    let rate = pair.byte_rate(window).await;
+    pair.close().await;
+    rate
+}
+
+/// Measures the median round trip of a new connection in microseconds.
+pub(crate) async fn raw_round_trip(window: Duration) -> f64 {
+    let pair = Pair::connect(None).await;
+    let median = pair.round_trip(window).await;
+    pair.close().await;
+    median
+}
+
 /// Two connected endpoints.
-pub(crate) struct Pair {
+struct Pair {
     dialled: Connection,
     accepted: Connection,
     endpoints: [Endpoint; 2],
@@ -34,7 +50,7 @@ pub(crate) struct Pair {
 
 impl Pair {
     /// Connects two endpoints. A `config` of `None` uses iroh's defaults.
-    pub(crate) async fn connect(config: Option<&QuicTransportConfig>) -> Self {
+    async fn connect(config: Option<&QuicTransportConfig>) -> Self {
         let (dialler, acceptor) = (bind(config).await, bind(config).await);
         let address = acceptor.addr();
         let listening = acceptor.clone();
@@ -55,7 +71,7 @@ impl Pair {
     }
 
     /// Measures the throughput of one stream in bytes.
-    pub(crate) async fn byte_rate(&self, window: Duration) -> Rate {
+    async fn byte_rate(&self, window: Duration) -> Rate {
         let (mut send, _reverse) = self
             .dialled
             .open_bi()
@@ -83,7 +99,7 @@ impl Pair {
     }
 
     /// Measures the median round trip of 64 bytes from the calling task, in microseconds.
-    pub(crate) async fn round_trip(&self, window: Duration) -> f64 {
+    async fn round_trip(&self, window: Duration) -> f64 {
         let (mut send, mut recv) = self
             .dialled
             .open_bi()
@@ -132,7 +148,7 @@ impl Pair {
     }
 
     /// Closes both ends.
-    pub(crate) async fn close(self) {
+    async fn close(self) {
         self.dialled.close(0u32.into(), b"done");
         drop(self.accepted);
         for endpoint in self.endpoints {

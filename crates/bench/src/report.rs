@@ -43,20 +43,24 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
-    pub(crate) const fn new(
-        name: &'static str,
-        what: &'static str,
-        unit: &'static str,
-        reference: Option<&'static str>,
-        goal: Option<Goal>,
-    ) -> Self {
+    pub(crate) const fn new(name: &'static str, what: &'static str, unit: &'static str) -> Self {
         Self {
             name,
             what,
             unit,
-            reference,
-            goal,
+            reference: None,
+            goal: None,
         }
+    }
+
+    pub(crate) const fn against(mut self, reference: &'static str) -> Self {
+        self.reference = Some(reference);
+        self
+    }
+
+    pub(crate) const fn with_goal(mut self, goal: Goal) -> Self {
+        self.goal = Some(goal);
+        self
     }
 }
 

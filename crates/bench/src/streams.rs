@@ -126,12 +126,8 @@ impl<D: Numbered> Stage<D> {
             }
         });
         let measured = measure(counter).await;
-        sender.abort();
-        measure::ended(sender).await;
-        for reader in readers {
-            reader.abort();
-            measure::ended(reader).await;
-        }
+        measure::abort([sender]).await;
+        measure::abort(readers).await;
         nodes::close(self.nodes).await;
         measured
     }
@@ -189,8 +185,7 @@ pub(crate) async fn send_to_recv(window: Duration) -> f64 {
             break;
         }
     }
-    reader.abort();
-    measure::ended(reader).await;
+    measure::abort([reader]).await;
     drop(producer);
     nodes::close(nodes).await;
     measure::median(&mut samples)

@@ -5,7 +5,7 @@ use {
         collections, functions, groups,
         measure::Rate,
         nodes,
-        raw::{Pair, RAW_BYTES_AT_GOAL},
+        raw::{RAW_BYTES_AT_GOAL, raw_rate, raw_round_trip},
         report::{Figure, Goal, Outcome},
         streams::{self, Numbered, Stage},
         tickets, together,
@@ -30,98 +30,66 @@ const KIB: usize = 1 << 10;
 const SMALL_ITEMS_GOAL: f64 = 3e6;
 
 const FIGURES: &[Figure] = &[
-    Figure::new("raw-bytes", "raw stream, 64 KiB writes", "MB/s", None, None),
+    Figure::new("raw-bytes", "raw stream, 64 KiB writes", "MB/s"),
     Figure::new(
         "raw-tuned",
         "raw stream, mosaik's transport settings",
         "MB/s",
-        Some("raw"),
-        None,
-    ),
+    )
+    .against("raw"),
     Figure::new(
         "raw-round-trip",
         "raw round trip, 64 B, from the main task",
         "µs",
-        None,
-        None,
     ),
     Figure::new(
         "raw-round-trip-task",
         "raw round trip, 64 B, from a spawned task",
         "µs",
-        None,
-        None,
     ),
-    Figure::new(
-        "items-64k",
-        "64 KiB items, one consumer, lossless",
-        "MB/s",
-        Some("raw"),
-        Some(Goal::RatioAtLeast(0.85)),
-    ),
-    Figure::new(
-        "items-1k",
-        "1 KiB items, one consumer, lossless",
-        "MB/s",
-        Some("raw"),
-        Some(Goal::RatioAtLeast(0.65)),
-    ),
-    Figure::new(
-        "items-8",
-        "8 B items, one consumer, lossless",
-        "items/s",
-        Some("3 M at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    Figure::new("items-64k", "64 KiB items, one consumer, lossless", "MB/s")
+        .against("raw")
+        .with_goal(Goal::RatioAtLeast(0.85)),
+    Figure::new("items-1k", "1 KiB items, one consumer, lossless", "MB/s")
+        .against("raw")
+        .with_goal(Goal::RatioAtLeast(0.65)),
+    Figure::new("items-8", "8 B items, one consumer, lossless", "items/s")
+        .against("3 M at raw 900 MB/s")
+        .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "fan-out-64",
         "64 B items, eight consumers on eight nodes, lossless",
         "deliveries/s",
-        None,
-        Some(Goal::AtLeast(3e6)),
-    ),
+    )
+    .with_goal(Goal::AtLeast(3e6)),
     Figure::new(
         "send-to-recv",
         "send to recv, 64 B, from the main task",
         "µs",
-        Some("raw round trip"),
-        Some(Goal::RatioAtMost(0.6)),
-    ),
+    )
+    .against("raw round trip")
+    .with_goal(Goal::RatioAtMost(0.6)),
     Figure::new(
         "send-to-recv-task",
         "send to recv, 64 B, from a spawned task",
         "µs",
-        Some("raw round trip"),
-        None,
-    ),
-    Figure::new(
-        "start",
-        "start of a network, no connectivity",
-        "ms",
-        None,
-        Some(Goal::AtMost(100.0)),
-    ),
+    )
+    .against("raw round trip"),
+    Figure::new("start", "start of a network, no connectivity", "ms")
+        .with_goal(Goal::AtMost(100.0)),
     Figure::new(
         "join-100",
         "100 nodes given one peer, all catalogs complete",
         "s",
-        None,
-        Some(Goal::AtMost(2.0)),
-    ),
-    Figure::new(
-        "idle-node",
-        "memory of an idle node",
-        "KiB",
-        None,
-        Some(Goal::AtMost(1_024.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(2.0)),
+    Figure::new("idle-node", "memory of an idle node", "KiB").with_goal(Goal::AtMost(1_024.0)),
     Figure::new(
         "idle-subscription",
         "memory of an idle subscription, both ends",
         "KiB",
-        None,
-        Some(Goal::AtMost(64.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(64.0)),
 ];
 
 /// Returns the benchmarks whose names start with one of `names`, or all if `names` is empty.
@@ -209,20 +177,6 @@ async fn rate<D: Numbered>(consumers: usize, buffer: usize, item: D, window: Dur
         .await
         .item_rate(item, window)
         .await
-}
-
-async fn raw_rate(config: Option<&QuicTransportConfig>, window: Duration) -> Rate {
-    let pair = Pair::connect(config).await;
-    let rate = pair.byte_rate(window).await;
-    pair.close().await;
-    rate
-}
-
-async fn raw_round_trip(window: Duration) -> f64 {
-    let pair = Pair::connect(None).await;
-    let median = pair.round_trip(window).await;
-    pair.close().await;
-    median
 }
 
 /// Returns those of mosaik's QUIC settings that affect a single stream on loopback.

@@ -26,47 +26,36 @@ use {
 };
 
 pub(crate) const FIGURES: &[Figure] = &[
-    Figure::new(
-        "tickets-check",
-        "check of an EdDSA token",
-        "µs",
-        None,
-        Some(Goal::AtMost(200.0)),
-    ),
+    Figure::new("tickets-check", "check of an EdDSA token", "µs").with_goal(Goal::AtMost(200.0)),
     Figure::new(
         "tickets-known",
         "admission of a peer whose ticket was checked before",
         "µs",
-        None,
-        Some(Goal::AtMost(1.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(1.0)),
     Figure::new(
         "tickets-tdx",
         "check of a TDX quote from a new machine",
         "µs",
-        None,
-        Some(Goal::AtMost(1_000.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(1_000.0)),
     Figure::new(
         "tickets-snp",
         "uncached check of a real SEV-SNP report",
         "µs",
-        None,
-        Some(Goal::AtMost(1_000.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(1_000.0)),
     Figure::new(
         "tickets-beside",
         "8 B items while 1,000 new peers' TDX tickets are validated",
         "items/s",
-        Some("alone"),
-        Some(Goal::RatioAtLeast(0.9)),
-    ),
+    )
+    .against("alone")
+    .with_goal(Goal::RatioAtLeast(0.9)),
     Figure::new(
         "tickets-thousand",
         "validation of 1,000 new peers' TDX tickets beside a saturated stream",
         "s",
-        None,
-        None,
     ),
 ];
 

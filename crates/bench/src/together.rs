@@ -3,7 +3,7 @@
 use {
     crate::{
         groups::nodes_that_know_each_other,
-        measure::{Counter, ended},
+        measure::{Counter, abort},
         nodes,
         report::{Figure, Goal, Outcome},
     },
@@ -23,9 +23,8 @@ pub(crate) const FIGURES: &[Figure] = &[Figure::new(
     "together",
     "a stream, calls and a map at once: their rates as parts of those alone, added up",
     "",
-    None,
-    Some(Goal::AtLeast(0.8)),
-)];
+)
+.with_goal(Goal::AtLeast(0.8))];
 
 /// Number of concurrent function calls, and of concurrent map writes.
 const CONCURRENCY: usize = 64;
@@ -102,10 +101,7 @@ impl Load {
     }
 
     async fn stop(self) {
-        for task in self.tasks {
-            task.abort();
-            ended(task).await;
-        }
+        abort(self.tasks).await;
     }
 }
 

@@ -17,79 +17,75 @@ pub(crate) const FIGURES: &[Figure] = &[
         "collections-insert",
         "map of 3 writers' nodes, 64 waiting insert of 64 B",
         "entries/s",
-        Some("100 k at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    )
+    .against("100 k at raw 900 MB/s")
+    .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "collections-insert-leader",
         "the same, all of them at the leader",
         "entries/s",
-        Some("100 k at raw 900 MB/s"),
-        None,
-    ),
+    )
+    .against("100 k at raw 900 MB/s"),
     Figure::new(
         "collections-extend",
         "map of 3 writers' nodes, extend by 1,000",
         "entries/s",
-        Some("800 k at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    )
+    .against("800 k at raw 900 MB/s")
+    .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "collections-get",
         "get, 1,000,000 entries, while 50,000 a second are written",
         "ns",
-        None,
-        Some(Goal::AtMost(200.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(200.0)),
     Figure::new(
         "collections-late",
         "late reader gets 1,000,000 entries while others write",
         "s",
-        None,
-        Some(Goal::AtMost(4.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(4.0)),
     Figure::new(
         "collections-late-others",
         "what others write meanwhile, 16 waiting",
         "entries/s",
-        Some("before"),
-        Some(Goal::RatioAtLeast(0.8)),
-    ),
+    )
+    .against("before")
+    .with_goal(Goal::RatioAtLeast(0.8)),
     Figure::new(
         "collections-memory",
         "memory of a replica, 1,000,000 entries",
         "MiB",
-        Some("the content"),
-        Some(Goal::RatioAtMost(2.5)),
-    ),
+    )
+    .against("the content")
+    .with_goal(Goal::RatioAtMost(2.5)),
     Figure::new(
         "collections-watch",
         "64 waiting insert, 4 watchers",
         "entries/s",
-        Some("unwatched"),
-        Some(Goal::RatioAtLeast(0.9)),
-    ),
+    )
+    .against("unwatched")
+    .with_goal(Goal::RatioAtLeast(0.9)),
     Figure::new(
         "collections-restart",
         "3 durable nodes killed, 1,000,000 entries: to serving",
         "s",
-        None,
-        Some(Goal::AtMost(5.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(5.0)),
     Figure::new(
         "collections-ten-memory",
         "memory of a replica, 10,000,000 entries",
         "MiB",
-        Some("ten times that of 1,000,000"),
-        Some(Goal::RatioAtMost(1.0)),
-    ),
+    )
+    .against("ten times that of 1,000,000")
+    .with_goal(Goal::RatioAtMost(1.0)),
     Figure::new(
         "collections-ten-time",
         "10,000,000 entries written, and got by a late reader",
         "s",
-        Some("ten times that of 1,000,000"),
-        Some(Goal::RatioAtMost(1.0)),
-    ),
+    )
+    .against("ten times that of 1,000,000")
+    .with_goal(Goal::RatioAtMost(1.0)),
 ];
 
 /// Runs one round of the benchmark `name`, or returns `None` if this module does not define it.

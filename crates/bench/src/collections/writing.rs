@@ -3,8 +3,8 @@
 use {
     super::maps::{BATCH, Maps, Numbers, key, value},
     crate::{
-        measure::{Counter, Rate, ended},
-        raw::{Pair, RAW_BYTES_AT_GOAL},
+        measure::{Counter, Rate, abort},
+        raw::{RAW_BYTES_AT_GOAL, raw_rate},
         report::Outcome,
     },
     core::time::Duration,
@@ -58,10 +58,7 @@ impl Writing {
     }
 
     pub(super) async fn stop(self) {
-        for task in self.tasks {
-            task.abort();
-            ended(task).await;
-        }
+        abort(self.tasks).await;
     }
 }
 
@@ -74,9 +71,7 @@ async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -
 
 /// Measures entries per second on three nodes, relative to `goal` scaled by raw throughput.
 async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Duration) -> Outcome {
-    let pair = Pair::connect(None).await;
-    let raw = pair.byte_rate(window).await;
-    pair.close().await;
+    let raw = raw_rate(None, window).await;
     let maps = Maps::open(3, 0, None).await;
     let writers = if at_leader {
         vec![maps.leader().clone()]
@@ -124,10 +119,7 @@ pub(super) async fn watched(window: Duration) -> Outcome {
     let watched = writing.counter.rate(window).await;
     writing.stop().await;
     assert_ne!(told.get(), 0, "watchers are told");
-    for watcher in watchers {
-        watcher.abort();
-        ended(watcher).await;
-    }
+    abort(watchers).await;
     maps.close().await;
     Outcome::rates(watched, alone)
 }

@@ -3,8 +3,8 @@
 use {
     super::members::{COMMAND, Count, Members},
     crate::{
-        measure::{Counter, Rate, ended, median},
-        raw::{Pair, RAW_BYTES_AT_GOAL},
+        measure::{Counter, Rate, abort, median},
+        raw::{RAW_BYTES_AT_GOAL, raw_rate, raw_round_trip},
         report::Outcome,
     },
     core::time::Duration,
@@ -48,9 +48,7 @@ pub(super) async fn one_by_one<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let pair = Pair::connect(None).await;
-    let raw = pair.round_trip(window).await;
-    pair.close().await;
+    let raw = raw_round_trip(window).await;
     let members = Members::form(3).await;
     let group = members.at(at_leader).clone();
     for _ in 0..200 {
@@ -78,9 +76,7 @@ pub(super) async fn waiting<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let pair = Pair::connect(None).await;
-    let raw = pair.byte_rate(window).await;
-    pair.close().await;
+    let raw = raw_rate(None, window).await;
     let members = Members::form(count).await;
     let group = members.at(at_leader).clone();
     let tasks = if each > 1 { 4 } else { CONCURRENCY };
@@ -140,10 +136,7 @@ impl Running {
     }
 
     pub(super) async fn stop(self) {
-        for task in self.tasks {
-            task.abort();
-            ended(task).await;
-        }
+        abort(self.tasks).await;
     }
 }
 

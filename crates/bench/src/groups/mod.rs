@@ -25,149 +25,117 @@ pub(crate) const FIGURES: &[Figure] = &[
         "group-execute",
         "3 members, one execute after another, at the leader",
         "µs",
-        Some("raw round trip"),
-        Some(Goal::RatioAtMost(1.6)),
-    ),
-    Figure::new(
-        "group-execute-task",
-        "the same from a spawned task",
-        "µs",
-        Some("raw round trip"),
-        None,
-    ),
+    )
+    .against("raw round trip")
+    .with_goal(Goal::RatioAtMost(1.6)),
+    Figure::new("group-execute-task", "the same from a spawned task", "µs")
+        .against("raw round trip"),
     Figure::new(
         "group-execute-follower",
         "3 members, one execute after another, at a follower",
         "µs",
-        Some("raw round trip"),
-        Some(Goal::RatioAtMost(3.0)),
-    ),
+    )
+    .against("raw round trip")
+    .with_goal(Goal::RatioAtMost(3.0)),
     Figure::new(
         "group-64",
         "3 members, 64 waiting execute, at the leader",
         "commands/s",
-        Some("150 k at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    )
+    .against("150 k at raw 900 MB/s")
+    .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "group-64-follower",
         "3 members, 64 waiting execute, at a follower",
         "commands/s",
-        Some("90 k at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    )
+    .against("90 k at raw 900 MB/s")
+    .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "group-many",
         "3 members, execute_many by 1,000",
         "commands/s",
-        Some("1.2 M at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    )
+    .against("1.2 M at raw 900 MB/s")
+    .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "group-five",
         "5 members, 64 waiting execute, at the leader",
         "commands/s",
-        Some("90 k at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    )
+    .against("90 k at raw 900 MB/s")
+    .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "group-durable",
         "3 members durable, 64 waiting execute",
         "commands/s",
-        Some("64 × fsyncs/s"),
-        Some(Goal::RatioAtLeast(0.7)),
-    ),
+    )
+    .against("64 × fsyncs/s")
+    .with_goal(Goal::RatioAtLeast(0.7)),
     Figure::new(
         "group-read",
         "strong query at a follower, one after another",
         "µs",
-        Some("raw round trip"),
-        Some(Goal::RatioAtMost(1.6)),
-    ),
-    Figure::new(
-        "group-read-task",
-        "the same from a spawned task",
-        "µs",
-        Some("raw round trip"),
-        None,
-    ),
+    )
+    .against("raw round trip")
+    .with_goal(Goal::RatioAtMost(1.6)),
+    Figure::new("group-read-task", "the same from a spawned task", "µs").against("raw round trip"),
     Figure::new(
         "group-read-64",
         "strong queries at a follower, 64 waiting",
         "queries/s",
-        Some("200 k at raw 900 MB/s"),
-        Some(Goal::RatioAtLeast(1.0)),
-    ),
+    )
+    .against("200 k at raw 900 MB/s")
+    .with_goal(Goal::RatioAtLeast(1.0)),
     Figure::new(
         "group-form",
         "3 fresh nodes that know each other: to online",
         "s",
-        None,
-        Some(Goal::AtMost(1.5)),
-    ),
-    Figure::new(
-        "group-join",
-        "joining an existing group: to online",
-        "s",
-        None,
-        Some(Goal::AtMost(0.3)),
-    ),
-    Figure::new(
-        "group-leave",
-        "leader leaves: to the next commit",
-        "s",
-        None,
-        Some(Goal::AtMost(0.3)),
-    ),
+    )
+    .with_goal(Goal::AtMost(1.5)),
+    Figure::new("group-join", "joining an existing group: to online", "s")
+        .with_goal(Goal::AtMost(0.3)),
+    Figure::new("group-leave", "leader leaves: to the next commit", "s")
+        .with_goal(Goal::AtMost(0.3)),
     Figure::new(
         "group-killed",
         "leader process is killed: to the next commit",
         "s",
-        None,
-        Some(Goal::AtMost(1.5)),
-    ),
+    )
+    .with_goal(Goal::AtMost(1.5)),
     Figure::new(
         "group-late",
         "late joiner, 1,000,000 commands of 64 B to replay",
         "s",
-        None,
-        Some(Goal::AtMost(6.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(6.0)),
     Figure::new(
         "group-late-beside",
         "the same while others commit, 16 waiting at the leader",
         "s",
-        None,
-        Some(Goal::AtMost(6.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(6.0)),
     Figure::new(
         "group-late-others",
         "commits of the others meanwhile, 16 waiting at the leader",
         "commands/s",
-        Some("before"),
-        Some(Goal::RatioAtLeast(0.8)),
-    ),
-    Figure::new(
-        "group-1000",
-        "1,000 groups on 3 nodes: to online",
-        "s",
-        None,
-        Some(Goal::AtMost(20.0)),
-    ),
+    )
+    .against("before")
+    .with_goal(Goal::RatioAtLeast(0.8)),
+    Figure::new("group-1000", "1,000 groups on 3 nodes: to online", "s")
+        .with_goal(Goal::AtMost(20.0)),
     Figure::new(
         "group-1000-idle",
         "1,000 groups on 3 nodes, idle: share of one core",
         "%",
-        None,
-        Some(Goal::AtMost(5.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(5.0)),
     Figure::new(
         "group-memory",
         "memory of one member of one of 1,000 idle groups",
         "KiB",
-        None,
-        Some(Goal::AtMost(50.0)),
-    ),
+    )
+    .with_goal(Goal::AtMost(50.0)),
 ];
 
 /// Runs one round of the benchmark `name`.
