@@ -4,7 +4,6 @@ use {
     super::{
         Error, Key, OrderedKey, PriorityQueue, Token, Value, Version, WRITER,
         config::warn_if_split_brain_possible,
-        error::Refusal,
         release::release_in_background,
         replicated::Replicated,
         state::{Queue, QueueOperation, timers::millis},
@@ -67,7 +66,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         }
         loop {
             let operation = QueueOperation::Claim(millis(lease));
-            let claimed = self.shared.submit((), Ok::<_, Refusal>(operation)).await?;
+            let claimed = self.shared.submit((), Ok(operation)).await?;
             if !claimed.applied() {
                 return Ok(None);
             }
@@ -151,7 +150,7 @@ fn settle<P: OrderedKey>(
 ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P> {
     let claim = current(shared, claim, token);
     let operation = QueueOperation::Settle { claim, is_done };
-    shared.submit((), Ok::<_, Refusal>(operation))
+    shared.submit((), Ok(operation))
 }
 
 /// A [claimed](PriorityQueue::claim) entry. Dropping it releases the entry to other workers.
@@ -196,7 +195,7 @@ impl<P: OrderedKey, K: Key, V: Value> Claim<P, K, V> {
             claim: current(&self.shared, self.command, self.token),
             lease: millis(lease),
         };
-        self.shared.submit((), Ok::<_, Refusal>(operation))
+        self.shared.submit((), Ok(operation))
     }
 
     /// Completes the job and removes its entry. If the claim was lost, this has no effect and

@@ -234,9 +234,11 @@ impl<S: State> Replicated<S> {
     pub(super) fn submit<T: Send + Sync + 'static>(
         &self,
         item: T,
-        operation: Result<S::Operation<'_>, Refusal>,
+        operation: Result<S::Operation<'_>, &Refusal>,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<S, T> {
-        let commands = operation.and_then(|operation| self.commands(operation));
+        let commands = operation
+            .map_err(Refusal::clone)
+            .and_then(|operation| self.commands(operation));
         let done = commands.map(|commands| self.group.execute_many(commands));
         let store = Arc::clone(&self.store);
         async move {
@@ -285,7 +287,7 @@ impl<S: State> Replicated<S> {
     pub(super) fn submit_some<T: Send + Sync + 'static>(
         &self,
         items: Vec<T>,
-        operation: Result<S::Operation<'_>, Refusal>,
+        operation: Result<S::Operation<'_>, &Refusal>,
     ) -> impl Future<Output = Result<Version, Error<Vec<T>>>> + Send + Sync + 'static + use<S, T>
     {
         let submitted = if items.is_empty() {

@@ -102,7 +102,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
                     .map(|(pair, ttl)| edit(raw(pair), *ttl))
                     .collect(),
             });
-        map.submit(self, operation.map_err(Refusal::clone))
+        map.submit(self, operation)
     }
 
     fn encode(&self) -> Result<Encodings, Refusal> {

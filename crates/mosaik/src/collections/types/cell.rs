@@ -9,7 +9,6 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
-            error::Refusal,
             handle::{handle, single},
             replicated::{Opening, Replicated, Role},
             state::{CellKind, Item, Raw, Schema, Single, SingleOperation},
@@ -64,7 +63,7 @@ impl<T: Value> Cell<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| SingleOperation::Write(Raw(it.nth(0))));
-        self.shared.submit(value, operation.map_err(Refusal::clone))
+        self.shared.submit(value, operation)
     }
 
     /// The same as [`Cell::write`].
@@ -98,8 +97,7 @@ impl<T: Value> Cell<T, WRITER> {
                 expected: expected.as_deref().map(Raw),
                 new: new.is_some().then(|| Raw(it.nth(0))),
             });
-        self.shared
-            .submit((current, new), operation.map_err(Refusal::clone))
+        self.shared.submit((current, new), operation)
     }
 
     /// Removes the value.

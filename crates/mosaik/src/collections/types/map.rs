@@ -10,7 +10,6 @@ use {
         collections::{
             CollectionConfig, Error, Integer, Key, READER, StoreId, Transaction, Value, Version,
             WRITER,
-            error::Refusal,
             handle::handle,
             replicated::{Opening, Replicated, Role},
             state::{
@@ -187,8 +186,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Insert(entry(it, 0)));
-        self.shared
-            .submit((key, value), operation.map_err(Refusal::clone))
+        self.shared.submit((key, value), operation)
     }
 
     /// Inserts or replaces an entry that [expires](crate::collections::Change::Expired) after
@@ -214,8 +212,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
                 ..entry(it, 0)
             })
         });
-        self.shared
-            .submit((key, value), operation.map_err(Refusal::clone))
+        self.shared.submit((key, value), operation)
     }
 
     /// Resets an entry's TTL; `None` clears it. [`Version::applied`] tells whether the key existed.
@@ -228,8 +225,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
-        self.shared
-            .submit(key.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(key.clone(), operation)
     }
 
     /// Replaces the value of `key` with `change(current)` and returns it. `None` means absent.
@@ -266,7 +262,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
                 expected: stored.as_ref().map(|item| Raw(item.value())),
                 new: new.is_some().then(|| Raw(it.nth(1))),
             });
-            let exchanged = self.shared.submit((), operation.map_err(Refusal::clone));
+            let exchanged = self.shared.submit((), operation);
             match exchanged.await {
                 Ok(version) if version.applied() => return Ok(new),
                 Ok(_) => {}
@@ -301,8 +297,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
                 expected: expected.as_deref().map(Raw),
                 new: new.is_some().then(|| Raw(it.nth(1))),
             });
-        self.shared
-            .submit((key, expected, new), operation.map_err(Refusal::clone))
+        self.shared.submit((key, expected, new), operation)
     }
 
     /// Starts an atomic, conditional [`Transaction`].
@@ -330,8 +325,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
             let each = (0..entries.len()).map(|nth| entry(it, nth));
             KeyedOperation::Extend(each.collect())
         });
-        self.shared
-            .submit_some(entries, operation.map_err(Refusal::clone))
+        self.shared.submit_some(entries, operation)
     }
 
     /// Removes the entry with this key. [`Version::applied`] tells whether there was one.
@@ -343,8 +337,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Remove(Raw(it.nth(0))));
-        self.shared
-            .submit(key.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(key.clone(), operation)
     }
 
     /// Removes these keys atomically. [`Version::applied`] tells whether any of them existed.
@@ -360,8 +353,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));
-        self.shared
-            .submit_some(keys, operation.map_err(Refusal::clone))
+        self.shared.submit_some(keys, operation)
     }
 }
 
@@ -392,7 +384,7 @@ impl<K: Key, V: Integer> Map<K, V, WRITER> {
                 bits: V::BITS,
             },
         });
-        self.shared.submit(key, operation.map_err(Refusal::clone))
+        self.shared.submit(key, operation)
     }
 }
 

@@ -5,7 +5,6 @@ use {
         collections::{
             CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
             config::warn_if_split_brain_possible,
-            error::Refusal,
             handle::{handle, single},
             replicated::{Opening, Replicated, Role},
             state::{Item, OnceKind, Raw, Schema, Single, SingleOperation},
@@ -87,7 +86,7 @@ impl<T: Value> Once<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| SingleOperation::Write(Raw(it.nth(0))));
-        self.shared.submit(value, operation.map_err(Refusal::clone))
+        self.shared.submit(value, operation)
     }
 
     /// The same as [`Once::write`].

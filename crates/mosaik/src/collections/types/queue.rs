@@ -10,7 +10,6 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, Key, OrderedKey, READER, StoreId, Value, Version, WRITER,
-            error::Refusal,
             handle::handle,
             replicated::{Opening, Replicated, Role},
             state::{Item, KeyHasher, Pushed, Queue, QueueOperation, Queued, Raw, Schema},
@@ -228,8 +227,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let operation = encoded
             .as_ref()
             .map(|it| QueueOperation::Insert(pushed(it, 0)));
-        self.shared
-            .submit((priority, key, value), operation.map_err(Refusal::clone))
+        self.shared.submit((priority, key, value), operation)
     }
 
     /// Adds several entries atomically. Has no effect unless all fit, see [`Version::applied`].
@@ -254,8 +252,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             let each = (0..entries.len()).map(|nth| pushed(it, nth));
             QueueOperation::Extend(each.collect())
         });
-        self.shared
-            .submit_some(entries, operation.map_err(Refusal::clone))
+        self.shared.submit_some(entries, operation)
     }
 
     /// Changes the priority of a key. [`Version::applied`] tells whether the key existed.
@@ -271,8 +268,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             key: Raw(it.nth(0)),
             priority: Raw(it.nth(1)),
         });
-        self.shared
-            .submit(key.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(key.clone(), operation)
     }
 
     /// Changes the value of a key. [`Version::applied`] tells whether the key existed.
@@ -288,8 +284,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             key: Raw(it.nth(0)),
             value: Raw(it.nth(1)),
         });
-        self.shared
-            .submit(key.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(key.clone(), operation)
     }
 
     /// Changes the value of a key, or removes the entry, if the current value is as expected.
@@ -316,8 +311,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 expected: Raw(expected.as_deref().unwrap_or_default()),
                 new: new.is_some().then(|| Raw(it.nth(1))),
             });
-        self.shared
-            .submit(key.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(key.clone(), operation)
     }
 
     /// Removes all entries.
@@ -339,8 +333,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let operation = encoded
             .as_ref()
             .map(|it| QueueOperation::Remove(Raw(it.nth(0))));
-        self.shared
-            .submit(key.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(key.clone(), operation)
     }
 
     /// Removes these keys atomically. [`Version::applied`] tells whether any of them existed.
@@ -360,8 +353,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         let operation = encoded
             .as_ref()
             .map(|it| QueueOperation::RemoveMany(it.iter().map(Raw).collect()));
-        self.shared
-            .submit_some(keys, operation.map_err(Refusal::clone))
+        self.shared.submit_some(keys, operation)
     }
 
     /// Removes the entries in a priority range. [`Version::applied`] tells whether any existed.
@@ -383,7 +375,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             let (from, to) = (from.as_ref(), to.as_ref());
             QueueOperation::RemoveRange(from.map(|it| Raw(it.nth(0))), to.map(|it| Raw(it.nth(0))))
         });
-        self.shared.submit((), operation.map_err(Refusal::clone))
+        self.shared.submit((), operation)
     }
 }
 

@@ -4,7 +4,6 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, Key, READER, StoreId, Version, WRITER,
-            error::Refusal,
             handle::handle,
             replicated::{Opening, Replicated, Role},
             state::{
@@ -147,7 +146,7 @@ impl<T: Key> Set<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Insert(entry(it.nth(0))));
-        self.shared.submit(value, operation.map_err(Refusal::clone))
+        self.shared.submit(value, operation)
     }
 
     /// Adds a value that expires after `ttl`. Has no effect if it is already present, see
@@ -166,7 +165,7 @@ impl<T: Key> Set<T, WRITER> {
                 ..entry(it.nth(0))
             })
         });
-        self.shared.submit(value, operation.map_err(Refusal::clone))
+        self.shared.submit(value, operation)
     }
 
     /// Resets a value's TTL; `None` clears it. [`Version::applied`] tells whether the value
@@ -180,8 +179,7 @@ impl<T: Key> Set<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::SetTtl(Raw(it.nth(0)), ttl.map(millis)));
-        self.shared
-            .submit(value.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(value.clone(), operation)
     }
 
     /// Adds several values atomically. [`Version::applied`] tells whether any of them was new.
@@ -197,8 +195,7 @@ impl<T: Key> Set<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Extend(it.iter().map(entry).collect()));
-        self.shared
-            .submit_some(values, operation.map_err(Refusal::clone))
+        self.shared.submit_some(values, operation)
     }
 
     /// Removes a value. [`Version::applied`] tells whether it was present.
@@ -211,8 +208,7 @@ impl<T: Key> Set<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::Remove(Raw(it.nth(0))));
-        self.shared
-            .submit(value.clone(), operation.map_err(Refusal::clone))
+        self.shared.submit(value.clone(), operation)
     }
 
     /// Removes several values atomically. [`Version::applied`] tells whether any was present.
@@ -228,8 +224,7 @@ impl<T: Key> Set<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| KeyedOperation::RemoveMany(it.iter().map(Raw).collect()));
-        self.shared
-            .submit_some(values, operation.map_err(Refusal::clone))
+        self.shared.submit_some(values, operation)
     }
 }
 

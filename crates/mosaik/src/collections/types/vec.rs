@@ -4,7 +4,6 @@ use {
     crate::{
         collections::{
             CollectionConfig, Error, READER, StoreId, Value, Version, WRITER,
-            error::Refusal,
             handle::handle,
             replicated::{Opening, Replicated, Role},
             state::{Item, List, ListOperation, Raw, Schema},
@@ -204,8 +203,7 @@ impl<T: Value> Vec<T, WRITER> {
         let operation = encoded
             .as_ref()
             .map(|it| ListOperation::Extend(it.iter().map(Raw).collect()));
-        self.shared
-            .submit_some(values, operation.map_err(Refusal::clone))
+        self.shared.submit_some(values, operation)
     }
 
     /// Removes the last value. [`Version::applied`] tells whether there was one.
@@ -251,6 +249,6 @@ impl<T: Value> Vec<T, WRITER> {
             Place::Front => ListOperation::PushFront(Raw(it.nth(0))),
             Place::At(index) => ListOperation::Insert(index, Raw(it.nth(0))),
         });
-        self.shared.submit(value, operation.map_err(Refusal::clone))
+        self.shared.submit(value, operation)
     }
 }
