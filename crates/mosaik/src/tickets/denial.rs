@@ -2,7 +2,6 @@
 
 use {
     super::{InvalidTicket, Refusal},
-    core::fmt,
     std::borrow::Cow,
 };
 
@@ -13,7 +12,8 @@ const MAX_TEXT: usize = 256;
 ///
 /// The reason appears in the rejecting node's logs, events and metrics. It is not sent to the peer,
 /// which may be an attacker.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
 pub struct Denial {
     label: &'static str,
     why: Cow<'static, str>,
@@ -48,14 +48,6 @@ impl Denial {
         self.label
     }
 }
-
-impl fmt::Display for Denial {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.why)
-    }
-}
-
-impl core::error::Error for Denial {}
 
 impl From<InvalidTicket> for Denial {
     fn from(_: InvalidTicket) -> Self {

@@ -4,7 +4,7 @@
 //! encoder write them in bulk, which is much faster.
 
 use {
-    core::fmt::{self, Display},
+    core::fmt::Display,
     serde::ser::{self, Impossible, Serialize, Serializer},
 };
 
@@ -16,16 +16,9 @@ pub(super) fn byte_of<T: ?Sized + Serialize>(value: &T) -> Option<u8> {
 
 struct Byte;
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the value is not a byte")]
 struct NoByte;
-
-impl Display for NoByte {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the value is not a byte")
-    }
-}
-
-impl std::error::Error for NoByte {}
 
 impl ser::Error for NoByte {
     fn custom<T: Display>(_: T) -> Self {

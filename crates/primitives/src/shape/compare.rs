@@ -17,7 +17,8 @@ const MAX_DEPTH: usize = 256;
 const MAX_PAIRS: usize = 65_536;
 
 /// The differences that prevent one type from decoding another type's values.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .0.join("; "))]
 pub struct Mismatch(Vec<String>);
 
 impl Mismatch {
@@ -26,14 +27,6 @@ impl Mismatch {
         &self.0
     }
 }
-
-impl fmt::Display for Mismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.join("; "))
-    }
-}
-
-impl core::error::Error for Mismatch {}
 
 /// Decodes a producer's values as the consumer's type. The default assumes that both types are the
 /// same.

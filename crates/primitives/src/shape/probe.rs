@@ -69,7 +69,8 @@ pub(crate) fn probe<T: DeserializeOwned>() -> Probed {
 }
 
 /// The error that ends a probing run.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("there is no value")]
 pub(super) enum Stop {
     /// The run has finished, or the type rejected a placeholder value.
     Done,
@@ -77,14 +78,6 @@ pub(super) enum Stop {
     DuplicateField(&'static str),
     UnknownField,
 }
-
-impl fmt::Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("there is no value")
-    }
-}
-
-impl core::error::Error for Stop {}
 
 impl de::Error for Stop {
     fn custom<T: fmt::Display>(_: T) -> Self {

@@ -11,7 +11,7 @@ use {
         literal::Scalar,
         predicate::{Predicate, Test},
     },
-    core::fmt::{self, Display},
+    core::fmt::Display,
     serde::{Serialize, Serializer, ser},
 };
 
@@ -68,16 +68,9 @@ impl Outcomes {
 }
 
 /// The value's own `Serialize` implementation returned an error.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the value cannot be serialised")]
 pub(super) struct Unreadable;
-
-impl Display for Unreadable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the value cannot be serialised")
-    }
-}
-
-impl core::error::Error for Unreadable {}
 
 impl ser::Error for Unreadable {
     fn custom<T: Display>(_: T) -> Self {

@@ -2,26 +2,30 @@
 
 use {
     crate::transport::close::{self, Reason},
-    core::fmt,
     iroh::endpoint::{ApplicationClose, ConnectionError},
     std::sync::Arc,
 };
 
 /// Why a sub-stream to a peer could not be opened. In every case the peer has not accepted it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LinkError {
     /// The peer could not be reached.
+    #[error("peer cannot be reached: {0}")]
     Dial(Arc<str>),
     /// The peer refused, and said why.
+    #[error("peer refused: {0}")]
     Refused(ApplicationClose),
     /// The connection ended before the peer answered.
+    #[error("connection lost: {0}")]
     Lost(Arc<str>),
     /// The peer did not answer in time.
+    #[error("peer did not answer in time")]
     Timeout,
     /// The message that opens the sub-stream is larger than [`Limits::greeting_bytes`].
     ///
     /// [`Limits::greeting_bytes`]: mosaik_primitives::Limits::greeting_bytes
+    #[error("greeting of {len} bytes exceeds the limit of {max}")]
     GreetingTooLarge {
         /// Its length in bytes.
         len: usize,
@@ -29,10 +33,13 @@ pub enum LinkError {
         max: usize,
     },
     /// The peer's answer could not be decoded.
+    #[error("peer answered with malformed bytes")]
     Malformed,
     /// A node cannot have a link to itself.
+    #[error("a node cannot dial itself")]
     OwnId,
     /// The local network is shutting down.
+    #[error("the network is shutting down")]
     Shutdown,
 }
 
@@ -58,22 +65,3 @@ impl From<ConnectionError> for LinkError {
         }
     }
 }
-
-impl fmt::Display for LinkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Dial(why) => write!(f, "peer cannot be reached: {why}"),
-            Self::Refused(close) => write!(f, "peer refused: {close}"),
-            Self::Lost(why) => write!(f, "connection lost: {why}"),
-            Self::Timeout => f.write_str("peer did not answer in time"),
-            Self::GreetingTooLarge { len, max } => {
-                write!(f, "greeting of {len} bytes exceeds the limit of {max}")
-            }
-            Self::Malformed => f.write_str("peer answered with malformed bytes"),
-            Self::OwnId => f.write_str("a node cannot dial itself"),
-            Self::Shutdown => f.write_str("the network is shutting down"),
-        }
-    }
-}
-
-impl std::error::Error for LinkError {}
