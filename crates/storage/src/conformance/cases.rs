@@ -91,6 +91,13 @@ fn log(store: &mut impl LogStore, number: u32) -> Vec<Entry> {
         .expect("a log is read")
 }
 
+/// Returns a fresh store in which group 1 has the given log.
+fn store_with<F: Fixture>(fixture: &mut F, log: Vec<Entry>) -> F::Store {
+    let mut store = fixture.fresh();
+    write(&mut store, batch(1).create(Incarnation(1)).append(log));
+    store
+}
+
 fn reopened<F: Fixture>(fixture: &mut F, store: F::Store) -> F::Store {
     if store.is_durable() {
         fixture.reopen(store)
@@ -132,11 +139,7 @@ fn incarnation<F: Fixture>(fixture: &mut F) {
 }
 
 fn ranges<F: Fixture>(fixture: &mut F) {
-    let mut store = fixture.fresh();
-    write(
-        &mut store,
-        batch(1).create(Incarnation(1)).append(entries(1..=9, 1)),
-    );
+    let mut store = store_with(fixture, entries(1..=9, 1));
     write(
         &mut store,
         batch(1).compact_through(2).append(entries(10..=12, 3)),
@@ -238,11 +241,7 @@ fn refused_whole<F: Fixture>(fixture: &mut F) {
 }
 
 fn order_of_parts<F: Fixture>(fixture: &mut F) {
-    let mut store = fixture.fresh();
-    write(
-        &mut store,
-        batch(1).create(Incarnation(1)).append(entries(1..=9, 1)),
-    );
+    let mut store = store_with(fixture, entries(1..=9, 1));
     let all = batch(1)
         .hard_state("term 3")
         .stage(0, "data")
@@ -286,11 +285,7 @@ fn isolation<F: Fixture>(fixture: &mut F) {
 }
 
 fn snapshots<F: Fixture>(fixture: &mut F) {
-    let mut store = fixture.fresh();
-    write(
-        &mut store,
-        batch(1).create(Incarnation(1)).append(entries(1..=9, 1)),
-    );
+    let mut store = store_with(fixture, entries(1..=9, 1));
     write(&mut store, batch(1).stage(0, "stale").stage(1, "stale"));
     write(&mut store, batch(1).stage(0, "a").stage(1, "b"));
     let mut store = reopened(fixture, store);
@@ -351,11 +346,7 @@ fn snapshots<F: Fixture>(fixture: &mut F) {
 }
 
 fn foreign_snapshot<F: Fixture>(fixture: &mut F) {
-    let mut store = fixture.fresh();
-    write(
-        &mut store,
-        batch(1).create(Incarnation(1)).append(entries(1..=9, 1)),
-    );
+    let mut store = store_with(fixture, entries(1..=9, 1));
     let install = batch(1).stage(0, "data").install(snapshot(5, 2, 1));
     write(&mut store, install.append(entries(6..=7, 2)));
     assert_eq!(

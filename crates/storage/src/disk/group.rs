@@ -212,19 +212,7 @@ impl Attempt {
         });
         let (before, change) = match change {
             Ok(change) => change,
-            Err(StoreError::Io {
-                file,
-                operation,
-                kind,
-                detail,
-            }) => {
-                return Err(StoreError::Io {
-                    file,
-                    operation,
-                    kind,
-                    detail,
-                });
-            }
+            Err(error @ StoreError::Io { .. }) => return Err(error),
             Err(error) => return Ok(Err(error)),
         };
         let record = match change.state {
