@@ -108,12 +108,7 @@ fn an_observer_that_is_to_vote_becomes_a_voter() {
 
 #[test]
 fn min_voters_keeps_too_few_from_founding() {
-    let mut cluster = Cluster::new([]);
-    for id in [1, 2] {
-        let mut config = config(id);
-        config.min_voters = 3;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured([1, 2], |config| config.min_voters = 3);
     cluster.run(SECOND * 20);
     assert_eq!(cluster.leader(), None);
     let mut third = config(3);
@@ -145,12 +140,7 @@ fn a_late_node_joins_as_learner_and_becomes_a_voter_up_to_the_limit() {
 /// limit. The new member then disconnected the leader on every attempt.
 #[test]
 fn a_late_node_is_sent_many_small_entries_in_messages_that_it_can_read() {
-    let mut cluster = Cluster::new([]);
-    for id in [1, 2, 3] {
-        let mut config = config(id);
-        config.cache_bytes = 1_000;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured([1, 2, 3], |config| config.cache_bytes = 1_000);
     let leader = cluster.lead();
     let entries = 3 * limits::APPEND_ENTRIES;
     for _ in 0..entries {

@@ -1,7 +1,7 @@
 //! Tests removing members.
 
 use {
-    crate::cluster::{Cluster, config},
+    crate::cluster::Cluster,
     core::time::Duration,
     mosaik_protocol::consensus::{Body, Event, Input, LogIndex, Member, Message, Standing},
 };
@@ -104,12 +104,7 @@ fn a_second_dead_voter_of_five_makes_both_go() {
 
 #[test]
 fn a_dead_voter_gives_its_place_to_who_stands_by() {
-    let mut cluster = Cluster::new([]);
-    for id in 1..=4 {
-        let mut config = config(id);
-        config.max_voters = 3;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured(1..=4, |config| config.max_voters = 3);
     cluster.until("one stands by", |c| {
         c.leader().is_some_and(|l| {
             let membership = c.membership(l);
@@ -136,12 +131,7 @@ fn a_dead_voter_gives_its_place_to_who_stands_by() {
 /// and would keep the leader from winning an election with the removed member's vote.
 #[test]
 fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
-    let mut cluster = Cluster::new([]);
-    for id in 1..=5 {
-        let mut config = config(id);
-        config.quiesce = false;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured(1..=5, |config| config.quiesce = false);
     cluster.until("the group forms", |c| {
         let formed = |n: &crate::cluster::Node| {
             n.status().commit >= LogIndex(2) && n.status().membership.voters().len() == 5
@@ -165,12 +155,7 @@ fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
 
 #[test]
 fn nobody_is_let_go_by_a_leader_that_could_not_commit_it() {
-    let mut cluster = Cluster::new([]);
-    for id in 1..=3 {
-        let mut config = config(id);
-        config.quiesce = false;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured(1..=3, |config| config.quiesce = false);
     cluster.until("the group forms", |c| {
         let formed = |n: &crate::cluster::Node| {
             n.status().commit >= LogIndex(2) && n.status().membership.voters().len() == 3

@@ -2,7 +2,7 @@
 //! acknowledged command applied exactly once.
 
 use {
-    crate::cluster::{Cluster, Filter, Id, Node, config},
+    crate::cluster::{Cluster, Filter, Id, Node},
     core::time::Duration,
     mosaik_primitives::prng::Prng,
     mosaik_protocol::consensus::{Event, Input, Message, Outcome},
@@ -65,15 +65,12 @@ fn cause(cluster: &mut Cluster, dice: &mut Dice, count: u8, snapshots: bool) {
 pub(crate) fn run(seed: u64, count: u8, formed: bool) {
     println!("seed {seed}");
     let mut dice = Dice(Prng::new(seed));
-    let mut cluster = Cluster::new([]);
-    for id in 1..=count {
-        let mut config = config(id);
+    let mut cluster = Cluster::configured(1..=count, |config| {
         config.seed = dice.roll(u64::MAX);
         config.cache_bytes = [256, 4 << 20][dice.roll(2) as usize];
         config.append_bytes = [300, 1 << 20][dice.roll(2) as usize];
         config.quiesce = dice.roll(2) == 0;
-        cluster.add(config);
-    }
+    });
     if formed {
         cluster.lead();
         cluster.run(Duration::from_secs(2));

@@ -67,6 +67,14 @@ pub(crate) fn config(id: Id) -> Config {
 
 impl Cluster {
     pub(crate) fn new(ids: impl IntoIterator<Item = Id>) -> Self {
+        Self::configured(ids, |_| {})
+    }
+
+    /// Creates a cluster, applying `adjust` to each member's configuration.
+    pub(crate) fn configured(
+        ids: impl IntoIterator<Item = Id>,
+        mut adjust: impl FnMut(&mut Config),
+    ) -> Self {
         let mut cluster = Self {
             now: Instant::from_millis(1_000),
             nodes: BTreeMap::new(),
@@ -82,7 +90,9 @@ impl Cluster {
             recorded: None,
         };
         for id in ids {
-            cluster.add(config(id));
+            let mut config = config(id);
+            adjust(&mut config);
+            cluster.add(config);
         }
         cluster
     }

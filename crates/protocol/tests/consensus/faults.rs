@@ -98,12 +98,7 @@ fn a_member_that_lost_its_disk_comes_back_as_another_one() {
 
 #[test]
 fn a_dead_voter_is_replaced_by_a_standby() {
-    let mut cluster = Cluster::new([]);
-    for id in 1..=4 {
-        let mut config = config(id);
-        config.max_voters = 3;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured(1..=4, |config| config.max_voters = 3);
     cluster.until("three vote and one stands by", |c| {
         c.nodes
             .values()
@@ -208,13 +203,10 @@ fn a_member_beyond_the_log_catches_up_by_snapshot_and_keeps_the_applied_operatio
 
 #[test]
 fn entries_that_left_memory_are_read_back_from_the_store() {
-    let mut cluster = Cluster::new([]);
-    for id in 1..=3 {
-        let mut config = config(id);
+    let mut cluster = Cluster::configured(1..=3, |config| {
         config.cache_bytes = 256;
         config.append_bytes = 512;
-        cluster.add(config);
-    }
+    });
     cluster.lead();
     cluster.run(SECOND);
     cluster.partition(&[3]);
@@ -443,12 +435,7 @@ fn a_genesis_is_stored_before_it_is_answered() {
 /// other members did not make it rejoin.
 #[test]
 fn a_silent_member_that_the_next_leader_took_out_is_taken_back() {
-    let mut cluster = Cluster::new([]);
-    for id in 1..=4 {
-        let mut config = config(id);
-        config.max_voters = 3;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured(1..=4, |config| config.max_voters = 3);
     let all_quiet = |c: &Cluster| c.nodes.values().all(|n| n.status().quiet);
     cluster.until("all are in and quiet", |c| {
         all_quiet(c) && c.nodes.values().all(|n| n.status().membership.len() == 4)

@@ -12,12 +12,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a cluster without entry caches, its leader, and a follower that has fallen behind.
 fn with_a_laggard() -> (Cluster, Id, Id) {
-    let mut cluster = Cluster::new([]);
-    for id in 1..=5 {
-        let mut config = config(id);
-        config.cache_bytes = 0;
-        cluster.add(config);
-    }
+    let mut cluster = Cluster::configured(1..=5, |config| config.cache_bytes = 0);
     cluster.until("the group forms", |c| {
         let formed = |n: &crate::cluster::Node| n.status().membership.voters().len() == 5;
         c.nodes.values().all(formed)

@@ -1,7 +1,7 @@
 //! Tests of discovery's resource limits.
 
 use {
-    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until},
+    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until, until_met},
     crate::{
         Network,
         discovery::io::wire::Greeting,
@@ -29,10 +29,7 @@ async fn timed_an_entry_that_is_too_large_is_not_published_and_the_last_one_stay
         .unwrap();
     let other = node_with_peer(id, &limited).await;
     let peer = limited.local().id();
-    until(other.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(other.discovery(), 1).await;
 
     limited.discovery().add_tags("small");
     until(

@@ -1,7 +1,7 @@
 //! Nodes that crash without a leave message.
 
 use {
-    super::{close, fresh, known, long_timeout, node, node_with_peer, seconds, until},
+    super::{close, fresh, known, node, node_with_peer, seconds, until, until_met},
     crate::{Network, NetworkId, discovery::Event},
     iroh::EndpointAddr,
     tokio::time::Instant,
@@ -40,10 +40,7 @@ async fn timed_a_node_that_ends_without_a_word_is_reported_by_all() {
     let peer = victim.local().id();
     let mut events: Vec<_> = nodes.iter().map(|node| node.discovery().events()).collect();
     for node in &nodes {
-        until(node.discovery(), long_timeout(), "met", |c| {
-            c.peers_count() == 4
-        })
-        .await;
+        until_met(node.discovery(), 4).await;
     }
     runtime.shutdown_background();
     let started = Instant::now();

@@ -1,7 +1,7 @@
 //! Manual changes to the catalog.
 
 use {
-    super::{close, fresh, long_timeout, node, node_with_peer, seconds, until},
+    super::{close, fresh, node, node_with_peer, seconds, until, until_met},
     crate::{
         NetworkId, SecretKey,
         discovery::{Event, PeerEntry},
@@ -21,10 +21,7 @@ async fn inserted_entries_are_local_and_unsigned() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
-    until(first.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(first.discovery(), 1).await;
 
     let mut events = second.discovery().events();
     let secret = SecretKey::generate();
@@ -92,10 +89,7 @@ async fn timed_fed_entries_are_signed_and_shared() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
-    until(first.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(first.discovery(), 1).await;
 
     let secret = SecretKey::generate();
     let old = entry(id, &secret).sign(&secret).unwrap();
@@ -135,10 +129,7 @@ async fn timed_a_removed_peer_that_lives_comes_back() {
     let id = fresh();
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
-    until(second.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(second.discovery(), 1).await;
     let mut events = second.discovery().events();
     assert!(second.discovery().remove(first.local().id()));
     assert_eq!(

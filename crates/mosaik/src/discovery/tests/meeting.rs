@@ -3,7 +3,7 @@
 use {
     super::{
         close, fresh, known, long_timeout, node, node_with_peer, seconds, start, until,
-        until_complete,
+        until_complete, until_met,
     },
     crate::{
         Network, PeerId, Tag,
@@ -138,14 +138,8 @@ async fn timed_a_departure_is_announced() {
     let leaver = third.local().id();
     let mut events = nodes[1].discovery().events();
     let mut announcements = nodes[1].discovery().announcements();
-    until(nodes[0].discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 2
-    })
-    .await;
-    until(nodes[1].discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 2
-    })
-    .await;
+    until_met(nodes[0].discovery(), 2).await;
+    until_met(nodes[1].discovery(), 2).await;
 
     let started = tokio::time::Instant::now();
     third.close().await;
@@ -276,10 +270,7 @@ async fn timed_round_trips_are_measured() {
     let first = node(id).await;
     let second = node_with_peer(id, &first).await;
     let peer: PeerId = first.local().id();
-    until(second.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(second.discovery(), 1).await;
     let measured = async {
         while second.discovery().entry(&peer).unwrap().rtt().is_none() {
             tokio::time::sleep(Duration::from_millis(10)).await;

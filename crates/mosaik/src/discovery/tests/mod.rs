@@ -64,6 +64,12 @@ async fn until(
     );
 }
 
+/// Waits until the catalog holds exactly `peers` other nodes.
+async fn until_met(discovery: &Discovery, peers: usize) {
+    let met = |catalog: &Catalog| catalog.peers_count() == peers;
+    until(discovery, long_timeout(), "met", met).await;
+}
+
 fn known(discovery: &Discovery) -> BTreeSet<PeerId> {
     discovery
         .catalog()

@@ -1,7 +1,7 @@
 //! Messages from hostile or broken peers must have no effect.
 
 use {
-    super::{close, fresh, known, long_timeout, node, node_with_peer, seconds, until},
+    super::{close, fresh, known, long_timeout, node, node_with_peer, seconds, until, until_met},
     crate::{
         Network, SecretKey,
         discovery::{Config, PeerEntry, SignedPeerEntry, authority::node_key},
@@ -63,10 +63,7 @@ async fn entries_that_are_not_what_they_claim_are_refused() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
-    until(victim.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(victim.discovery(), 1).await;
 
     let secret = SecretKey::generate();
     let sign = |entry: PeerEntry| entry.sign(&secret).unwrap().encode();
@@ -96,10 +93,7 @@ async fn timed_a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
     let peer = victim.local().id();
-    until(attacker.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(attacker.discovery(), 1).await;
 
     let last = catalog::Version {
         start: u64::MAX,
@@ -163,10 +157,7 @@ async fn replays_do_not_regress() {
     let id = fresh();
     let victim = node(id).await;
     let attacker = node_with_peer(id, &victim).await;
-    until(victim.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(victim.discovery(), 1).await;
     let old = attacker.discovery().me();
     attacker.discovery().add_tags("new");
     let new: SignedPeerEntry = attacker.discovery().me();
@@ -231,10 +222,7 @@ async fn bytes_that_are_no_message_disturb_nothing() {
         drop(opened);
     }
     let third = node_with_peer(id, &victim).await;
-    until(victim.discovery(), long_timeout(), "met", |c| {
-        c.peers_count() == 1
-    })
-    .await;
+    until_met(victim.discovery(), 1).await;
     assert!(
         attacker
             .discovery()

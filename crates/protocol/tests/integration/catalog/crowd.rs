@@ -1,7 +1,10 @@
 //! Tests the catalog in crowds: networks so large that nodes keep only partial views.
 
 use {
-    super::world::{Keys, World, entry_about, key},
+    super::{
+        inputs::message_from,
+        world::{Keys, World, entry_about, key},
+    },
     core::time::Duration,
     mosaik_primitives::{
         Digest,
@@ -280,10 +283,7 @@ fn a_newcomer_is_given_a_bounded_number_of_strangers() {
         ages: None,
     };
     let mut out = Outputs::new();
-    let input = Input::Message {
-        from: key(5_000),
-        bytes: question.to_versioned().unwrap(),
-    };
+    let input = message_from(5_000, &question);
     catalog.handle(Instant::ZERO, input, &mut out);
     let mut given: Vec<Carried> = Vec::new();
     let mut bytes = 0;
@@ -308,10 +308,7 @@ fn whoever_claims_that_a_small_network_is_large_is_not_believed() {
         ranges: Vec::new(),
         ages: None,
     };
-    let input = Input::Message {
-        from: key(1),
-        bytes: claim.to_versioned().unwrap(),
-    };
+    let input = message_from(1, &claim);
     catalog.handle(Instant::ZERO, input, &mut Outputs::new());
     assert!(!catalog.is_in_crowd());
     assert_eq!(catalog.len(), LIMIT);

@@ -1,7 +1,10 @@
 //! Checks that the catalog refuses invalid input with a typed reason and no side effects.
 
 use {
-    super::world::{Keys, entry, entry_about, key},
+    super::{
+        inputs::{message_from, report},
+        world::{Keys, entry, entry_about, key},
+    },
     bytes::Bytes,
     core::time::Duration,
     mosaik_primitives::{
@@ -197,17 +200,8 @@ fn forged_statements_are_refused() {
 #[test]
 fn strangers_suspect_nobody() {
     let mut catalog = catalog();
-    let (peer, reporter) = (key(1), key(7));
-    let text = Suspicion::statement(&Digest::hash(b"n"), &peer, version(5), 0, &reporter);
-    let signature = Keys(reporter).sign(&text);
-    let suspicion = Suspicion {
-        peer,
-        version: version(5),
-        incarnation: 0,
-        reporter,
-        signature,
-    };
-    let refused = refusals(&mut catalog, gossip(&Gossip::Suspicion(suspicion)));
+    let suspicion = report(&Digest::hash(b"n"), key(1), version(5), 0, key(7));
+    let refused = refusals(&mut catalog, gossip(&suspicion));
     assert_eq!(refused, [Refusal::Stranger]);
 }
 
@@ -254,10 +248,7 @@ fn said(catalog: &mut Catalog<Keys>, input: Input) -> (Vec<Version>, Vec<(NodeKe
 }
 
 fn message(message: &Message) -> Input {
-    Input::Message {
-        from: key(1),
-        bytes: message.to_versioned().unwrap(),
-    }
+    message_from(1, message)
 }
 
 /// Returns a peer's claim to hold the given version of this node's entry.
@@ -357,10 +348,7 @@ fn a_peer_that_lies_about_its_clock_fills_no_log_and_holds_nobody_out() {
             let mut out = Outputs::new();
             let wall = UnixMillis(WALL.0 + 3_600_000 * (round + 1));
             let clock = Message::Clock { wall, asks: true };
-            let input = Input::Message {
-                from: key(index),
-                bytes: clock.to_versioned().unwrap(),
-            };
+            let input = message_from(index, &clock);
             catalog.handle(Instant::from_millis(1), input, &mut out);
             reported.extend(out.into_iter().filter_map(|output| match output {
                 Output::ClockDiffers { peer, .. } => Some(peer),
@@ -482,15 +470,7 @@ fn a_gossip() -> impl Strategy<Value = Gossip> + Clone {
                 })
             }),
         (parts, a_key()).prop_map(move |((peer, version, _, incarnation, _), reporter)| {
-            let text = Suspicion::statement(&network, &peer, version, incarnation, &reporter);
-            let signature = Keys(reporter).sign(&text);
-            Gossip::Suspicion(Suspicion {
-                peer,
-                version,
-                incarnation,
-                reporter,
-                signature,
-            })
+            report(&network, peer, version, incarnation, reporter)
         }),
     ]
 }

@@ -2,6 +2,7 @@
 
 mod crowd;
 mod hostile;
+mod inputs;
 mod pulls;
 mod simulated;
 mod suspicion;

@@ -1,7 +1,10 @@
 //! Checks that one peer's offers cannot starve the pulls from other peers.
 
 use {
-    super::world::{Keys, entry, key},
+    super::{
+        inputs::message_from,
+        world::{Keys, entry, key},
+    },
     core::time::Duration,
     mosaik_primitives::{
         Digest,
@@ -56,12 +59,7 @@ fn receive(
     message: &Message,
 ) -> Vec<(NodeKey, Vec<Request>)> {
     let mut out = Outputs::new();
-    let bytes = message.to_versioned().unwrap();
-    let input = Input::Message {
-        from: key(from),
-        bytes,
-    };
-    catalog.handle(now, input, &mut out);
+    catalog.handle(now, message_from(from, message), &mut out);
     let max = catalog.max_message_bytes();
     let pulls = out.into_iter().filter_map(|output| match output {
         Output::Send { peer, bytes } => match Message::from_versioned(&bytes, max) {

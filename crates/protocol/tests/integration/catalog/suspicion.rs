@@ -1,7 +1,10 @@
 //! Checks that suspicions remove unresponsive peers, and that false ones cannot remove live peers.
 
 use {
-    super::world::{Keys, World, entry, key},
+    super::{
+        inputs::{message_from, report},
+        world::{Keys, World, entry, key},
+    },
     bytes::Bytes,
     core::time::Duration,
     mosaik_primitives::{
@@ -11,7 +14,7 @@ use {
     },
     mosaik_protocol::catalog::{
         Announcement, Authority, Carried, Catalog, Config, Dated, Departure, Event, Gossip, Input,
-        Message, NodeKey, Output, Outputs, Refusal, Request, Suspicion, Version,
+        Message, NodeKey, Output, Outputs, Refusal, Request, Version,
     },
 };
 
@@ -29,23 +32,6 @@ const NEVER: Version = Version {
     start: u64::MAX,
     seq: u64::MAX,
 };
-
-fn report(
-    network: &Digest,
-    peer: NodeKey,
-    version: Version,
-    incarnation: u64,
-    reporter: NodeKey,
-) -> Gossip {
-    let text = Suspicion::statement(network, &peer, version, incarnation, &reporter);
-    Gossip::Suspicion(Suspicion {
-        peer,
-        version,
-        incarnation,
-        reporter,
-        signature: Keys(reporter).sign(&text),
-    })
-}
 
 /// Wraps `gossip` both as a broadcast and as a direct message.
 fn both_ways(from: NodeKey, gossip: &Gossip) -> [Input; 2] {
@@ -140,13 +126,6 @@ fn handle(catalog: &mut Catalog<Keys>, at: Instant, input: Input) -> Vec<Output>
     out.into()
 }
 
-fn in_person(from: usize, message: &Message) -> Input {
-    Input::Message {
-        from: key(from),
-        bytes: message.to_versioned().unwrap(),
-    }
-}
-
 fn suspected(version: Version, incarnation: u64, peer: usize, reporter: usize) -> Message {
     let network = Digest::hash(b"n");
     Message::Direct(report(
@@ -196,14 +175,14 @@ fn what_this_node_never_announced_is_not_refuted() {
         (3, (NEVER, 0)),
         (4, (NEVER, u64::MAX)),
     ] {
-        let lie = in_person(1, &suspected(version, incarnation, 0, 1));
+        let lie = message_from(1, &suspected(version, incarnation, 0, 1));
         let outputs = handle(&mut catalog, Instant::from_millis(at), lie);
         assert_eq!(refusals(&outputs), [Refusal::Unannounced]);
     }
     let counters = catalog.counters();
     assert_eq!((counters.refused_invalid, counters.refutations), (4, 0));
     // A suspicion of an announced version is refuted with exactly the next incarnation.
-    let truth = in_person(1, &suspected(version(1), 0, 0, 1));
+    let truth = message_from(1, &suspected(version(1), 0, 0, 1));
     let outputs = handle(&mut catalog, Instant::from_millis(5), truth);
     let incarnations = outputs.iter().filter_map(|output| match output {
         Output::Broadcast(bytes) => match Gossip::from_versioned(bytes, 4_096) {
@@ -219,7 +198,7 @@ fn what_this_node_never_announced_is_not_refuted() {
 #[test]
 fn a_report_that_nothing_proves_is_refused_in_the_end() {
     let mut catalog = catalog();
-    let lie = in_person(1, &suspected(NEVER, 0, 3, 1));
+    let lie = message_from(1, &suspected(NEVER, 0, 3, 1));
     let at = Instant::from_millis(1);
     let outputs = handle(&mut catalog, at, lie.clone());
     assert_eq!(refusals(&outputs), []);
@@ -296,13 +275,13 @@ fn a_report_by_one_who_knows_more_counts_once_it_is_proven() {
         let mut catalog = catalog();
         let mut outputs = Vec::new();
         for reporter in [1, 2] {
-            let report = in_person(reporter, &suspected(named.0, named.1, 3, reporter));
+            let report = message_from(reporter, &suspected(named.0, named.1, 3, reporter));
             outputs.extend(handle(&mut catalog, Instant::from_millis(1), report));
         }
         outputs.extend(handle(
             &mut catalog,
             Instant::from_millis(50),
-            in_person(1, &proof),
+            message_from(1, &proof),
         ));
         assert!(!is_down(&outputs, 3));
         let outputs = run(&mut catalog, Instant::from_millis(1_300));
