@@ -1,7 +1,9 @@
 //! Tests admission by hardware attestation. Only the hardware is simulated.
 
 use {
-    crate::support::{groups::quick, isolated, network_id, node, node_knowing, until, within},
+    crate::support::{
+        groups::quick, isolated, network_id, node, node_knowing, succeeds, until, within,
+    },
     chrono::{TimeDelta, Utc},
     futures::{SinkExt, StreamExt},
     mosaik::{
@@ -83,9 +85,7 @@ impl Vault {
     }
 
     async fn gives(&mut self, consumer: &mut Consumer<u32>, secret: u32) {
-        within("a secret is sent", self.secrets.send(secret))
-            .await
-            .unwrap();
+        succeeds("a secret is sent", self.secrets.send(secret)).await;
         let received = within("a secret arrives", consumer.recv()).await;
         assert_eq!(received, Some(secret));
     }
@@ -247,16 +247,14 @@ async fn a_processor_on_a_list_that_nodes_share_is_refused_from_then_on() {
         .with_stream_id("guarded")
         .build();
     let mut events = reader.events();
-    within("it is sent", guarded.send(1)).await.unwrap();
+    succeeds("it is sent", guarded.send(1)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
 
     let me = guest.discovery().me();
     let ticket = me.tickets_of(TICKET_CLASS).next().unwrap();
     let processor = policy.machine(ticket.data(), &me).unwrap().processor;
     let revocation = format!("processor {processor}");
-    within("it is written", set.insert(revocation))
-        .await
-        .unwrap();
+    succeeds("it is written", set.insert(revocation)).await;
     dropped(&mut events).await;
 }
 
@@ -295,7 +293,7 @@ async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     let tdx = honest.tdx().with_source(vault.device());
     tdx.install_own_ticket().unwrap();
     let mut reader = consume_guarded(&honest);
-    within("it is sent", guarded.send(1)).await.unwrap();
+    succeeds("it is sent", guarded.send(1)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
 
     let thief = vault.guest().await;
@@ -308,7 +306,7 @@ async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     refused(&nothing).await;
     // The thief is still refused after it has answered the challenge.
     refused(&nothing).await;
-    within("it is sent", guarded.send(3)).await.unwrap();
+    succeeds("it is sent", guarded.send(3)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(3));
     let received = futures::FutureExt::now_or_never(nothing.recv());
     assert_eq!(received, None);
@@ -397,7 +395,7 @@ async fn a_machine_with_a_guests_key_and_ticket_and_a_relayed_quote_stays_out_an
     tdx.install_own_ticket().unwrap();
     let mut reader = consume_guarded(&guest);
     let mut events = reader.events();
-    within("it is sent", guarded.send(1)).await.unwrap();
+    succeeds("it is sent", guarded.send(1)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
 
     // An accomplice challenges the guest, whose quote is then bound to their connection.
@@ -428,7 +426,7 @@ async fn a_machine_with_a_guests_key_and_ticket_and_a_relayed_quote_stays_out_an
     })
     .await;
     for item in 2..10 {
-        within("it is sent", guarded.send(item)).await.unwrap();
+        succeeds("it is sent", guarded.send(item)).await;
         assert_eq!(within("it arrives", reader.recv()).await, Some(item));
     }
     let event = futures::FutureExt::now_or_never(events.next());

@@ -5,7 +5,7 @@ mod support;
 
 use {
     futures::SinkExt,
-    support::{network_id, node, node_knowing, until, within},
+    support::{succeeds, two_nodes, until, within},
 };
 
 fn open_files() -> usize {
@@ -18,12 +18,10 @@ async fn closed_networks_leave_no_task_and_no_file_descriptor() {
     let metrics = tokio::runtime::Handle::current().metrics();
     let mut before = 0;
     for round in 0..6 {
-        let id = network_id();
-        let a = node(id).await;
-        let b = node_knowing(id, &a).await;
+        let (a, b) = two_nodes().await;
         let mut producer = a.streams().produce::<u32>();
         let mut consumer = b.streams().consume::<u32>();
-        within("send", producer.send(round)).await.unwrap();
+        succeeds("send", producer.send(round)).await;
         assert_eq!(within("recv", consumer.recv()).await, Some(round));
         within("close", async { tokio::join!(a.close(), b.close()) }).await;
         // iroh's last tasks exit asynchronously, shortly after `close` returns.

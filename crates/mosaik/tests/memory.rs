@@ -9,7 +9,7 @@ use {
         alloc::{GlobalAlloc, Layout, System},
         sync::atomic::{AtomicIsize, Ordering::Relaxed},
     },
-    support::{network_id, node, node_knowing, until, within},
+    support::{network_id, node, node_knowing, succeeds, until, within},
 };
 
 /// Bytes allocated and not freed.
@@ -56,9 +56,7 @@ async fn churn(staying: &Network) {
     let mut there = consuming.streams().consume::<Vec<u8>>();
     within("subscriptions", producer.when().subscribed().minimum_of(2)).await;
     for _ in 0..8 {
-        within("send", producer.send(vec![7; 10_000]))
-            .await
-            .unwrap();
+        succeeds("send", producer.send(vec![7; 10_000])).await;
         within("recv", here.recv()).await.unwrap();
         within("recv", there.recv()).await.unwrap();
     }

@@ -20,10 +20,10 @@ use {
         time::{Duration, Instant},
     },
     support::{
-        groups::{Counter, Directory, join_with, together},
-        isolated, network_id, node_knowing, until, within,
+        groups::{Counter, all_online, join_with, together},
+        isolated, network_id, node_knowing, start_node, succeeds, until, within,
     },
-    testkit::{seconds, test_command},
+    testkit::{TempDir, seconds, test_command},
     tokio::io::{AsyncReadExt, AsyncWriteExt},
 };
 
@@ -53,16 +53,12 @@ fn free_address() -> SocketAddr {
 async fn metrics_are_served_and_count_what_happened() {
     let address = free_address();
     let id = network_id();
-    let a = isolated(id)
-        .with_prometheus_addr(address)
-        .build()
-        .await
-        .unwrap();
+    let a = start_node(isolated(id).with_prometheus_addr(address)).await;
     let b = node_knowing(id, &a).await;
     let mut producer = a.streams().produce::<u32>();
     let mut consumer = b.streams().consume::<u32>();
     for n in 0..10 {
-        within("send", producer.send(n)).await.unwrap();
+        succeeds("send", producer.send(n)).await;
         assert_eq!(within("recv", consumer.recv()).await, Some(n));
     }
     let expected = [
@@ -111,13 +107,12 @@ async fn metrics_are_served_and_count_what_happened() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_network_that_did_not_start_leaves_its_metrics_address_to_the_next_attempt() {
     let id = network_id();
-    let directory = Directory::new();
-    let holder = isolated(id).with_data_dir(directory.0.clone());
-    let holder = holder.build().await.unwrap();
+    let directory = TempDir::new("data");
+    let holder = start_node(isolated(id).with_data_dir(directory.path())).await;
     let address = free_address();
     let attempt = || {
         isolated(id)
-            .with_data_dir(directory.0.clone())
+            .with_data_dir(directory.path())
             .with_prometheus_addr(address)
             .build()
     };
@@ -253,11 +248,9 @@ async fn eventful(id: Digest, a: &Network, b: Network) -> Kept {
     let c = node_knowing(id, a).await;
     let join = |node: &Network| join_with(node, together(3));
     let mut groups = [a, &b, &c].map(join).to_vec();
+    all_online(&groups).await;
     for group in &groups {
-        within("online", group.when().online()).await;
-    }
-    for group in &groups {
-        within("executed", group.execute(1)).await.unwrap();
+        succeeds("executed", group.execute(1)).await;
     }
     drop(groups.pop());
     let left = c.local().id();
@@ -350,12 +343,12 @@ async fn busy(id: Digest) -> (impl Sized, Vec<(&'static str, f64)>) {
     let mut producer = a.streams().produce::<u32>();
     let mut consumer = b.streams().consume::<u32>();
     for n in 0..10 {
-        within("send", producer.send(n)).await.unwrap();
+        succeeds("send", producer.send(n)).await;
         assert_eq!(within("recv", consumer.recv()).await, Some(n));
     }
     let group = join_with(&a, together(1));
     within("online", group.when().online()).await;
-    within("executed", group.execute(1)).await.unwrap();
+    succeeds("executed", group.execute(1)).await;
     let expected = vec![
         ("mosaik_streams_producer_items_sent", 10.0),
         ("mosaik_streams_datums_total", 20.0),
@@ -390,8 +383,7 @@ async fn networks_that_started_before_the_first_exporter_are_counted_from_their_
     let id = network_id();
     let (kept, expected) = busy(id).await;
     let address = free_address();
-    let serving = isolated(network_id()).with_prometheus_addr(address).build();
-    let serving = serving.await.unwrap();
+    let serving = start_node(isolated(network_id()).with_prometheus_addr(address)).await;
     shows(&scrape(address).await, id, &expected);
 
     // Histogram samples accumulate until drained, so the upkeep thread must outlive the network.
@@ -431,14 +423,11 @@ async fn collections_show_how_large_they_are() {
         return;
     }
     let (id, address) = (network_id(), free_address());
-    let node = isolated(id).with_prometheus_addr(address).build().await;
-    let node = node.unwrap();
+    let node = start_node(isolated(id).with_prometheus_addr(address)).await;
     let config = CollectionConfig::default().with_consensus(together(1));
     let map = Map::<u8, u8>::writer_with_config(&node, "map", config);
     within("online", map.when().online()).await;
-    within("written", map.extend([(1, 1), (2, 2), (3, 3)]))
-        .await
-        .unwrap();
+    succeeds("written", map.extend([(1, 1), (2, 2), (3, 3)])).await;
     let expected = [
         ("mosaik_collections_map_size", 3.0),
         ("mosaik_collections_syncs_started", 0.0),

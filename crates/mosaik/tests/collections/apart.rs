@@ -3,10 +3,9 @@
 use {
     super::{
         alone, among,
-        durable::restart,
         support::{
-            groups::{Directory, event},
-            isolated, network_id, node, nodes, until, within,
+            data_dirs, groups::event, isolated, network_id, node, nodes, nodes_on_disk, succeeds,
+            until, within,
         },
     },
     futures::{StreamExt, future::join_all},
@@ -20,6 +19,7 @@ use {
         fmt::Debug,
         time::{Duration, Instant},
     },
+    testkit::TempDir,
 };
 
 // Guarantees: G5
@@ -34,12 +34,8 @@ async fn two_maps_that_began_apart_become_one_with_the_entries_of_both() {
     }
     let many = one.extend([(1, 'a'), (2, 'b')]);
     within("here", many).await.expect("it is written");
-    within("here", one.insert(3, 'c'))
-        .await
-        .expect("it is written");
-    within("there", two.insert(4, 'd'))
-        .await
-        .expect("it is written");
+    succeeds("here", one.insert(3, 'c')).await;
+    succeeds("there", two.insert(4, 'd')).await;
     // The merge resets the losing side, whose watchers must be notified.
     let mut changes = [one.changes(), two.changes()];
     second.discovery().dial(first.local().addr()).await;
@@ -70,9 +66,7 @@ async fn two_maps_that_began_apart_become_one_with_the_entries_of_both() {
         .await;
     }
     within("online", two.when().online()).await;
-    let version = within("a write", two.remove(&1))
-        .await
-        .expect("it is written");
+    let version = succeeds("a write", two.remove(&1)).await;
     within("the version", one.when().reaches(version)).await;
     assert_eq!(one.len(), 3);
 }
@@ -138,8 +132,8 @@ async fn transactions_and_additions_carry_over_and_conflicts_are_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_loser_learns_its_conflicts_from_a_compacted_winner() {
-    let (network, directory) = (network_id(), Directory::new());
-    let durable = || isolated(network).with_data_dir(&directory.0).build();
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let durable = || isolated(network).with_data_dir(directory.path()).build();
     let nodes = [node(network).await, ok(durable()).await];
     let [winner, loser] = twice!(Map<u8, String>, nodes);
     let large = |turn: u8| turn.to_string().repeat(256 << 10);
@@ -167,9 +161,9 @@ async fn a_restarted_loser_learns_its_conflicts_from_a_compacted_winner() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_the_loser_never_committed_carries_over() {
-    let (network, directories) = (network_id(), [(); 3].map(|()| Directory::new()));
+    let (network, directories) = (network_id(), data_dirs::<3>());
     let open = |node: &Network, config| Map::<u8, u8>::writer_with_config(node, "map", config);
-    let side = restart(network, &directories).await.into_iter();
+    let side = nodes_on_disk(network, &directories).await.into_iter();
     let mut side: Vec<_> = side
         .map(|node| {
             let map = open(&node, among(3));
@@ -298,9 +292,9 @@ async fn a_lock_of_the_losing_side_is_lost() {
 async fn a_recovered_queue_waits_out_claims_and_merges_across_a_compacted_past() {
     const LEASE: Duration = Duration::from_secs(2);
     type Jobs = PriorityQueue<u8, char, String>;
-    let (network, directories) = (network_id(), [(); 3].map(|()| Directory::new()));
-    let start = async |directories: &[Directory]| {
-        let nodes = restart(network, directories).await;
+    let (network, directories) = (network_id(), data_dirs::<3>());
+    let start = async |directories: &[TempDir]| {
+        let nodes = nodes_on_disk(network, directories).await;
         let open = |node| Jobs::writer_with_config(node, "jobs", among(3));
         let queues: Vec<_> = nodes.iter().map(open).collect();
         (nodes, queues)

@@ -3,11 +3,11 @@
 use {
     super::{
         alone, later,
-        support::{network_id, node, node_knowing, within},
+        support::{network_id, node, node_knowing, succeeds, within},
+        watching::next,
     },
-    futures::StreamExt,
-    mosaik::collections::{Change, Changes, Map, Set, Update},
-    std::{collections::BTreeMap, fmt::Debug},
+    mosaik::collections::{Change, Map, Set, Update},
+    std::collections::BTreeMap,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +35,7 @@ async fn ranges_are_in_order_and_up_to_date_whatever_is_written() {
         within("a write", written).await.expect("it is written");
         if round == 30 {
             model.clear();
-            within("a write", map.clear()).await.expect("it is written");
+            succeeds("a write", map.clear()).await;
         }
         let (one, other) = (random(400) as i32 - 200, random(400) as i32 - 200);
         // Skip the early rounds, so that the first range query runs on a populated map.
@@ -68,9 +68,7 @@ async fn what_begins_alike_is_found_together() {
         .iter()
         .zip(0..)
         .map(|(key, nth)| ((*key).to_owned(), nth));
-    within("a write", map.extend(entries))
-        .await
-        .expect("it is written");
+    succeeds("a write", map.extend(entries)).await;
     let found: Vec<_> = map.with_prefix("mail.").collect();
     assert_eq!(
         found,
@@ -80,17 +78,9 @@ async fn what_begins_alike_is_found_together() {
     assert_eq!(map.with_prefix("z").count(), 0);
     let set = Set::<String>::writer_with_config(&node, "set", alone());
     within("online", set.when().online()).await;
-    within("a write", set.extend(keys.map(str::to_owned)))
-        .await
-        .expect("it is written");
+    succeeds("a write", set.extend(keys.map(str::to_owned))).await;
     let first: Vec<_> = set.range("mail".to_owned()..).take(2).collect();
     assert_eq!(first, ["mail", "mail.from"]);
-}
-
-async fn next<T: Debug>(changes: &mut Changes<T>) -> Update<T> {
-    within("an update", changes.next())
-        .await
-        .expect("the network is open")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,9 +89,7 @@ async fn who_watches_some_keys_is_told_of_these_only() {
     let map = Map::<String, u8>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;
     let entries = ["a", "b.1", "b.2", "c"].map(|key| (key.to_owned(), 0));
-    within("a write", map.extend(entries))
-        .await
-        .expect("it is written");
+    succeeds("a write", map.extend(entries)).await;
     let watched = [
         (map.changes_of(&"b.1".to_owned()), 1),
         (map.changes_in("b.2".to_owned()..), 2),
@@ -116,11 +104,9 @@ async fn who_watches_some_keys_is_told_of_these_only() {
         watchers.push(changes);
     }
     for key in ["a", "b.1", "c", "b.2"] {
-        within("a write", map.insert(key.to_owned(), 1))
-            .await
-            .expect("it is written");
+        succeeds("a write", map.insert(key.to_owned(), 1)).await;
     }
-    within("a write", map.clear()).await.expect("it is written");
+    succeeds("a write", map.clear()).await;
     let expected = [vec!["b.1"], vec!["c", "b.2"], vec!["b.1", "b.2"]];
     for (mut changes, keys) in watchers.into_iter().zip(expected) {
         for key in keys {
@@ -148,9 +134,7 @@ async fn one_writer_serves_many_readers() {
     let first = node(network).await;
     let writer = Map::<u64, u64>::writer_with_config(&first, "map", alone());
     within("online", writer.when().online()).await;
-    within("a write", writer.extend((0..1_000).map(|key| (key, 0))))
-        .await
-        .expect("it is written");
+    succeeds("a write", writer.extend((0..1_000).map(|key| (key, 0)))).await;
     let mut nodes = Vec::new();
     for _ in 0..readers {
         nodes.push(node_knowing(network, &first).await);

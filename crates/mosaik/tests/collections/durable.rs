@@ -3,42 +3,26 @@
 use {
     super::{
         among,
-        support::{groups::Directory, isolated, network_id, within},
+        support::{data_dirs, network_id, nodes_on_disk, succeeds, within},
     },
-    mosaik::{Digest, Network, collections::Map, discovery},
+    mosaik::{Network, collections::Map},
 };
-
-pub async fn restart(network: Digest, directories: &[Directory]) -> Vec<Network> {
-    let mut nodes: Vec<Network> = Vec::new();
-    for directory in directories {
-        let mut discovery = discovery::Config::builder();
-        if let Some(first) = nodes.first() {
-            discovery = discovery.with_bootstrap(first.local().addr());
-        }
-        let builder = isolated(network).with_data_dir(&directory.0);
-        let node = builder.with_discovery(discovery).build().await;
-        nodes.push(node.expect("a node starts in its directory"));
-    }
-    nodes
-}
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_is_there_after_all_nodes_were_down_and_logs_are_cut() {
     const ROUNDS: u64 = 3;
     let network = network_id();
-    let directories = [Directory::new(), Directory::new(), Directory::new()];
+    let directories = data_dirs::<3>();
     for round in 0..=ROUNDS {
-        let nodes = restart(network, &directories).await;
+        let nodes = nodes_on_disk(network, &directories).await;
         let maps: Vec<_> = nodes
             .iter()
             .map(|node| Map::<u64, Vec<u8>>::writer_with_config(node, "map", among(3)))
             .collect();
         for map in &maps {
             within("online", map.when().online()).await;
-            within("up to date", map.refreshed())
-                .await
-                .expect("an answer");
+            succeeds("up to date", map.refreshed()).await;
             assert_eq!(map.len() as u64, round.min(1) * 10);
             let has_latest = |value: Vec<u8>| u64::from(value[0]) + 1 == round;
             assert!(map.values().all(has_latest), "round {round}");

@@ -3,11 +3,12 @@
 use {
     super::{
         alone, among,
-        support::{groups::Directory, isolated, network_id, node, nodes, until, within},
+        support::{network_id, node, nodes, on_disk, succeeds, until, within},
     },
     futures::StreamExt,
     mosaik::collections::{Change, Map, Set, Update},
     std::time::Duration,
+    testkit::TempDir,
 };
 
 // Guarantees: G7
@@ -35,8 +36,7 @@ async fn entries_end_everywhere_though_nobody_writes_and_watchers_are_told_why()
         written.expect("it is written");
     }
     // Overwriting an entry with a plain insert clears its TTL.
-    let stays = within("a write", sessions[0].insert(3, 'd')).await;
-    let stays = stays.expect("it is written");
+    let stays = succeeds("a write", sessions[0].insert(3, 'd')).await;
     within("the version", sessions[2].when().reaches(stays)).await;
     assert!(sessions[2].ttl(&2) > Some(SHORT) && sessions[2].ttl(&3).is_none());
     until("it is gone everywhere", || {
@@ -94,10 +94,9 @@ async fn who_renews_a_value_in_time_keeps_it_and_nobody_else_can_add_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_time_for_which_all_nodes_were_down_does_not_count() {
     const TTL: Duration = Duration::from_secs(2);
-    let (network, directory) = (network_id(), Directory::new());
+    let (network, directory) = (network_id(), TempDir::new("data"));
     let open = async || {
-        let node = isolated(network).with_data_dir(&directory.0).build().await;
-        let node = node.expect("a node starts in its directory");
+        let node = on_disk(network, directory.path(), None).await;
         let map = Map::<u8, char>::writer_with_config(&node, "map", alone());
         within("online", map.when().online()).await;
         (node, map)

@@ -3,7 +3,7 @@
 use {
     super::{
         alone, among, later,
-        support::{network_id, node, node_knowing, nodes, until, within},
+        support::{network_id, node, node_knowing, nodes, succeeds, until, within},
     },
     mosaik::collections::{Map, MapReader, Set},
 };
@@ -21,8 +21,7 @@ async fn what_a_write_returns_can_be_waited_for_and_read_everywhere() {
         assert_eq!(map.group_id(), maps[0].group_id());
     }
     for (map, number) in maps.iter().cycle().zip(1..=30u64) {
-        let version = within("a write", map.insert(format!("{}", number % 10), number)).await;
-        let version = version.expect("it is written");
+        let version = succeeds("a write", map.insert(format!("{}", number % 10), number)).await;
         assert_eq!(
             map.get(&format!("{}", number % 10)),
             Some(number),
@@ -55,9 +54,7 @@ async fn a_late_reader_gets_everything_and_never_votes() {
     let writer = Map::<u64, String>::writer_with_config(&first, "map", alone());
     within("online", writer.when().online()).await;
     let entries = (0..1_000).map(|number| (number, format!("number {number}")));
-    let version = within("a write", writer.extend(entries))
-        .await
-        .expect("it is written");
+    let version = succeeds("a write", writer.extend(entries)).await;
     let second = node_knowing(network, &first).await;
     let reader = Map::<u64, String>::reader_with_config(&second, "map", later());
     within("online", reader.when().online()).await;
@@ -77,9 +74,7 @@ async fn a_reader_opened_before_its_writer_on_the_same_node_founds() {
     let other = Map::<u8, u8>::reader_with_config(&node, "map", alone());
     let writer = Map::<u8, u8>::writer_with_config(&node, "map", alone());
     within("the writer is online", writer.when().online()).await;
-    let version = within("a write", writer.insert(1, 2))
-        .await
-        .expect("it is written");
+    let version = succeeds("a write", writer.insert(1, 2)).await;
     within("the version", reader.when().reaches(version)).await;
     assert_eq!((reader.get(&1), other.get(&1)), (Some(2), Some(2)));
     drop((writer, reader));
@@ -98,9 +93,7 @@ async fn a_reader_that_becomes_a_writer_keeps_the_collection_alive() {
     let first = node(network).await;
     let writer = Set::<String>::writer_with_config(&first, "set", alone());
     within("online", writer.when().online()).await;
-    within("a write", writer.insert("one".to_owned()))
-        .await
-        .expect("it is written");
+    succeeds("a write", writer.insert("one".to_owned())).await;
     let second = node_knowing(network, &first).await;
     let reader = Set::<String>::reader_with_config(&second, "set", later());
     within("online", reader.when().online()).await;
@@ -110,8 +103,6 @@ async fn a_reader_that_becomes_a_writer_keeps_the_collection_alive() {
     within("the first has left", first.close()).await;
     within("the successor leads", successor.when().online()).await;
     assert!(successor.contains("one"));
-    within("a write", successor.insert("two".to_owned()))
-        .await
-        .expect("it is written");
+    succeeds("a write", successor.insert("two".to_owned())).await;
     assert!(reader.contains("two"));
 }

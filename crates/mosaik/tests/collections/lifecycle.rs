@@ -4,46 +4,36 @@ use {
     super::{
         alone, config, later,
         support::{
-            groups::{Directory, late},
-            isolated, network_id, node_knowing, nodes, until, within,
+            data_dirs, groups::late, network_id, node_knowing, nodes, on_disk, succeeds, until,
+            within,
         },
     },
     futures::StreamExt,
     mosaik::{
-        Digest, Network,
+        Network,
         collections::{Error, Lock, Map, Once, Update},
-        discovery,
         groups::{ConsensusConfig, ManageError},
         network::control,
     },
     std::time::Duration,
+    testkit::TempDir,
 };
 
 type Letters = Map<u8, char>;
 
-pub async fn durable(network: Digest, directory: &Directory, peer: Option<&Network>) -> Network {
-    let mut discovery = discovery::Config::builder();
-    if let Some(peer) = peer {
-        discovery = discovery.with_bootstrap(peer.local().addr());
-    }
-    let builder = isolated(network).with_data_dir(&directory.0);
-    let node = builder.with_discovery(discovery).build().await;
-    node.expect("a node starts in its directory")
-}
-
 /// Closes a node and counts the groups that stay in its directory.
-pub async fn stored_groups(node: Network, directory: &Directory) -> usize {
+pub async fn stored_groups(node: Network, directory: &TempDir) -> usize {
     within("closed", node.close()).await;
-    let status = control::status(&directory.0).await;
+    let status = control::status(directory.path()).await;
     status.expect("the directory opens").groups.len()
 }
 
 /// Starts one durable voter per directory, sharing a map with one entry.
-async fn keepers(directories: &[Directory]) -> (Vec<Network>, Vec<Letters>) {
+async fn keepers(directories: &[TempDir]) -> (Vec<Network>, Vec<Letters>) {
     let network = network_id();
     let (mut nodes, mut maps) = (Vec::new(), Vec::new());
     for directory in directories {
-        let node = durable(network, directory, nodes.first()).await;
+        let node = on_disk(network, directory.path(), nodes.first()).await;
         let config = if nodes.is_empty() { alone() } else { later() };
         let map = Letters::writer_with_config(&node, "map", config);
         within("online", map.when().online()).await;
@@ -60,7 +50,7 @@ async fn keepers(directories: &[Directory]) -> (Vec<Network>, Vec<Letters>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_leave_one_by_one_and_the_last_one_has_to_delete() {
-    let directories = [Directory::new(), Directory::new(), Directory::new()];
+    let directories = data_dirs::<3>();
     let (nodes, maps) = keepers(&directories).await;
     for (map, left) in maps.iter().zip([2, 1]) {
         within("left", map.leave()).await.expect("others remain");
@@ -87,7 +77,7 @@ async fn a_held_lock_and_a_shared_once_cannot_be_deleted() {
     let nodes = nodes(network_id(), 2).await;
     let lock = Lock::new_with_config(&nodes[0], "lock", alone());
     let once = Once::<u8>::writer_with_config(&nodes[0], "once", alone());
-    let guard = within("the lock", lock.acquire()).await.expect("granted");
+    let guard = succeeds("the lock", lock.acquire()).await;
     assert_eq!(lock.delete().await, Err(ManageError::InUse));
     guard.release().await.expect("released");
     assert_eq!(lock.delete().await, Ok(()));
@@ -103,7 +93,7 @@ async fn a_held_lock_and_a_shared_once_cannot_be_deleted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_removes_a_voter_that_is_gone() {
-    let directories = [Directory::new(), Directory::new(), Directory::new()];
+    let directories = data_dirs::<3>();
     let (mut nodes, maps) = keepers(&directories).await;
     let gone = nodes[2].local().id();
     within("closed", nodes.remove(2).close()).await;
@@ -121,7 +111,7 @@ async fn a_follower_removes_a_voter_that_is_gone() {
 // Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stall_reaches_writers_readers_and_watchers_and_recovering_ends_it() {
-    let directories = [Directory::new(), Directory::new(), Directory::new()];
+    let directories = data_dirs::<3>();
     let (mut nodes, maps) = keepers(&directories).await;
     assert_eq!(maps[0].recover().await, Err(ManageError::NotStalled));
     let guest = node_knowing(*nodes[0].network_id(), &nodes[0]).await;

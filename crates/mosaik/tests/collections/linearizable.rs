@@ -6,7 +6,6 @@
 //! require network namespaces.
 
 use {
-    crate::support::groups::Directory,
     core::{num::NonZero, time::Duration},
     mosaik::{
         Digest, Network, SecretKey,
@@ -30,7 +29,7 @@ use {
         time::{Instant, SystemTime, UNIX_EPOCH},
     },
     testkit::{
-        ChildGuard, for_each_line, or_skip,
+        ChildGuard, TempDir, for_each_line, or_skip,
         router::{self, Router},
         seconds, test_command,
     },
@@ -582,7 +581,7 @@ struct Members {
     network: Digest,
     /// Declared before `place`, so that the processes are killed before it is removed.
     processes: [Option<ChildGuard>; MEMBERS],
-    place: Directory,
+    place: TempDir,
     router: Option<Router>,
     lives: [u64; MEMBERS],
     heard: Arc<(Mutex<Heard>, Condvar)>,
@@ -591,8 +590,8 @@ struct Members {
 impl Members {
     fn start() -> Self {
         let router = or_skip("network namespaces for partitions", Router::new(MEMBERS));
-        let place = Directory::new();
-        std::fs::create_dir_all(place.0.join("run")).expect("a directory");
+        let place = TempDir::new("data");
+        std::fs::create_dir_all(place.file("run")).expect("a directory");
         let mut this = Self {
             network: Digest::random(),
             place,
@@ -610,7 +609,7 @@ impl Members {
             network: self.network,
             number: member,
             life: self.lives[member],
-            data: self.place.0.join(member.to_string()),
+            data: self.place.file(member.to_string()),
             is_routed: self.router.is_some(),
         };
         self.lives[member] += 1;
@@ -619,7 +618,7 @@ impl Members {
         let mut command = test_command(launcher, "collections::linearizable::member");
         command
             .env(ROLE, serde_json::to_string(&identity).expect("it encodes"))
-            .env("MOSAIK_RUNTIME_DIR", self.place.0.join("run"))
+            .env("MOSAIK_RUNTIME_DIR", self.place.file("run"))
             .env_remove("MOSAIK_PRESET")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

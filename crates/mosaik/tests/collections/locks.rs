@@ -3,8 +3,7 @@
 use {
     super::{
         alone, among,
-        permits::Clerks,
-        support::{network_id, node, nodes, within},
+        support::{network_id, node, nodes, succeeds, tickets::Clerks, within},
     },
     mosaik::{
         Network,
@@ -134,9 +133,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
     assert_eq!(maps[1].get(&1), Some('b'));
     // A delayed release from the previous holder has no effect either.
     drop(first);
-    within("up to date", maps[0].refreshed())
-        .await
-        .expect("an answer");
+    succeeds("up to date", maps[0].refreshed()).await;
     assert!(next.is_held() && locks[1].holder() == Some(nodes[0].local().id()));
 }
 
@@ -177,7 +174,7 @@ async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
 async fn who_stops_waiting_does_not_get_the_lock() {
     let node = node(network_id()).await;
     let lock = Lock::new_with_config(&node, "lock", alone());
-    let guard = within("the lock", lock.acquire()).await.expect("granted");
+    let guard = succeeds("the lock", lock.acquire()).await;
     let waiting = tokio::spawn({
         let lock = lock.clone();
         async move { lock.acquire().await.map(drop) }
@@ -262,9 +259,7 @@ async fn numbers_and_updates_of_many_at_once_all_count() {
         let worked = within("a worker", worker).await.expect("it ends");
         worked.expect("all was written");
     }
-    within("up to date", maps[0].refreshed())
-        .await
-        .expect("an answer");
+    succeeds("up to date", maps[0].refreshed()).await;
     assert_eq!(
         (maps[0].get(&1), maps[0].get(&2)),
         (Some(EACH * 6), Some(EACH * 3))

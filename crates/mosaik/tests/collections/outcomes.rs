@@ -5,7 +5,7 @@ use {
         alone, among, config, later,
         support::{
             groups::{late, quick},
-            network_id, node, node_knowing, nodes, within,
+            network_id, node, node_knowing, nodes, succeeds, within,
         },
     },
     futures::StreamExt,
@@ -176,26 +176,18 @@ async fn a_reader_that_came_when_the_log_was_cut_has_all_of_it() {
     // Write enough to trigger log compaction.
     for round in 0..24u64 {
         let entries = (0..16).map(|nth| (round * 16 + nth, vec![nth as u8; 64 << 10]));
-        within("a write", writer.extend(entries))
-            .await
-            .expect("it is written");
+        succeeds("a write", writer.extend(entries)).await;
     }
     within("the log is cut", async {
         while writer.status().snapshot.is_zero() {
-            within("a write", writer.remove(&0))
-                .await
-                .expect("it is written");
+            succeeds("a write", writer.remove(&0)).await;
         }
     })
     .await;
     let second = node_knowing(network, &first).await;
     let reader = Map::<u64, Vec<u8>>::reader_with_config(&second, "map", later());
-    within("a write", writer.remove(&0))
-        .await
-        .expect("it is written");
-    let version = within("a write", writer.remove(&0))
-        .await
-        .expect("it is written");
+    succeeds("a write", writer.remove(&0)).await;
+    let version = succeeds("a write", writer.remove(&0)).await;
     assert!(!version.applied());
     let mut changes = reader.changes();
     within("the version", reader.when().reaches(version)).await;

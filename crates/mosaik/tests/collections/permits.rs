@@ -3,62 +3,17 @@
 use {
     super::{
         alone, later,
-        support::{groups::late, network_id, node, node_knowing, until, within},
+        support::{
+            groups::late, network_id, node, node_knowing, succeeds, tickets::Clerks, until, within,
+        },
     },
     mosaik::{
-        UniqueId,
         collections::{CollectionConfig, CollectionReader, Error, Map},
-        discovery::PeerEntry,
         groups::ConsensusConfig,
-        tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
+        tickets::Expiration,
     },
-    std::{
-        sync::{Arc, Mutex},
-        time::Duration,
-    },
+    std::time::Duration,
 };
-
-/// A validator that accepts clerk tickets forever, and other tickets until the `others` expiry.
-#[derive(Clone)]
-pub struct Clerks {
-    others: Arc<Mutex<Expiration>>,
-}
-
-impl Clerks {
-    pub const CLASS: &str = "clerk";
-
-    pub fn only() -> Self {
-        Self::and_others(Expiration::already_expired())
-    }
-
-    fn and_others(until: Expiration) -> Self {
-        let others = Arc::new(Mutex::new(until));
-        Self { others }
-    }
-
-    pub fn ticket(text: &[u8]) -> Ticket {
-        Ticket::new(TicketClass::from(Self::CLASS), text.to_vec().into())
-    }
-}
-
-impl TicketValidator for Clerks {
-    fn class(&self) -> TicketClass {
-        TicketClass::from(Self::CLASS)
-    }
-
-    fn signature(&self) -> UniqueId {
-        UniqueId::from(Self::CLASS)
-    }
-
-    fn validate(&self, ticket: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        let others = *self.others.lock().expect("nobody panics with it");
-        match ticket {
-            b"clerk" => Ok(Expiration::Never),
-            _ if others.is_expired() => Err(InvalidTicket),
-            _ => Ok(others),
-        }
-    }
-}
 
 mosaik::collection!(Prices = Map<u8, char>, "prices", writer require_ticket: Clerks::only());
 
@@ -95,8 +50,7 @@ async fn who_has_no_ticket_to_write_can_only_read_and_is_told_so() {
     let open = alone().require_writer_ticket(Clerks::only());
     let prices = Map::<u8, char>::writer_with_config(&first, "prices", open);
     within("online", prices.when().online()).await;
-    let written = within("a write", prices.insert(1, 'a')).await;
-    written.expect("it is written");
+    succeeds("a write", prices.insert(1, 'a')).await;
 
     let second = node_knowing(network, &first).await;
     let open = later().require_writer_ticket(Clerks::only());
@@ -122,8 +76,7 @@ async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heed
     let open = alone().require_writer_ticket(clerks.clone());
     let prices = Map::<u8, char>::writer_with_config(&first, "prices", open);
     within("online", prices.when().online()).await;
-    let written = within("a write", prices.insert(1, 'a')).await;
-    written.expect("it is written");
+    succeeds("a write", prices.insert(1, 'a')).await;
 
     // The guest's own validator accepts the forged ticket, so only the leader can reject its
     // writes.
@@ -155,8 +108,7 @@ async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heed
     let before = prices.get(&1);
     assert!(within("an answer", guest.insert(1, 'x')).await.is_err());
 
-    let version = within("a write", prices.insert(2, 'b')).await;
-    let version = version.expect("it is written");
+    let version = succeeds("a write", prices.insert(2, 'b')).await;
     within("it still follows", guest.when().reaches(version)).await;
     assert_eq!((prices.get(&1), guest.get(&1)), (before, before));
 }

@@ -3,8 +3,9 @@
 use {
     super::{
         alone, config,
-        permits::Clerks,
-        support::{groups::quick, network_id, node, node_knowing, nodes, until, within},
+        support::{
+            groups::quick, network_id, node, node_knowing, nodes, tickets::Clerks, until, within,
+        },
     },
     mosaik::{
         Network,

@@ -3,7 +3,7 @@
 use {
     super::{
         among,
-        support::{network_id, nodes, within},
+        support::{network_id, nodes, succeeds, within},
     },
     mosaik::collections::{Error, Map},
 };
@@ -55,24 +55,12 @@ async fn money_is_moved_whole_or_not_at_all_whoever_moves_it() {
     }
     assert!(moved > 0, "somebody was heard");
     for map in &maps {
-        within("up to date", map.refreshed())
-            .await
-            .expect("an answer");
+        succeeds("up to date", map.refreshed()).await;
         assert_eq!(map.values().sum::<u64>(), ACCOUNTS * 100);
     }
     let gone = maps[0].transaction().expect(0, None).remove(0).remove(1);
-    assert!(
-        !within("a write", gone.commit())
-            .await
-            .expect("it is written")
-            .applied()
-    );
+    assert!(!succeeds("a write", gone.commit()).await.applied());
     let gone = maps[0].transaction().expect(9, None).remove(0).remove(1);
-    assert!(
-        within("a write", gone.commit())
-            .await
-            .expect("it is written")
-            .applied()
-    );
+    assert!(succeeds("a write", gone.commit()).await.applied());
     assert_eq!(maps[0].len() as u64, ACCOUNTS - 2);
 }

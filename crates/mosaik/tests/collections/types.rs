@@ -3,7 +3,7 @@
 use {
     super::{
         alone, later,
-        support::{network_id, node, node_knowing, until, within},
+        support::{network_id, node, node_knowing, succeeds, until, within},
     },
     mosaik::collections::{Cell, Error, Map, Vec},
     serde::{Deserialize, Serialize},
@@ -42,9 +42,7 @@ async fn the_next_version_of_a_program_opens_the_collection_of_this_one() {
         name: "apple".to_owned(),
         cents: 45,
     };
-    within("a write", products.insert(1, apple.clone()))
-        .await
-        .expect("it is written");
+    succeeds("a write", products.insert(1, apple.clone())).await;
 
     let second = node_knowing(network, &first).await;
     let articles = Map::<u8, Article>::writer_with_config(&second, "shop", later());
@@ -85,9 +83,7 @@ async fn a_collection_of_another_type_says_so_and_names_both() {
         name: "apple".to_owned(),
         cents: 45,
     };
-    let version = within("a write", prices.push_back(apple))
-        .await
-        .expect("it is written");
+    let version = succeeds("a write", prices.push_back(apple)).await;
     let second = node_knowing(network, &first).await;
     let stations = Vec::<Station>::writer_with_config(&second, "list", later());
     within("the version", stations.when().reaches(version)).await;
@@ -124,9 +120,7 @@ async fn values_whose_encoding_has_names_are_stored_as_well() {
     let cell = Cell::<serde_json::Value>::writer_with_config(&node, "json", alone());
     within("online", cell.when().online()).await;
     let value = serde_json::json!({ "a": [1, 2.5, null], "b": { "c": "text" } });
-    within("a write", cell.write(value.clone()))
-        .await
-        .expect("it is written");
+    succeeds("a write", cell.write(value.clone())).await;
     assert_eq!(cell.read(), Some(value.clone()));
     let exchanged = cell.compare_exchange(Some(value), None);
     assert!(

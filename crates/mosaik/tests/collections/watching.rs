@@ -3,14 +3,14 @@
 use {
     super::{
         alone, later,
-        support::{network_id, node, node_knowing, within},
+        support::{network_id, node, node_knowing, succeeds, within},
     },
     futures::StreamExt,
     mosaik::collections::{Change, Changes, Map, Update, Vec},
     std::{collections::BTreeMap, fmt::Debug},
 };
 
-async fn next<T: Debug>(changes: &mut Changes<T>) -> Update<T> {
+pub async fn next<T: Debug>(changes: &mut Changes<T>) -> Update<T> {
     within("an update", changes.next())
         .await
         .expect("the network is open")
@@ -22,9 +22,7 @@ async fn a_watcher_is_told_the_content_and_then_every_write_in_order() {
     let node = node(network_id()).await;
     let map = Map::<u8, char>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;
-    within("a write", map.insert(1, 'a'))
-        .await
-        .expect("it is written");
+    succeeds("a write", map.insert(1, 'a')).await;
     let mut changes = map.changes();
     let Update::Content {
         entries,
@@ -41,10 +39,8 @@ async fn a_watcher_is_told_the_content_and_then_every_write_in_order() {
         !failed.expect("it is written").applied(),
         "there is nothing to tell of it"
     );
-    within("a write", map.remove(&1))
-        .await
-        .expect("it is written");
-    within("a write", map.clear()).await.expect("it is written");
+    succeeds("a write", map.remove(&1)).await;
+    succeeds("a write", map.clear()).await;
     let Update::Changed {
         version,
         changes: both,

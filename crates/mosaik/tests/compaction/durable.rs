@@ -4,12 +4,9 @@ use {
     super::{
         ledger::{
             Bookkeeper, Ledger, MANY, Member, formed, join, join_group_of, join_late, join_saving,
-            join_with, on_disk,
+            join_with,
         },
-        support::{
-            groups::{self, Directory},
-            network_id, nodes, until, within,
-        },
+        support::{data_dirs, groups, network_id, nodes, on_disk, succeeds, until, within},
     },
     mosaik::{
         Network,
@@ -22,6 +19,7 @@ use {
             atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
         },
     },
+    testkit::TempDir,
 };
 
 /// Blocks a snapshot in the middle of saving, until the test opens the gate.
@@ -66,9 +64,9 @@ async fn online(node: &Network, saves: bool) -> Member {
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_goes_on_from_its_snapshot_and_what_follows_it() {
-    let (network, directory) = (network_id(), Directory::new());
+    let (network, directory) = (network_id(), TempDir::new("data"));
     for start in 0..3 {
-        let node = on_disk(network, &directory.0, None).await;
+        let node = on_disk(network, directory.path(), None).await;
         let member = online(&node, true).await;
         assert_eq!(member.ledger().await, Ledger::of(0..start * MANY));
         if start > 0 {
@@ -86,10 +84,10 @@ async fn a_member_goes_on_from_its_snapshot_and_what_follows_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
     let network = network_id();
-    let directories = [Directory::new(), Directory::new(), Directory::new()];
+    let directories = data_dirs::<3>();
     let mut nodes: Vec<Network> = Vec::new();
     for directory in &directories {
-        nodes.push(on_disk(network, &directory.0, nodes.first()).await);
+        nodes.push(on_disk(network, directory.path(), nodes.first()).await);
     }
     let mut members = formed(&nodes, true).await;
     members[0].enter(0..5).await;
@@ -104,7 +102,7 @@ async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
     }
     // The second start checks that the state received during the first was persisted.
     for start in 0..2 {
-        let back = on_disk(network, &directories[2].0, nodes.first()).await;
+        let back = on_disk(network, directories[2].path(), nodes.first()).await;
         let member = join_group_of(3, &back, true);
         within("online", member.group.when().online()).await;
         assert_eq!(member.ledger().await, Ledger::of(0..5 + MANY + start));
@@ -121,12 +119,12 @@ async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_joiner_puts_what_it_gets_on_its_disk() {
     let network = network_id();
-    let directories = [Directory::new(), Directory::new()];
-    let first = on_disk(network, &directories[0].0, None).await;
+    let directories = data_dirs::<2>();
+    let first = on_disk(network, directories[0].path(), None).await;
     let one = online(&first, true).await;
     one.enter(0..MANY).await;
     one.is_cut().await;
-    let second = on_disk(network, &directories[1].0, Some(&first)).await;
+    let second = on_disk(network, directories[1].path(), Some(&first)).await;
     let two = join_late(&second).await;
     assert_eq!(two.ledger().await, Ledger::of(0..MANY));
     assert!(two.trace().sessions >= 1 && two.trace().saved >= 2);
@@ -134,8 +132,8 @@ async fn a_late_joiner_puts_what_it_gets_on_its_disk() {
     drop((one, two));
     first.close().await;
     second.close().await;
-    let first = on_disk(network, &directories[0].0, None).await;
-    let second = on_disk(network, &directories[1].0, Some(&first)).await;
+    let first = on_disk(network, directories[0].path(), None).await;
+    let second = on_disk(network, directories[1].path(), Some(&first)).await;
     // Rejoin with the original configuration, in which one voter bootstraps the group.
     let members = [&first, &second].map(|node| join(node, true));
     for member in &members {
@@ -150,15 +148,15 @@ async fn a_late_joiner_puts_what_it_gets_on_its_disk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_that_cannot_be_saved_keeps_its_log() {
-    let (network, directory) = (network_id(), Directory::new());
-    let node = on_disk(network, &directory.0, None).await;
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let node = on_disk(network, directory.path(), None).await;
     let member = online(&node, false).await;
     member.enter(0..2 * MANY).await;
     let status = member.group.status();
     assert!(status.log_entries > 2 * MANY && status.snapshot.is_zero());
     drop(member);
     node.close().await;
-    let node = on_disk(network, &directory.0, None).await;
+    let node = on_disk(network, directory.path(), None).await;
     let member = online(&node, false).await;
     assert_eq!(member.ledger().await, Ledger::of(0..2 * MANY));
 }
@@ -170,8 +168,8 @@ async fn a_machine_that_cannot_be_saved_says_so_where_it_would_have_to_be() {
     let members = formed(&nodes, false).await;
     members[0].enter(0..MANY).await;
     members[0].is_cut().await;
-    let directory = Directory::new();
-    let second = on_disk(network, &directory.0, nodes.first()).await;
+    let directory = TempDir::new("data");
+    let second = on_disk(network, directory.path(), nodes.first()).await;
     let late = join(&second, false);
     until("it has stopped", || {
         late.group.status().halted == Some(Halted::CannotSave)
@@ -183,8 +181,8 @@ async fn a_machine_that_cannot_be_saved_says_so_where_it_would_have_to_be() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
     static GATE: Gate = Gate::new();
-    let (network, directory) = (network_id(), Directory::new());
-    let node = on_disk(network, &directory.0, None).await;
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let node = on_disk(network, directory.path(), None).await;
     let member = join_saving(&node, 0, || {
         GATE.pass();
         Ok(())
@@ -201,9 +199,7 @@ async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
     let commands: Vec<_> = (0..MANY).map(command).collect();
     until("it is being saved", || GATE.is_reached()).await;
     for value in 1..=20 {
-        within("a command", other.execute(value))
-            .await
-            .expect("executed");
+        succeeds("a command", other.execute(value)).await;
     }
     assert_eq!(groups::sum(&other).await, (210, 20));
     GATE.open();
@@ -219,8 +215,8 @@ async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_joined_again_while_its_state_is_still_being_saved_starts_when_that_has_ended() {
     static GATE: Gate = Gate::new();
-    let (network, directory) = (network_id(), Directory::new());
-    let node = on_disk(network, &directory.0, None).await;
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let node = on_disk(network, directory.path(), None).await;
     let member = join_saving(&node, 0, || {
         GATE.pass();
         Ok(())
@@ -243,8 +239,8 @@ async fn a_group_joined_again_while_its_state_is_still_being_saved_starts_when_t
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_that_could_not_be_saved_is_saved_another_time() {
     static TRIED: AtomicU64 = AtomicU64::new(0);
-    let (network, directory) = (network_id(), Directory::new());
-    let node = on_disk(network, &directory.0, None).await;
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let node = on_disk(network, directory.path(), None).await;
     let member = join_saving(&node, 0, || {
         if TRIED.fetch_add(1, SeqCst) == 0 {
             return Err(io::Error::other("not today"));
@@ -262,8 +258,8 @@ async fn a_state_that_could_not_be_saved_is_saved_another_time() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_while_saving_stops_the_group_on_this_node() {
-    let (network, directory) = (network_id(), Directory::new());
-    let node = on_disk(network, &directory.0, None).await;
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let node = on_disk(network, directory.path(), None).await;
     let member = join_saving(&node, 0, || panic!("out of ink"));
     within("online", member.group.when().online()).await;
     let command = |value| {
@@ -285,15 +281,15 @@ async fn a_panic_while_saving_stops_the_group_on_this_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_that_does_not_restore_what_it_saved_stops_the_group_on_this_node() {
-    let (network, directory) = (network_id(), Directory::new());
-    let node = on_disk(network, &directory.0, None).await;
+    let (network, directory) = (network_id(), TempDir::new("data"));
+    let node = on_disk(network, directory.path(), None).await;
     let member = online(&node, true).await;
     member.enter(0..MANY).await;
     member.is_cut().await;
     drop(member);
     node.close().await;
     for forgets in [true, false] {
-        let node = on_disk(network, &directory.0, None).await;
+        let node = on_disk(network, directory.path(), None).await;
         let machine = Bookkeeper {
             saves: true,
             forgets,
@@ -318,10 +314,10 @@ async fn a_machine_that_does_not_restore_what_it_saved_stops_the_group_on_this_n
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_goes_on_alone_says_so_and_keeps_its_state() {
-    let (network, directories) = (network_id(), [(); 3].map(|()| Directory::new()));
-    let first = on_disk(network, &directories[0].0, None).await;
-    let second = on_disk(network, &directories[1].0, Some(&first)).await;
-    let third = on_disk(network, &directories[2].0, Some(&first)).await;
+    let (network, directories) = (network_id(), data_dirs::<3>());
+    let first = on_disk(network, directories[0].path(), None).await;
+    let second = on_disk(network, directories[1].path(), Some(&first)).await;
+    let third = on_disk(network, directories[2].path(), Some(&first)).await;
     let member = online(&first, true).await;
     let lost = [join_late(&second).await, join_late(&third).await];
     member.enter(0..MANY).await;
@@ -355,7 +351,7 @@ async fn who_goes_on_alone_says_so_and_keeps_its_state() {
     member.enter([MANY]).await;
     drop(member);
     first.close().await;
-    let first = on_disk(network, &directories[0].0, None).await;
+    let first = on_disk(network, directories[0].path(), None).await;
     let member = online(&first, true).await;
     assert_eq!(member.ledger().await, Ledger::of(0..=MANY));
     assert_eq!(member.trace().restored, 1);

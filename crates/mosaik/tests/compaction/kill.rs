@@ -5,10 +5,10 @@
 
 use {
     super::{
-        ledger::{Bookkeeper, Ledger, MANY, join_as, join_saving, on_disk},
+        ledger::{Bookkeeper, Ledger, MANY, join_as, join_saving},
         support::{
-            groups::{Directory, late, quick},
-            within,
+            groups::{late, quick},
+            on_disk, within,
         },
     },
     core::time::Duration,
@@ -18,7 +18,7 @@ use {
         path::Path,
         process::Stdio,
     },
-    testkit::{ChildGuard, test_command},
+    testkit::{ChildGuard, TempDir, test_command},
 };
 
 /// Environment variable that holds the child's data directory.
@@ -133,13 +133,12 @@ fn live(process: &str, place: &Path, mut is_enough: impl FnMut(&str) -> bool) ->
 // Guarantees: G1
 #[test]
 fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
-    let directory = Directory::new();
-    std::fs::create_dir_all(&directory.0).expect("a directory");
+    let directory = TempDir::new("data");
     let mut acknowledged = None;
     for life in 0..6u64 {
         // Vary the kill point: at the start of a snapshot, during it, or just after it.
         let (mut saving, mut after) = (false, 0);
-        let held = live(PROCESS, &directory.0, |said| {
+        let held = live(PROCESS, directory.path(), |said| {
             saving |= said == "saves";
             after += u64::from(saving);
             after > life % 3
@@ -148,7 +147,7 @@ fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
         assert!(held >= acknowledged, "{held:?} after {acknowledged:?}");
         acknowledged = held;
     }
-    let held = live(PROCESS, &directory.0, |_| true);
+    let held = live(PROCESS, directory.path(), |_| true);
     assert!(held >= acknowledged, "{held:?} after {acknowledged:?}");
     assert!(held > Some(0), "nothing was ever entered");
 }
@@ -156,14 +155,13 @@ fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
 // Guarantees: G1
 #[test]
 fn a_member_that_is_killed_while_it_catches_up_comes_to_the_same_state() {
-    let directory = Directory::new();
-    let second = directory.0.join("second");
-    std::fs::create_dir_all(&directory.0).expect("a directory");
+    let directory = TempDir::new("data");
+    let second = directory.file("second");
     for life in 0..4 {
         if second.exists() {
             std::fs::remove_dir_all(&second).expect("removed");
         }
-        live(PAIR, &directory.0, |said| {
+        live(PAIR, directory.path(), |said| {
             let saves = said == "saves";
             if saves {
                 // Kill at a different point of the snapshot in each round.
@@ -171,7 +169,7 @@ fn a_member_that_is_killed_while_it_catches_up_comes_to_the_same_state() {
             }
             saves
         });
-        let held = live(PAIR, &directory.0, |said| said.starts_with("holds"));
+        let held = live(PAIR, directory.path(), |said| said.starts_with("holds"));
         assert_eq!(held, Some(2 * MANY), "after life {life}");
     }
 }

@@ -4,18 +4,17 @@ use {
     super::{
         hand_over::{HandOver, Whole},
         support::{
-            groups::{late, quick, together},
-            isolated, until, within,
+            groups::{join_machine, late, quick, together},
+            succeeds, until, within,
         },
     },
     mosaik::{
-        Digest, Network, UniqueId,
+        Network, UniqueId,
         groups::{ApplyContext, ConsensusConfig, Consistency, Group, StateMachine},
     },
     serde::{Deserialize, Serialize},
     std::{
         io,
-        path::Path,
         sync::{Arc, Mutex},
     },
 };
@@ -171,12 +170,12 @@ impl Whole for Bookkeeper {
     }
 }
 
-pub struct Member {
-    pub group: Group<Bookkeeper>,
+pub struct Member<M: StateMachine = Bookkeeper> {
+    pub group: Group<M>,
     pub trace: Traced,
 }
 
-impl Member {
+impl<M: StateMachine<Command = Command, Query = (), QueryResult = Ledger>> Member<M> {
     pub fn trace(&self) -> Trace {
         *self.trace.lock().expect("not poisoned")
     }
@@ -190,8 +189,7 @@ impl Member {
     /// Executes one padded command per value.
     pub async fn enter(&self, values: impl IntoIterator<Item = u64>) {
         for value in values {
-            let entered = within("a command", self.group.execute((value, vec![7; PADDING])));
-            entered.await.expect("executed");
+            succeeds("a command", self.group.execute((value, vec![7; PADDING]))).await;
         }
     }
 
@@ -247,12 +245,7 @@ pub fn join_with(node: &Network, machine: Bookkeeper) -> Member {
 
 pub fn join_as(node: &Network, machine: Bookkeeper, consensus: ConsensusConfig) -> Member {
     let trace = Arc::clone(&machine.trace);
-    let group = node
-        .groups()
-        .with_key("the key")
-        .with_state_machine(machine)
-        .with_consensus_config(consensus)
-        .join();
+    let group = join_machine(node, "the key", machine, consensus);
     Member { group, trace }
 }
 
@@ -264,18 +257,4 @@ pub async fn formed(nodes: &[Network], saves: bool) -> Vec<Member> {
         within("online", member.group.when().online()).await;
     }
     members
-}
-
-/// A node that keeps its groups in a directory.
-pub async fn on_disk(network: Digest, directory: &Path, peer: Option<&Network>) -> Network {
-    let mut discovery = mosaik::discovery::Config::builder();
-    if let Some(peer) = peer {
-        discovery = discovery.with_bootstrap(peer.local().addr());
-    }
-    isolated(network)
-        .with_discovery(discovery)
-        .with_data_dir(directory)
-        .build()
-        .await
-        .expect("a node starts on loopback")
 }

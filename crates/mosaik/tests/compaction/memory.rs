@@ -5,15 +5,12 @@ use {
         ledger::{Bookkeeper, Command, Ledger, MANY, Member, formed, join_group_of},
         support::{
             groups::{event, quick},
-            network_id, node, node_knowing, nodes, until, within,
+            machines::SharedStore,
+            network_id, node, node_knowing, nodes, succeeds, until, within,
         },
     },
-    core::ops::RangeInclusive,
-    mosaik::groups::{Cursor, Event, InMemoryLogStore, Index, Storage, Term},
-    std::{
-        slice::from_ref,
-        sync::{Arc, Mutex},
-    },
+    mosaik::groups::{Event, Index, Storage},
+    std::{slice::from_ref, sync::Arc},
 };
 
 // Guarantees: G1
@@ -59,54 +56,10 @@ async fn the_log_is_bounded_however_much_is_written() {
     }
 }
 
-/// A shared log store that the test can inspect.
-#[derive(Clone, Default)]
-struct SharedStore(Arc<Mutex<InMemoryLogStore<Command>>>);
-
-impl SharedStore {
-    fn look<T>(&self, look: impl FnOnce(&mut InMemoryLogStore<Command>) -> T) -> T {
-        look(&mut self.0.lock().expect("not poisoned"))
-    }
-}
-
-impl Storage<Command> for SharedStore {
-    fn append(&mut self, command: Command, term: Term) -> Index {
-        self.look(|store| store.append(command, term))
-    }
-
-    fn available(&self) -> RangeInclusive<Index> {
-        self.look(|store| store.available())
-    }
-
-    fn get(&self, index: Index) -> Option<(Command, Term)> {
-        self.look(|store| store.get(index))
-    }
-
-    fn get_range(&self, range: &RangeInclusive<Index>) -> Vec<(Term, Index, Command)> {
-        self.look(|store| store.get_range(range))
-    }
-
-    fn truncate(&mut self, at: Index) {
-        self.look(|store| store.truncate(at));
-    }
-
-    fn last(&self) -> Cursor {
-        self.look(|store| store.last())
-    }
-
-    fn prune_prefix(&mut self, up_to: Index) {
-        self.look(|store| store.prune_prefix(up_to));
-    }
-
-    fn reset_to(&mut self, cursor: Cursor) {
-        self.look(|store| store.reset_to(cursor));
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_store_of_commands_is_cut_with_the_log() {
     let node = node(network_id()).await;
-    let store = SharedStore::default();
+    let store = SharedStore::<Command>::default();
     let group = node
         .groups()
         .with_key("the key")
@@ -142,9 +95,7 @@ async fn the_side_that_has_cut_its_log_is_given_way_to() {
     // This fork commits more commands, but the compacted fork must still win the merge.
     let values = 1_000..1_000 + 2 * MANY;
     let small = values.clone().map(|value| (value, Vec::new()));
-    within("commands", two.group.execute_many(small))
-        .await
-        .expect("executed");
+    succeeds("commands", two.group.execute_many(small)).await;
     let mut events = two.group.events();
     second.discovery().dial(first.local().addr()).await;
     let merged = |event| match event {

@@ -6,10 +6,10 @@
 
 use {
     super::{
-        ledger::{Ledger, MANY, join, on_disk},
+        ledger::{Ledger, MANY, join},
         support::{
-            groups::{self, Directory},
-            within,
+            groups::{self, Counter, join_machine, quick},
+            on_disk, succeeds, within,
         },
     },
     mosaik::{
@@ -19,6 +19,7 @@ use {
     mosaik_storage::DiskStore,
     serde::{Deserialize, Serialize},
     std::{path::Path, process::Command},
+    testkit::TempDir,
 };
 
 /// A command type that the fixture's version could encode but not decode.
@@ -67,15 +68,14 @@ fn lock_fixture() -> std::fs::File {
 }
 
 /// Unpacks a fixture into a temporary directory.
-fn unpacked(name: &str) -> Directory {
+fn unpacked(name: &str) -> TempDir {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-    let directory = Directory::new();
-    std::fs::create_dir(&directory.0).expect("a new directory");
+    let directory = TempDir::new("data");
     let status = Command::new("tar")
         .arg("xzf")
         .arg(archive.join(name))
         .arg("-C")
-        .arg(&directory.0)
+        .arg(directory.path())
         .status();
     assert!(status.expect("tar").success());
     directory
@@ -88,31 +88,19 @@ async fn directories_of_released_versions_open_whole() {
     let directory = unpacked("format-1.tgz");
     // The second start checks that the directory still opens after this version has written to it.
     for start in 0..2 {
-        let node = on_disk(Digest::from("format-1"), &directory.0, None).await;
+        let node = on_disk(Digest::from("format-1"), directory.path(), None).await;
         let ledger = join(&node, true);
         within("online", ledger.group.when().online()).await;
         assert_eq!(ledger.ledger().await, Ledger::of(0..MANY + start));
         ledger.enter([MANY + start]).await;
 
-        let counter = node
-            .groups()
-            .with_key("counter")
-            .with_state_machine(groups::Counter::default())
-            .with_consensus_config(groups::quick())
-            .join();
+        let counter = join_machine(&node, "counter", Counter::default(), quick());
         within("online", counter.when().online()).await;
         let (sum, commands) = groups::sum(&counter).await;
         assert_eq!((sum, commands), (210, 20 + start));
-        within("a command", counter.execute(0))
-            .await
-            .expect("executed");
+        succeeds("a command", counter.execute(0)).await;
 
-        let tagged = node
-            .groups()
-            .with_key("tagged")
-            .with_state_machine(Tagged::default())
-            .with_consensus_config(groups::quick())
-            .join();
+        let tagged = join_machine(&node, "tagged", Tagged::default(), quick());
         within("online", tagged.when().online()).await;
         let reset = Change::Reset { to: 5 };
         for change in [reset, Change::Add { n: 2 }] {
@@ -130,14 +118,15 @@ async fn directories_of_released_versions_open_whole() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_from_a_backup_of_a_released_directory_is_a_new_incarnation() {
     let _lock = lock_fixture();
-    let (directory, backup) = (unpacked("format-1.tgz"), Directory::new());
-    let store = DiskStore::open(&directory.0).expect("it opens");
-    let made = store.back_up_with(&backup.0, &["identity"]);
+    let (directory, backup) = (unpacked("format-1.tgz"), TempDir::new("data"));
+    let backup = backup.file("backup");
+    let store = DiskStore::open(directory.path()).expect("it opens");
+    let made = store.back_up_with(&backup, &["identity"]);
     assert_eq!(made.expect("there is room").groups, 3);
     drop(store);
     let mut incarnations = Vec::new();
-    for directory in [&directory, &backup] {
-        let node = on_disk(Digest::from("format-1"), &directory.0, None).await;
+    for directory in [directory.path(), backup.as_path()] {
+        let node = on_disk(Digest::from("format-1"), directory, None).await;
         let ledger = join(&node, true);
         within("online", ledger.group.when().online()).await;
         assert_eq!(ledger.ledger().await, Ledger::of(0..MANY));

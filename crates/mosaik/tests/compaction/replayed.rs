@@ -2,23 +2,22 @@
 
 use {
     super::{
-        ledger::{Bookkeeper, Command, Ledger, MANY, PADDING, Trace, Traced, on_disk},
+        ledger::{Bookkeeper, Command, Ledger, MANY, Member},
         support::{
-            groups::{Directory, late, together},
-            network_id, node_knowing, nodes, until, within,
+            groups::{join_machine, late, together},
+            network_id, node_knowing, nodes, on_disk, within,
         },
     },
     mosaik::{
         Network, UniqueId,
-        groups::{
-            ApplyContext, ConsensusConfig, Consistency, Group, Index, LogReplaySync, StateMachine,
-        },
+        groups::{ApplyContext, ConsensusConfig, Index, LogReplaySync, StateMachine},
     },
     std::{
         io::{self, Read, Write},
         slice::from_ref,
         sync::Arc,
     },
+    testkit::TempDir,
 };
 
 /// A [`Bookkeeper`] that catches up with [`LogReplaySync`].
@@ -55,62 +54,26 @@ impl StateMachine for Replayed {
     }
 }
 
-struct Member {
-    group: Group<Replayed>,
-    trace: Traced,
+fn join(node: &Network, saves: bool, consensus: ConsensusConfig) -> Member<Replayed> {
+    let machine = Bookkeeper {
+        saves,
+        filler: 3 << 20,
+        ..Bookkeeper::default()
+    };
+    let trace = Arc::clone(&machine.trace);
+    let group = join_machine(node, "the key", Replayed(machine), consensus);
+    Member { group, trace }
 }
 
-impl Member {
-    fn join(node: &Network, saves: bool, consensus: ConsensusConfig) -> Self {
-        let machine = Bookkeeper {
-            saves,
-            filler: 3 << 20,
-            ..Bookkeeper::default()
-        };
-        let trace = Arc::clone(&machine.trace);
-        let group = node
-            .groups()
-            .with_key("the key")
-            .with_state_machine(Replayed(machine))
-            .with_consensus_config(consensus)
-            .join();
-        Self { group, trace }
-    }
-
-    async fn online(node: &Network, saves: bool, consensus: ConsensusConfig) -> Self {
-        let member = Self::join(node, saves, consensus);
-        within("online", member.group.when().online()).await;
-        member
-    }
-
-    fn trace(&self) -> Trace {
-        *self.trace.lock().expect("not poisoned")
-    }
-
-    async fn ledger(&self) -> Ledger {
-        let answer = within("an answer", self.group.query((), Consistency::Strong)).await;
-        answer.expect("an answer").into()
-    }
-
-    async fn enter(&self, values: impl IntoIterator<Item = u64>) {
-        for value in values {
-            let entered = within("a command", self.group.execute((value, vec![7; PADDING])));
-            entered.await.expect("executed");
-        }
-    }
-
-    async fn is_cut(&self) {
-        until("the log is cut", || {
-            let status = self.group.status();
-            !status.snapshot.is_zero() && status.log_entries < u64::from(status.committed)
-        })
-        .await;
-    }
+async fn online(node: &Network, saves: bool, consensus: ConsensusConfig) -> Member<Replayed> {
+    let member = join(node, saves, consensus);
+    within("online", member.group.when().online()).await;
+    member
 }
 
 /// Bootstraps a group on all `nodes`, and waits until every member is online.
-async fn formed(nodes: &[Network], saves: bool) -> Vec<Member> {
-    let join = |node| Member::join(node, saves, together(nodes.len()));
+async fn formed(nodes: &[Network], saves: bool) -> Vec<Member<Replayed>> {
+    let join = |node| join(node, saves, together(nodes.len()));
     let members: Vec<_> = nodes.iter().map(join).collect();
     for member in &members {
         within("online", member.group.when().online()).await;
@@ -128,17 +91,17 @@ async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_sam
     for member in &members {
         member.is_cut().await;
     }
-    let directory = Directory::new();
+    let directory = TempDir::new("data");
     // The joiners use the same `min_voters` as the group, but do not bootstrap it.
     let late = || ConsensusConfig {
         min_voters: 2,
         ..late()
     };
     let in_memory = node_knowing(network, &nodes[0]).await;
-    let durable = on_disk(network, &directory.0, Some(&nodes[0])).await;
+    let durable = on_disk(network, directory.path(), Some(&nodes[0])).await;
     let (one, two, ()) = tokio::join!(
-        Member::online(&in_memory, true, late()),
-        Member::online(&durable, true, late()),
+        online(&in_memory, true, late()),
+        online(&durable, true, late()),
         members[1].enter(3 * MANY..3 * MANY + 8),
     );
     let expected = Ledger::of(0..3 * MANY + 8);
@@ -161,8 +124,8 @@ async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_sam
     drop(two);
     durable.close().await;
     members[0].enter([7]).await;
-    let durable = on_disk(network, &directory.0, Some(&nodes[0])).await;
-    let two = Member::online(&durable, true, late()).await;
+    let durable = on_disk(network, directory.path(), Some(&nodes[0])).await;
+    let two = online(&durable, true, late()).await;
     let expected = Ledger::of((0..3 * MANY + 8).chain([7]));
     for member in members.iter().chain([&one, &two]) {
         assert_eq!(member.ledger().await, expected);
@@ -181,7 +144,7 @@ async fn a_machine_that_is_not_saved_keeps_its_log_and_late_joiners_replay_it() 
         status.snapshot.is_zero() && status.log_entries >= 2 * MANY,
         "{status:?}"
     );
-    let late = Member::online(&nodes[1], false, late()).await;
+    let late = online(&nodes[1], false, late()).await;
     assert_eq!(late.ledger().await, Ledger::of(0..2 * MANY));
     assert_eq!(Index::from(late.trace().applied), Index::from(2 * MANY));
 }

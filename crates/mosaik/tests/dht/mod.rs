@@ -1,7 +1,7 @@
 //! Nodes that know only their network's name find each other through a DHT on loopback.
 
 use {
-    crate::support::{isolated, network_id, until},
+    crate::support::{isolated, network_id, start_node, until},
     mosaik::{
         Digest, Network,
         discovery::{Config, ConfigBuilder},
@@ -20,8 +20,7 @@ fn using(dht: &Testnet) -> ConfigBuilder {
 }
 
 async fn start(network: Digest, discovery: ConfigBuilder) -> Network {
-    let builder = isolated(network).with_discovery(discovery);
-    builder.build().await.expect("a node starts on loopback")
+    start_node(isolated(network).with_discovery(discovery)).await
 }
 
 /// Adds nodes up to `count`, and returns how long they took to discover each other.

@@ -1,7 +1,9 @@
 //! Tests function calls: responses, cancellation, idempotency keys and limits.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
+    crate::support::{
+        isolated, network_id, node_knowing, nodes, start_node, succeeds, two_nodes, until, within,
+    },
     futures::{FutureExt, future::join_all},
     mosaik::{
         CallContext, Function, Network,
@@ -200,7 +202,7 @@ async fn a_call_made_to_answer_another_inherits_its_time_and_trace() {
             .request(independent)
             .trace(trace)
             .timeout(Duration::from_secs(10));
-        let (left, seen) = within("an answer", call.send()).await.unwrap();
+        let (left, seen) = succeeds("an answer", call.send()).await;
         assert!(expected.contains(&left), "{left} ms");
         let seen: TraceContext = seen.parse().expect("it is there");
         assert_eq!(seen.trace_id(), trace.trace_id());
@@ -281,10 +283,7 @@ async fn types_that_grew_are_understood_and_others_refused_before_anything_runs(
         let order = || OldOrder {
             article: "pen".into(),
         };
-        assert_eq!(
-            within("an answer", old.call(order())).await.unwrap(),
-            order()
-        );
+        assert_eq!(succeeds("an answer", old.call(order())).await, order());
     }
     let wrong: Caller<OldOrder, u64> = functions.caller().with_function_id(id).build();
     let refused = within(
@@ -332,7 +331,7 @@ async fn a_function_that_is_a_type_is_found_by_its_type() {
     assert_eq!(*handler.function_id(), Discount::signature());
     let caller = nodes[1].functions().caller_for::<Discount>().build();
     assert!(caller.config().idempotent);
-    assert_eq!(within("an answer", caller.call(50)).await.unwrap(), 40);
+    assert_eq!(succeeds("an answer", caller.call(50)).await, 40);
     let free = within("an error", caller.call(0)).await;
     let Err(CallError::Application(text)) = free else {
         panic!("{free:?}");
@@ -352,9 +351,7 @@ async fn a_function_that_is_a_type_is_found_by_its_type() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_closes_ends_its_calls_and_says_so() {
-    let id = network_id();
-    let first = node(id).await;
-    let second = node_knowing(id, &first).await;
+    let (first, second) = two_nodes().await;
     let handler = first.functions().handler::<u32, u32, ()>();
     let _handler = handler.serve(|_, _| std::future::pending()).unwrap();
     let caller: Caller<u32, u32> = second.functions().caller().build();
@@ -379,7 +376,7 @@ async fn a_node_that_closes_ends_its_calls_and_says_so() {
 /// Starts two nodes, the first of which uses `limits`.
 async fn small(limits: Limits) -> (Network, Network) {
     let id = network_id();
-    let first = isolated(id).with_limits(limits).build().await.unwrap();
+    let first = start_node(isolated(id).with_limits(limits)).await;
     let second = node_knowing(id, &first).await;
     (first, second)
 }

@@ -1,7 +1,7 @@
 //! Tests how a caller selects a handler.
 
 use {
-    crate::support::{network_id, nodes, until, within},
+    crate::support::{network_id, nodes, succeeds, until, within},
     futures::future::join_all,
     mosaik::{
         Network, Tag,
@@ -39,9 +39,7 @@ async fn keys_stick_to_their_handlers_and_only_those_of_one_that_is_gone_move() 
     let (_nodes, mut handlers, caller) = stage(3).await;
     let who = async |key: u64| {
         let sticky = Preference::Sticky(key.to_string().as_str().into());
-        within("an answer", caller.request(key).prefer(sticky).send())
-            .await
-            .unwrap()
+        succeeds("an answer", caller.request(key).prefer(sticky).send()).await
     };
     let mut before = HashMap::new();
     for key in 0..60 {
@@ -74,7 +72,7 @@ async fn handlers_take_turns_or_are_ranked_or_the_nearest_gets_all() {
         let mut count = [0; 3];
         for n in 0..30 {
             let call = caller.request(n).prefer(preference.clone());
-            count[within("an answer", call.send()).await.unwrap()] += 1;
+            count[succeeds("an answer", call.send()).await] += 1;
         }
         count
     };
@@ -123,7 +121,7 @@ async fn whoever_is_busy_with_others_calls_gets_fewer() {
         // The caller learns a handler's load from its first response.
         let mut count = [0; 2];
         for _ in 0..20 {
-            count[within("an answer", caller.call(0)).await.unwrap()] += 1;
+            count[succeeds("an answer", caller.call(0)).await] += 1;
         }
         // The caller counts its own in-flight calls before any handler reports them.
         let own = join_all((0..8).map(|_| caller.call(1)));
@@ -162,7 +160,7 @@ async fn a_slow_handler_is_overtaken_by_a_second_if_the_function_allows_it() {
     let caller = caller.idempotent(true).hedge_at(0.9).build();
     within("both handlers", caller.when().available().minimum_of(2)).await;
     for _ in 0..64 {
-        within("an answer", caller.call(0)).await.unwrap();
+        succeeds("an answer", caller.call(0)).await;
     }
     let overtaken = caller.call_with_timeout(1, Duration::from_mins(10));
     assert_eq!(within("an answer", overtaken).await.unwrap(), 2);

@@ -1,7 +1,7 @@
 //! Triggers each `CallError`, and checks whether it reports the request as executed.
 
 use {
-    crate::support::{isolated, network_id, nodes, until, within},
+    crate::support::{isolated, knowing, network_id, nodes, start_node, succeeds, until, within},
     bytes::Bytes,
     futures::future::join_all,
     mosaik::{
@@ -61,7 +61,7 @@ async fn a_function_s_own_errors_and_panics_end_that_call_only() {
         .call_with_timeout(2, Duration::from_millis(100))
         .await;
     ended(late, None, "call timed out");
-    assert_eq!(within("an answer", caller.call(3)).await.unwrap(), 3);
+    assert_eq!(succeeds("an answer", caller.call(3)).await, 3);
     let stats = || (handler.stats().served(), handler.stats().failed());
     until("the handler has given up", || stats() == (1, 3)).await;
     let second = nodes[0]
@@ -101,12 +101,7 @@ async fn a_call_that_no_handler_takes_says_why_and_was_not_carried_out() {
     );
     assert!(matches!(stranger, CallError::Rejected(why) if why.error_code.into_inner() == 11_403));
     nodes[1].discovery().add_tags("member");
-    assert_eq!(
-        within("an answer", caller("members").call(1))
-            .await
-            .unwrap(),
-        1
-    );
+    assert_eq!(succeeds("an answer", caller("members").call(1)).await, 1);
     assert_eq!(members.stats().failed(), 0);
 
     let handler = nodes[0]
@@ -146,7 +141,7 @@ async fn a_refused_call_whose_time_runs_out_is_known_not_to_have_run() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_that_cannot_be_reached_is_a_transport_failure() {
     let id = network_id();
-    let node = isolated(id).build().await.unwrap();
+    let node = start_node(isolated(id)).await;
     // A socket that receives packets but never replies.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let peer = SecretKey::generate().public();
@@ -216,10 +211,8 @@ async fn an_answer_over_the_limit_of_either_node_is_an_error_of_its_own() {
         let mut limits = [Limits::default(), Limits::default()];
         limits[small].frame_bytes = 100_000;
         let [of_handler, of_caller] = limits;
-        let first = isolated(id).with_limits(of_handler).build().await.unwrap();
-        let known = mosaik::discovery::Config::builder().with_bootstrap(first.local().addr());
-        let second = isolated(id).with_limits(of_caller).with_discovery(known);
-        let second = second.build().await.unwrap();
+        let first = start_node(isolated(id).with_limits(of_handler)).await;
+        let second = start_node(knowing(id, first.local().addr()).with_limits(of_caller)).await;
         let handler = first.functions().handler::<usize, Vec<u8>, ()>();
         let _handler = handler
             .serve(|len, _| async move { Ok(vec![0; len]) })
@@ -232,6 +225,6 @@ async fn an_answer_over_the_limit_of_either_node_is_an_error_of_its_own() {
             panic!("another error");
         };
         assert!(why.is::<AnswerTooLarge>(), "{why:?}");
-        assert_eq!(within("the next", caller.call(1)).await.unwrap(), [0]);
+        assert_eq!(succeeds("the next", caller.call(1)).await, [0]);
     }
 }

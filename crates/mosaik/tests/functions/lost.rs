@@ -2,7 +2,9 @@
 //! definitely did not run, or if it is idempotent.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
+    crate::support::{
+        knowing, network_id, node, node_knowing, nodes, start_node, succeeds, until, within,
+    },
     futures::future::join_all,
     mosaik::{
         Digest,
@@ -38,8 +40,7 @@ fn doomed(id: Digest, to: EndpointAddr) -> (Arc<AtomicUsize>, mpsc::Sender<()>) 
             .build()
             .unwrap();
         let held = runtime.block_on(async {
-            let known = mosaik::discovery::Config::builder().with_bootstrap(to);
-            let node = isolated(id).with_discovery(known).build().await.unwrap();
+            let node = start_node(knowing(id, to)).await;
             let handler = node.functions().handler_of(WORK).serve(move |_, _| {
                 count.fetch_add(1, Ordering::SeqCst);
                 std::future::pending()
@@ -122,7 +123,7 @@ async fn calls_of_a_handler_that_dies_are_unknown_if_they_may_not_run_twice() {
         (CALLS, 0)
     );
     // The next call goes to the surviving handler.
-    assert_eq!(within("the next", caller.call(1)).await.unwrap(), 2);
+    assert_eq!(succeeds("the next", caller.call(1)).await, 2);
 }
 
 /// After a handler dies, only its claim on the key stops others from executing the request again.

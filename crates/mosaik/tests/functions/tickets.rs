@@ -1,7 +1,7 @@
 //! Tests functions that require tickets from callers and handlers.
 
 use {
-    crate::support::{network_id, nodes, until, within},
+    crate::support::{network_id, nodes, succeeds, until, within},
     mosaik::{
         Network,
         functions::{CallError, Caller, FunctionDef, Handler},
@@ -72,7 +72,7 @@ async fn callers_and_handlers_without_their_tickets_have_nothing_to_do_with_each
     );
     let pass = ticket("guests", guest);
     guest.discovery().add_ticket(pass.clone());
-    assert_eq!(within("an answer", caller.call(1)).await.unwrap(), 1);
+    assert_eq!(succeeds("an answer", caller.call(1)).await, 1);
 
     // Removing the ticket aborts the call in flight.
     let long = async {

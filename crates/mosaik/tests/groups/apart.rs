@@ -1,7 +1,7 @@
 //! Tests merging forks whose state machines do not implement `start_over`.
 
 use {
-    crate::support::{groups::quick, network_id, node, within},
+    crate::support::{groups::quick, machines::List, network_id, node, succeeds, within},
     mosaik::{
         Group, Strong, UniqueId,
         groups::{ApplyContext, GroupBuilder, InMemoryLogStore, LogReplaySync, StateMachine},
@@ -9,36 +9,9 @@ use {
     std::io::{self, Read, Write},
 };
 
-/// An append-only list that implements only the required `StateMachine` methods.
-#[derive(Default)]
-struct List(Vec<u8>);
-
-impl StateMachine for List {
-    type Command = u8;
-    type Query = ();
-    type QueryResult = Vec<u8>;
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        UniqueId::from("list")
-    }
-
-    fn apply(&mut self, number: u8, _: &dyn ApplyContext) {
-        self.0.push(number);
-    }
-
-    fn query(&self, (): ()) -> Vec<u8> {
-        self.0.clone()
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-}
-
 /// A [`List`] that also supports snapshots.
 #[derive(Default)]
-struct Saved(List);
+struct Saved(List<u8>);
 
 impl StateMachine for Saved {
     type Command = u8;
@@ -84,8 +57,7 @@ where
     let [one, two] = [&first, &second].map(|node| join(node.groups().with_key("the key")));
     for (group, numbers) in [(&one, vec![1, 2, 3]), (&two, vec![10])] {
         within("online", group.when().online()).await;
-        let executed = within("executed apart", group.execute_many(numbers)).await;
-        executed.expect("executed");
+        succeeds("executed apart", group.execute_many(numbers)).await;
     }
     second.discovery().dial(first.local().addr()).await;
     within("one leader", two.when().leader_is(first.local().id())).await;
@@ -103,7 +75,7 @@ where
 async fn a_side_that_gives_way_starts_over_where_its_machine_can_be_made_anew_or_was_saved() {
     let made_anew = gives_way_and_goes_on(|group| {
         group
-            .with_state_machine_fn(List::default)
+            .with_state_machine_fn(List::<u8>::default)
             .with_log_storage(InMemoryLogStore::default())
             .with_consensus_config(quick())
             .join()

@@ -3,7 +3,7 @@
 use {
     crate::support::{
         groups::{Counter, formed, join, join_with, sum, together},
-        network_id, node, node_knowing, nodes, within,
+        network_id, node, node_knowing, nodes, succeeds, within,
     },
     core::{error::Error, fmt},
     mosaik::{
@@ -80,9 +80,7 @@ async fn a_program_s_own_reason_reaches_both_ends_of_a_bond_and_the_bond_is_made
     // The bond is re-established, and the group still commits.
     for group in &groups {
         bond(group).await;
-        within("a command", group.execute(1))
-            .await
-            .expect("executed");
+        succeeds("a command", group.execute(1)).await;
     }
     assert_eq!(sum(&groups[0]).await, (2, 2));
     for node in nodes {
@@ -165,15 +163,15 @@ async fn a_group_that_was_left_can_be_joined_again_while_old_handles_live() {
     let node = node(network_id()).await;
     let old = join(&node);
     within("online", old.when().online()).await;
-    within("a command", old.execute(3)).await.expect("executed");
+    succeeds("a command", old.execute(3)).await;
     within("left", old.clone().leave()).await;
     let new = join(&node);
     within("online", new.when().online()).await;
-    within("a command", new.execute(4)).await.expect("executed");
+    succeeds("a command", new.execute(4)).await;
     assert_eq!(sum(&new).await, (4, 1));
     assert!(old.execute(1).await.is_err(), "what was left stays left");
     drop(old);
-    within("a command", new.execute(5)).await.expect("executed");
+    succeeds("a command", new.execute(5)).await;
     let same = join(&node);
     assert_eq!(sum(&same).await, (9, 2), "there is one group");
     within("close", node.close()).await;

@@ -2,12 +2,11 @@
 
 use {
     crate::support::{
-        groups::{Counter, Directory, POISON, formed, join, join_with, quick, roles, sum},
-        isolated, network_id, node, nodes, until, within,
+        groups::{Counter, POISON, formed, join, join_machine, join_with, quick, roles, sum},
+        network_id, node, nodes, on_disk, succeeds, until, within,
     },
     futures::future::join_all,
     mosaik::{
-        Network,
         groups::{
             ApplyContext, CommandError, ConsensusConfig, Consistency, Group, Halted, LogReplaySync,
             QueryError, StateMachine,
@@ -16,6 +15,7 @@ use {
     },
     serde::{Deserialize, Deserializer, Serialize},
     std::{cell::Cell, time::Duration},
+    testkit::TempDir,
 };
 
 #[tokio::test]
@@ -111,15 +111,9 @@ impl StateMachine for TouchyCounter {
 async fn a_panic_while_a_command_is_decoded_stops_its_group_and_says_why() {
     let node = node(network_id()).await;
     let other = join(&node);
-    let group = node
-        .groups()
-        .with_key("touchy")
-        .with_state_machine(TouchyCounter::default())
-        .with_consensus_config(quick())
-        .join();
+    let group = join_machine(&node, "touchy", TouchyCounter::default(), quick());
     within("online", group.when().online()).await;
-    let done = within("a command", group.execute(Touchy(1))).await;
-    done.expect("executed");
+    succeeds("a command", group.execute(Touchy(1))).await;
     // A command that the proposer itself cannot decode is rejected up front.
     let refused = within("an outcome", group.execute(Touchy(POISON))).await;
     assert!(refused.is_err_and(|error| error.is_surely_not_done()));
@@ -136,8 +130,7 @@ async fn a_panic_while_a_command_is_decoded_stops_its_group_and_says_why() {
         "{halted:?}"
     );
     within("the other goes on", other.when().online()).await;
-    let done = within("a command", other.execute(1)).await;
-    done.expect("executed");
+    succeeds("a command", other.execute(1)).await;
 }
 
 // Guarantees: G1
@@ -157,17 +150,12 @@ async fn commands_for_a_group_that_has_halted_are_handed_back_with_the_reason() 
     );
 }
 
-async fn durable(directory: &Directory) -> Network {
-    let builder = isolated(network_id()).with_data_dir(&directory.0);
-    builder.build().await.expect("a node")
-}
-
 /// With a single-threaded runtime, all requests are queued before the driver first runs.
 // Guarantees: G1
 #[tokio::test(flavor = "current_thread")]
 async fn a_group_that_is_left_while_much_is_asked_of_it_and_it_is_starting_is_left() {
-    let directory = Directory::new();
-    let node = durable(&directory).await;
+    let directory = TempDir::new("data");
+    let node = on_disk(network_id(), directory.path(), None).await;
     let group = join(&node);
     let fed: Vec<_> = (0..5_000).map(|_| group.feed(1)).collect();
     let asked = group.query((), Consistency::Strong);
@@ -211,12 +199,7 @@ impl StateMachine for Impostor {
 async fn a_group_joined_with_another_machine_of_the_same_name_does_not_wait_for_ever() {
     let node = node(network_id()).await;
     let group = join(&node);
-    let other: Group<Impostor> = node
-        .groups()
-        .with_key("the key")
-        .with_state_machine(Impostor)
-        .with_consensus_config(quick())
-        .join();
+    let other: Group<Impostor> = join_machine(&node, "the key", Impostor, quick());
     assert_eq!(other.id(), group.id());
     within("it ends", other.ended()).await;
     let halted = other.status().halted;
@@ -227,9 +210,7 @@ async fn a_group_joined_with_another_machine_of_the_same_name_does_not_wait_for_
         "{failed:?}"
     );
     within("the first goes on", group.when().online()).await;
-    within("a command", group.execute(1))
-        .await
-        .expect("executed");
+    succeeds("a command", group.execute(1)).await;
     let same = join(&node);
     assert_eq!(sum(&same).await, (1, 1), "joining it again gives the same");
 }
@@ -244,8 +225,7 @@ async fn leadership_handed_to_a_stranger_stays_where_it_is() {
     let term = groups[leader].status().term;
     groups[leader].transfer_leadership(Some(stranger.local().id()));
     for _ in 0..50 {
-        let done = within("a command", groups[follower].execute(1)).await;
-        done.expect("executed");
+        succeeds("a command", groups[follower].execute(1)).await;
     }
     assert!(groups[leader].is_leader());
     assert_eq!(groups[leader].status().term, term);
@@ -277,8 +257,8 @@ async fn a_group_joined_while_its_network_closes_ends() {
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_waits_for_more_to_come_is_proposed_before_its_group_is_left() {
-    let directory = Directory::new();
-    let node = durable(&directory).await;
+    let directory = TempDir::new("data");
+    let node = on_disk(network_id(), directory.path(), None).await;
     let alone = ConsensusConfig {
         heartbeat_interval: Duration::from_millis(20),
         heartbeat_jitter: Duration::from_millis(5),

@@ -3,21 +3,21 @@
 use {
     crate::support::{
         groups::{Counter, event, formed, sum},
-        isolated, network_id, nodes, within,
+        isolated, network_id, nodes,
+        raw::{GROUPS, MOSAIK, bare_header, connect, stranger_with},
+        start_node, succeeds, within,
     },
     mosaik::{
         Digest, Network,
         groups::{self, Event, Group, GroupKey, Side},
         iroh::{
-            Endpoint, RelayMode,
-            endpoint::{Connection, RecvStream, SendStream, VarInt, presets},
+            Endpoint,
+            endpoint::{Connection, RecvStream, SendStream, VarInt},
         },
     },
     std::time::Duration,
 };
 
-const ALPN: &[u8] = b"/mosaik/1";
-const GROUPS: u8 = 3;
 /// The version 1 handshake for the main lane.
 const MAIN_LANE: &[u8] = &[1, 0, 0];
 
@@ -43,17 +43,8 @@ impl Stranger {
 
     async fn meets(network: Digest, nodes: Vec<Network>) -> Self {
         let groups = formed(&nodes).await;
-        let endpoint = Endpoint::builder(presets::Minimal)
-            .relay_mode(RelayMode::Disabled)
-            .clear_ip_transports()
-            .bind_addr("127.0.0.1:0")
-            .expect("a loopback address")
-            .alpns(vec![ALPN.to_vec()])
-            .bind()
-            .await
-            .expect("an endpoint");
-        let connecting = endpoint.connect(nodes[0].local().addr(), ALPN);
-        let connection = within("connect", connecting).await.expect("a connection");
+        let endpoint = stranger_with(|builder| builder.alpns(vec![MOSAIK.to_vec()])).await;
+        let connection = connect(&endpoint, nodes[0].local().addr(), MOSAIK).await;
         Self {
             endpoint,
             connection,
@@ -66,14 +57,8 @@ impl Stranger {
     /// Opens a group sub-stream with the given handshake, without reading the reply.
     async fn open(&self, greeting: &[u8]) -> (SendStream, RecvStream) {
         let (mut send, recv) = self.connection.open_bi().await.expect("a sub-stream");
-        let mut body = b"mk\x01".to_vec();
-        body.push(GROUPS);
-        body.extend_from_slice(self.network.as_bytes());
-        body.extend_from_slice(Digest::zero().as_bytes());
-        body.extend_from_slice(greeting);
-        let len = (body.len() as u32).to_be_bytes();
-        send.write_all(&len).await.expect("written");
-        send.write_all(&body).await.expect("written");
+        let bytes = bare_header(GROUPS, self.network, greeting);
+        send.write_all(&bytes).await.expect("written");
         (send, recv)
     }
 
@@ -95,12 +80,10 @@ impl Stranger {
     /// Reads the first lane that the node opens to its end.
     async fn told(&self) -> Vec<u8> {
         loop {
-            let accepted = within("a sub-stream", self.connection.accept_bi()).await;
-            let (mut answer, mut theirs) = accepted.expect("a sub-stream");
+            let (mut answer, mut theirs) =
+                succeeds("a sub-stream", self.connection.accept_bi()).await;
             let mut head = [0; 8];
-            within("its header", theirs.read_exact(&mut head))
-                .await
-                .expect("a header");
+            succeeds("its header", theirs.read_exact(&mut head)).await;
             // Skip the sub-streams that discovery opens.
             if head[7] == GROUPS {
                 answer.write_all(&[0, 0, 0, 1, 0]).await.expect("written");
@@ -116,8 +99,7 @@ impl Stranger {
         let group = &self.groups[0];
         let secret = self.endpoint.secret_key();
         // Only a node can create an entry, so start a temporary one with the same key.
-        let lender = isolated(self.network).with_secret_key(secret.clone());
-        let lender = lender.build().await.expect("a node");
+        let lender = start_node(isolated(self.network).with_secret_key(secret.clone())).await;
         let entry = lender.discovery().me().into_unsigned();
         let entry = entry.update_address(self.endpoint.addr());
         let entry = entry.expect("its own address").add_groups(*group.id());
@@ -157,11 +139,10 @@ impl Stranger {
     /// Accepts the node's lane, and returns it with the slot and nonce of the hello for `group`.
     async fn hello_of(&self, group: &Digest) -> (RecvStream, u32, u64) {
         loop {
-            let accepted = within("a sub-stream", self.connection.accept_bi()).await;
-            let (mut answer, mut theirs) = accepted.expect("a sub-stream");
+            let (mut answer, mut theirs) =
+                succeeds("a sub-stream", self.connection.accept_bi()).await;
             let mut head = [0; 8];
-            let header = within("its header", theirs.read_exact(&mut head)).await;
-            header.expect("a header");
+            succeeds("its header", theirs.read_exact(&mut head)).await;
             if head[7] != GROUPS {
                 continue;
             }
@@ -174,8 +155,7 @@ impl Stranger {
             answer.write_all(&[0, 0, 0, 1, 0]).await.expect("written");
             loop {
                 let mut prefix = [0; 5];
-                let read = within("a frame", theirs.read_exact(&mut prefix)).await;
-                read.expect("a frame");
+                succeeds("a frame", theirs.read_exact(&mut prefix)).await;
                 let len = u32::from_be_bytes([prefix[0], prefix[1], prefix[2], prefix[3]]);
                 let mut body = vec![0; len as usize - 1];
                 theirs.read_exact(&mut body).await.expect("its body");
@@ -191,9 +171,7 @@ impl Stranger {
 
     async fn group_goes_on(self, before: i64) {
         for group in &self.groups {
-            within("a command", group.execute(1))
-                .await
-                .expect("executed");
+            succeeds("a command", group.execute(1)).await;
         }
         let executed = i64::try_from(self.groups.len()).expect("a few");
         let after = before + executed;
@@ -287,8 +265,7 @@ async fn a_greeting_that_is_none_is_refused() {
     let stranger = Stranger::meets_a_group().await;
     for greeting in [&b""[..], &[9, 9, 9], &[1, 0, 200], &[0; 100]] {
         let (_send, mut recv) = stranger.open(greeting).await;
-        let answer = within("an answer", recv.read_to_end(64)).await;
-        let answer = answer.expect("an answer");
+        let answer = succeeds("an answer", recv.read_to_end(64)).await;
         assert_eq!(answer[..5], [0, 0, 0, 5, 1], "a refusal");
         assert_eq!(answer[5..], 400u32.to_be_bytes());
     }

@@ -2,18 +2,18 @@
 
 use {
     crate::support::{
-        groups::{late, quick, together},
-        network_id, node, node_knowing, nodes, until, within,
+        groups::{all_online, join_machine, late, quick, together},
+        network_id, node, node_knowing, nodes, succeeds,
+        tickets::Clerks,
+        until, within,
     },
     core::{num::NonZero, time::Duration},
     mosaik::{
         Network, PeerId, Strong, UniqueId, Weak,
-        discovery::PeerEntry,
         groups::{
             ApplyContext, CommandError, ConsensusConfig, Cursor, Event, Group, Index,
             LeadershipPreference, LogReplaySync, StateMachine,
         },
-        tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
     },
     std::time::SystemTime,
     testkit::seconds,
@@ -66,17 +66,13 @@ fn join_as(
         preference,
         ..Witness::default()
     };
-    let builder = node.groups().with_key("the key");
-    let builder = builder.with_consensus_config(consensus);
-    builder.with_state_machine(machine).join()
+    join_machine(node, "the key", machine, consensus)
 }
 
 async fn formed(nodes: &[Network]) -> Vec<Group<Witness>> {
     let join = |node| join_as(node, LeadershipPreference::Normal, together(nodes.len()));
     let groups: Vec<_> = nodes.iter().map(join).collect();
-    for group in &groups {
-        within("online", group.when().online()).await;
-    }
+    all_online(&groups).await;
     groups
 }
 
@@ -120,9 +116,7 @@ async fn every_member_sees_the_same_place_and_time_of_every_command() {
     let started = SystemTime::now();
     for (group, n) in groups.iter().cycle().zip(0..30u32) {
         let many = numbered(10 * n..10 * n + 10);
-        within("executed", group.execute_many(many))
-            .await
-            .expect("executed");
+        succeeds("executed", group.execute_many(many)).await;
     }
     let first = seen(&groups[0]).await;
     for group in &groups {
@@ -145,11 +139,9 @@ async fn what_is_executed_is_seen_by_its_caller_and_by_strong_queries_everywhere
     let nodes = nodes(network_id(), 3).await;
     let groups = formed(&nodes).await;
     for (n, group) in groups.iter().cycle().take(15).enumerate() {
-        let index = within("executed", group.execute(vec![n as u8])).await;
-        let index = index.expect("executed");
+        let index = succeeds("executed", group.execute(vec![n as u8])).await;
         assert!(group.committed() >= index);
-        let own = within("answer", group.query((), Weak)).await;
-        let own = own.expect("an answer");
+        let own = succeeds("answer", group.query((), Weak)).await;
         assert!(own.state_position() >= index && own.len() == n + 1);
         for other in &groups {
             assert_eq!(seen(other).await.len(), n + 1);
@@ -233,38 +225,16 @@ async fn without_a_leader_commands_come_back_in_time() {
     assert!(alone.query((), Weak).await.is_ok());
 }
 
-/// A validator that accepts tickets whose data is `stamp`.
-struct Stamped;
-
-const CLASS: &str = "stamped";
-
-impl TicketValidator for Stamped {
-    fn class(&self) -> TicketClass {
-        TicketClass::from(CLASS)
-    }
-
-    fn signature(&self) -> UniqueId {
-        UniqueId::from(CLASS)
-    }
-
-    fn validate(&self, ticket: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        match ticket {
-            b"stamp" => Ok(Expiration::Never),
-            _ => Err(InvalidTicket),
-        }
-    }
-}
-
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_members_with_a_ticket_meet() {
     let nodes = nodes(network_id(), 3).await;
-    for (node, stamp) in nodes.iter().zip([&b"stamp"[..], b"stamp", b"forged"]) {
-        let ticket = Ticket::new(TicketClass::from(CLASS), stamp.into());
-        node.discovery().add_ticket(ticket);
+    for (node, text) in nodes.iter().zip([&b"clerk"[..], b"clerk", b"forged"]) {
+        node.discovery().add_ticket(Clerks::ticket(text));
     }
     let join = |node: &Network, consensus| {
-        let builder = node.groups().with_key("the key").require_ticket(Stamped);
+        let builder = node.groups().with_key("the key");
+        let builder = builder.require_ticket(Clerks::only());
         let builder = builder.with_consensus_config(consensus);
         builder.with_state_machine(Witness::default()).join()
     };
@@ -276,9 +246,7 @@ async fn only_members_with_a_ticket_meet() {
         groups[0].bonds().contains_peer(&ids[1]) && groups[1].bonds().contains_peer(&ids[0])
     })
     .await;
-    within("executed", groups[0].execute(vec![1]))
-        .await
-        .expect("executed");
+    succeeds("executed", groups[0].execute(vec![1])).await;
     within("there too", groups[1].when().committed().reaches(1)).await;
     // The third node is not admitted, and learns of the refusal.
     let by = within("refused", groups[2].when().refused()).await;
@@ -297,9 +265,9 @@ async fn only_members_with_a_ticket_meet() {
 async fn a_bond_ends_when_the_ticket_that_admitted_it_is_withdrawn() {
     let nodes = nodes(network_id(), 2).await;
     let join = |node: &Network| {
-        let ticket = Ticket::new(TicketClass::from(CLASS), b"stamp".as_slice().into());
-        node.discovery().add_ticket(ticket);
-        let builder = node.groups().with_key("the key").require_ticket(Stamped);
+        node.discovery().add_ticket(Clerks::ticket(b"clerk"));
+        let builder = node.groups().with_key("the key");
+        let builder = builder.require_ticket(Clerks::only());
         let builder = builder.with_consensus_config(quick());
         builder.with_state_machine(Witness::default()).join()
     };
@@ -307,13 +275,12 @@ async fn a_bond_ends_when_the_ticket_that_admitted_it_is_withdrawn() {
     let peer = nodes[1].local().id();
     until("bonded", || groups[0].bonds().contains_peer(&peer)).await;
     let bond = groups[0].bonds().get(&peer).expect("it is there");
-    nodes[1].discovery().remove_tickets_of(CLASS.into());
+    nodes[1].discovery().remove_tickets_of(Clerks::CLASS.into());
     let ended = tokio::time::timeout(seconds(5), bond.terminated()).await;
     let reason = ended.expect("within the time that is promised");
     assert!(reason.to_string().contains("NotAllowed"), "{reason}");
     // Restoring the ticket restores the bond.
-    let ticket = Ticket::new(TicketClass::from(CLASS), b"stamp".as_slice().into());
-    nodes[1].discovery().add_ticket(ticket);
+    nodes[1].discovery().add_ticket(Clerks::ticket(b"clerk"));
     until("bonded again", || groups[0].bonds().contains_peer(&peer)).await;
 }
 
@@ -414,9 +381,7 @@ async fn members_that_compare_their_states_find_the_one_that_differs() {
     }
     let mut events = groups[0].events();
     for _ in 0..20 {
-        within("executed", groups[0].execute(()))
-            .await
-            .expect("executed");
+        succeeds("executed", groups[0].execute(())).await;
     }
     let faulty = nodes[2].local().id();
     let found = within("the difference is told", async {

@@ -2,15 +2,13 @@
 
 use {
     crate::support::{
-        groups::{Counter, event, join, join_with, quick, sum},
-        network_id, node, nodes, within,
+        groups::{Counter, event, join, join_machine, join_with, quick, sum},
+        machines::Tally,
+        network_id, node, nodes, succeeds, within,
     },
     mosaik::{
         Network, UniqueId,
-        groups::{
-            ApplyContext, ConsensusConfig, Consistency, Event, LeadershipPreference, LogReplaySync,
-            Side, StateMachine,
-        },
+        groups::{ConsensusConfig, Consistency, Event, LeadershipPreference, Side},
     },
     std::{sync::LazyLock, time::Duration},
 };
@@ -141,12 +139,8 @@ async fn two_sides_that_formed_apart_merge_and_lose_nothing() {
     for group in [&one, &two] {
         within("online", group.when().online()).await;
     }
-    within("here", one.execute_many([1, 2, 3]))
-        .await
-        .expect("executed");
-    within("there", two.execute_many([10, 20]))
-        .await
-        .expect("executed");
+    succeeds("here", one.execute_many([1, 2, 3])).await;
+    succeeds("there", two.execute_many([10, 20])).await;
     let mut events = two.events();
     second.discovery().dial(first.local().addr()).await;
     let merged = |event| match event {
@@ -168,57 +162,20 @@ async fn two_sides_that_formed_apart_merge_and_lose_nothing() {
     .await;
     within("online", two.when().online()).await;
     assert_eq!(sum(&two).await, (36, 5));
-    within("a command", two.execute(4)).await.expect("executed");
+    succeeds("a command", two.execute(4)).await;
     assert_eq!(sum(&one).await, (40, 6));
-}
-
-/// A counter that never votes.
-#[derive(Default)]
-struct Spectator(Counter);
-
-impl StateMachine for Spectator {
-    type Command = i64;
-    type Query = ();
-    type QueryResult = (i64, u64);
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        self.0.signature()
-    }
-
-    fn apply(&mut self, command: i64, ctx: &dyn ApplyContext) {
-        self.0.apply(command, ctx);
-    }
-
-    fn query(&self, (): ()) -> (i64, u64) {
-        self.0.query(())
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-
-    fn leadership_preference(&self) -> LeadershipPreference {
-        LeadershipPreference::Observer
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_observer_reads_and_writes_but_is_never_counted() {
     let nodes = nodes(network_id(), 2).await;
-    let spectator = nodes[0]
-        .groups()
-        .with_key("the key")
-        .with_state_machine(Spectator::default())
-        .with_consensus_config(quick())
-        .join();
+    let observer = Tally::new(LeadershipPreference::Observer);
+    let spectator = join_machine(&nodes[0], "the key", observer, quick());
     let group = join(&nodes[1]);
     within("online", group.when().online()).await;
     assert_eq!(spectator.id(), group.id());
     within("online", spectator.when().online()).await;
-    within("a command", spectator.execute(3))
-        .await
-        .expect("executed");
+    succeeds("a command", spectator.execute(3)).await;
     let answer = within("an answer", spectator.query((), Consistency::Strong)).await;
     assert_eq!(answer.expect("an answer").result, (3, 1));
     let status = group.status();

@@ -1,18 +1,17 @@
 //! Tests the guarantees for user-defined log stores and `StateSync` implementations.
 
 use {
-    crate::support::{network_id, nodes, until, within},
+    crate::support::{machines::SharedStore, network_id, nodes, until, within},
     core::{
-        ops::RangeInclusive,
         task::{Context, Poll},
         time::Duration,
     },
     mosaik::{
         Network, PeerId, UniqueId,
         groups::{
-            ApplyContext, Bond, ConsensusConfig, Cursor, Group, InMemoryLogStore, Index,
-            StateMachine, StateSync, StateSyncProvider, StateSyncSession, Storage, SyncContext,
-            SyncProviderContext, SyncSessionContext, Term,
+            ApplyContext, Bond, ConsensusConfig, Cursor, Group, Index, StateMachine, StateSync,
+            StateSyncProvider, StateSyncSession, Storage, SyncContext, SyncProviderContext,
+            SyncSessionContext, Term,
         },
     },
     serde::{Deserialize, Serialize},
@@ -190,50 +189,10 @@ impl StateSyncSession for NoSession {
     }
 }
 
-/// A shared log store that the test can inspect.
-#[derive(Clone, Default)]
-struct SharedStore(Shared<InMemoryLogStore<u64>>);
-
-impl SharedStore {
-    fn look<T>(&self, look: impl FnOnce(&mut InMemoryLogStore<u64>) -> T) -> T {
-        look(&mut self.0.lock().expect("not poisoned"))
-    }
-}
-
-impl Storage<u64> for SharedStore {
-    fn append(&mut self, command: u64, term: Term) -> Index {
-        self.look(|store| store.append(command, term))
-    }
-
-    fn available(&self) -> RangeInclusive<Index> {
-        self.look(|store| store.available())
-    }
-
-    fn get(&self, index: Index) -> Option<(u64, Term)> {
-        self.look(|store| store.get(index))
-    }
-
-    fn get_range(&self, range: &RangeInclusive<Index>) -> Vec<(Term, Index, u64)> {
-        self.look(|store| store.get_range(range))
-    }
-
-    fn truncate(&mut self, at: Index) {
-        self.look(|store| store.truncate(at));
-    }
-
-    fn last(&self) -> Cursor {
-        self.look(|store| store.last())
-    }
-
-    fn prune_prefix(&mut self, up_to: Index) {
-        self.look(|store| store.prune_prefix(up_to));
-    }
-}
-
 struct Member {
     group: Group<Sum>,
     trace: Shared<Trace>,
-    store: SharedStore,
+    store: SharedStore<u64>,
 }
 
 /// Joins a group that needs `voters` members to bootstrap.
@@ -249,7 +208,7 @@ fn join(node: &Network, voters: usize) -> Member {
         .with_min_voters(voters as u32)
         .build()
         .expect("a configuration that works");
-    let (trace, store) = (Shared::<Trace>::default(), SharedStore::default());
+    let (trace, store) = (Shared::<Trace>::default(), SharedStore::<u64>::default());
     let machine = Sum {
         total: 0,
         trace: Arc::clone(&trace),

@@ -2,8 +2,9 @@
 
 use {
     crate::support::{
-        groups::{Directory, POISON, formed, join, join_with, late, quick, roles, sum, together},
-        isolated, network_id, node, node_knowing, nodes, until, within,
+        data_dirs,
+        groups::{POISON, all_online, formed, join, join_with, late, quick, roles, sum, together},
+        network_id, node, node_knowing, nodes, on_disk, succeeds, until, within,
     },
     mosaik::{
         Digest, Network,
@@ -13,6 +14,7 @@ use {
         },
     },
     std::time::Duration,
+    testkit::TempDir,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -30,8 +32,7 @@ async fn three_nodes_form_a_group_and_count() {
         assert_eq!(sum(group).await, (3, 2), "strong reads see everything");
     }
 
-    let many = within("many", groups[follower].execute_many(1..=100)).await;
-    let many = many.expect("executed");
+    let many = succeeds("many", groups[follower].execute_many(1..=100)).await;
     assert_eq!((u64::from(*many.start()), u64::from(*many.end())), (3, 102));
     let weak = groups[follower].query((), Consistency::Weak).await;
     let weak = weak.expect("an answer");
@@ -55,13 +56,10 @@ async fn the_others_go_on_when_the_leader_leaves() {
     let nodes = nodes(network_id(), 3).await;
     let mut groups = formed(&nodes).await;
     let (leader, _) = roles(&groups);
-    within("a command", groups[leader].execute(1))
-        .await
-        .expect("executed");
+    succeeds("a command", groups[leader].execute(1)).await;
     drop(groups.remove(leader));
     for group in &groups {
-        let done = within("the next command", group.execute(1)).await;
-        done.expect("executed");
+        succeeds("the next command", group.execute(1)).await;
     }
     assert_eq!(sum(&groups[0]).await, (3, 3));
     until("two members", || {
@@ -78,49 +76,32 @@ async fn a_late_joiner_catches_up() {
     let first = node(network).await;
     let one = join(&first);
     within("online", one.when().online()).await;
-    within("commands", one.execute_many(1..=1_000))
-        .await
-        .expect("executed");
+    succeeds("commands", one.execute_many(1..=1_000)).await;
     let second = node_knowing(network, &first).await;
     let two = join_with(&second, late());
     within("online", two.when().online()).await;
     assert_eq!(sum(&two).await, (500_500, 1_000));
-    within("a command", two.execute(1)).await.expect("executed");
+    succeeds("a command", two.execute(1)).await;
     assert_eq!(sum(&one).await.1, 1_001);
-}
-
-async fn durable_node(network: Digest, directory: &Directory, peer: Option<&Network>) -> Network {
-    let mut discovery = mosaik::discovery::Config::builder();
-    if let Some(peer) = peer {
-        discovery = discovery.with_bootstrap(peer.local().addr());
-    }
-    isolated(network)
-        .with_data_dir(&directory.0)
-        .with_discovery(discovery)
-        .build()
-        .await
-        .expect("a node starts in its directory")
 }
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_durable_group_goes_on_after_all_of_it_was_down() {
     let network = network_id();
-    let directories = [Directory::new(), Directory::new(), Directory::new()];
+    let directories = data_dirs::<3>();
     let mut members = Vec::new();
     for round in 0..3 {
         let mut nodes: Vec<Network> = Vec::new();
         for directory in &directories {
-            let next = durable_node(network, directory, nodes.first()).await;
+            let next = on_disk(network, directory.path(), nodes.first()).await;
             nodes.push(next);
         }
         let groups = formed(&nodes).await;
         assert_eq!(sum(&groups[0]).await, (round * 10, round as u64 * 10));
         for turn in 0..10 {
             let group = &groups[turn % 3];
-            within("a command", group.execute(1))
-                .await
-                .expect("executed");
+            succeeds("a command", group.execute(1)).await;
         }
         let incarnations: Vec<_> = groups
             .iter()
@@ -144,13 +125,11 @@ async fn a_durable_group_goes_on_after_all_of_it_was_down() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaving_for_good_forgets_what_was_stored() {
     let network = network_id();
-    let directory = Directory::new();
-    let first = durable_node(network, &directory, None).await;
+    let directory = TempDir::new("data");
+    let first = on_disk(network, directory.path(), None).await;
     let group = join(&first);
     within("online", group.when().online()).await;
-    within("a command", group.execute(7))
-        .await
-        .expect("executed");
+    succeeds("a command", group.execute(7)).await;
     let before = group.status().incarnation;
     within("left", group.leave()).await;
     let refused = within("a late command", group.execute(1)).await;
@@ -168,7 +147,7 @@ async fn joining_twice_gives_the_same_group_and_the_last_handle_leaves() {
     let one = join(&node);
     let two = join(&node);
     within("online", one.when().online()).await;
-    within("a command", one.execute(4)).await.expect("executed");
+    succeeds("a command", one.execute(4)).await;
     let seen: (i64, u64) = two
         .query((), Consistency::Weak)
         .await
@@ -177,7 +156,7 @@ async fn joining_twice_gives_the_same_group_and_the_last_handle_leaves() {
     assert_eq!(seen, (4, 1));
     let ended = one.ended();
     drop(one);
-    within("a command", two.execute(1)).await.expect("executed");
+    succeeds("a command", two.execute(1)).await;
     drop(two);
     // Rejoining while the old member is still leaving starts a new, empty group.
     let three = join(&node);
@@ -197,9 +176,7 @@ async fn a_panic_stops_the_group_on_the_node_and_nothing_else() {
     within("online", group.when().online()).await;
     within("online", other.when().online()).await;
     let mut events = group.events();
-    within("a command", group.execute(1))
-        .await
-        .expect("executed");
+    succeeds("a command", group.execute(1)).await;
     let refused = within("the end of the command", group.execute(POISON)).await;
     assert!(
         matches!(&refused, Err(CommandError::Unknown { commands, .. }) if commands == &[POISON]),
@@ -221,9 +198,7 @@ async fn a_panic_stops_the_group_on_the_node_and_nothing_else() {
     assert!(matches!(told.await, Halted::Panicked { .. }));
     let late = within("a late query", group.query((), Consistency::Strong)).await;
     assert!(matches!(late, Err(QueryError::GroupTerminated)), "{late:?}");
-    within("another group", other.execute(()))
-        .await
-        .expect("executed");
+    succeeds("another group", other.execute(())).await;
 }
 
 // Guarantees: G1
@@ -238,13 +213,9 @@ async fn a_poisoned_command_is_skipped_on_every_member_where_that_is_the_policy(
         .iter()
         .map(|node| join_with(node, policy.clone()))
         .collect();
-    for group in &groups {
-        within("online", group.when().online()).await;
-    }
+    all_online(&groups).await;
     let mut events = groups[0].events();
-    within("commands", groups[0].execute_many([1, POISON, 2]))
-        .await
-        .expect("executed");
+    succeeds("commands", groups[0].execute_many([1, POISON, 2])).await;
     for group in &groups {
         assert_eq!(sum(group).await, (3, 2));
         assert_eq!(group.committed(), Index::from(3_u64));
@@ -305,18 +276,14 @@ async fn without_a_majority_nothing_is_acknowledged() {
         .iter()
         .map(|node| join_with(node, consensus.clone()))
         .collect();
-    for group in &groups {
-        within("online", group.when().online()).await;
-    }
+    all_online(&groups).await;
     until("three voters", || {
         groups
             .iter()
             .all(|group| group.status().voters().count() == 3)
     })
     .await;
-    within("a command", groups[0].execute(1))
-        .await
-        .expect("executed");
+    succeeds("a command", groups[0].execute(1)).await;
     let (leader, _) = roles(&groups);
     nodes.swap(0, leader);
     groups.swap(0, leader);
@@ -357,15 +324,11 @@ async fn a_member_that_lost_its_data_comes_back_as_another() {
         .iter()
         .map(|node| join_with(node, consensus.clone()))
         .collect();
-    for group in &groups {
-        within("online", group.when().online()).await;
-    }
+    all_online(&groups).await;
     let third = node_knowing(network, &nodes[0]).await;
     let first_life = join_with(&third, consensus.clone());
     within("online", first_life.when().online()).await;
-    within("commands", groups[0].execute_many(1..=100))
-        .await
-        .expect("executed");
+    succeeds("commands", groups[0].execute_many(1..=100)).await;
     drop(first_life);
     within("close", third.close()).await;
     let third = node_knowing(network, &nodes[0]).await;

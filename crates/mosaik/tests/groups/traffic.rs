@@ -2,8 +2,8 @@
 
 use {
     crate::support::{
-        groups::{join_with, sum, together},
-        network_id, nodes, until, within,
+        groups::{join_machine, join_with, sum, together},
+        network_id, nodes, succeeds, until, within,
     },
     futures::future::join_all,
     mosaik::{
@@ -60,11 +60,7 @@ fn long_timeouts(members: usize) -> ConsensusConfig {
 }
 
 fn scale(node: &Network, key: &str, members: usize) -> Group<Scale> {
-    node.groups()
-        .with_key(key)
-        .with_state_machine(Scale::default())
-        .with_consensus_config(long_timeouts(members))
-        .join()
+    join_machine(node, key, Scale::default(), long_timeouts(members))
 }
 
 /// The size of a large command in bytes.
@@ -94,9 +90,7 @@ async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor
         tokio::spawn(async move {
             let mut count = 0_u64;
             while !is_over.load(Ordering::Relaxed) {
-                within("a small command", group.execute(1))
-                    .await
-                    .expect("executed");
+                succeeds("a small command", group.execute(1)).await;
                 count += 1;
             }
             count

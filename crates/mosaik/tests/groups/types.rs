@@ -2,8 +2,8 @@
 
 use {
     crate::support::{
-        groups::{Directory, quick, together},
-        isolated, network_id, node, node_knowing, within,
+        groups::{all_online, quick, together},
+        network_id, on_disk, succeeds, two_nodes, within,
     },
     mosaik::{
         Consistency, GroupKey, Network, UniqueId,
@@ -11,6 +11,7 @@ use {
     },
     serde::{Deserialize, Serialize},
     serde_json::{Value, json},
+    testkit::TempDir,
 };
 
 /// An internally tagged enum, as is common in JSON APIs.
@@ -85,20 +86,14 @@ fn put(key: &str, value: impl Into<Option<Value>>) -> Op {
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_of_any_serde_type_are_applied_everywhere() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     let groups = [join(&a, 2), join(&b, 2)];
-    for group in &groups {
-        within("online", group.when().online()).await;
-    }
+    all_online(&groups).await;
     // One member is a follower, so its command crosses the network.
     let values = [json!({"deep": [1, 2.5, null]}), json!("text")];
     for (group, value) in groups.iter().zip(&values) {
         let key = value.to_string();
-        within("executed", group.execute(put(&key, value.clone())))
-            .await
-            .unwrap();
+        succeeds("executed", group.execute(put(&key, value.clone()))).await;
         for group in &groups {
             let asked = group.query(json!(key), Consistency::Strong);
             assert_eq!(*within("answered", asked).await.unwrap(), *value);
@@ -111,14 +106,10 @@ async fn commands_of_any_serde_type_are_applied_everywhere() {
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_that_cannot_be_read_back_is_refused_and_its_group_goes_on() {
-    let (id, directory) = (network_id(), Directory::new());
+    let (id, directory) = (network_id(), TempDir::new("data"));
     let number = Wide::Number(u128::MAX);
     for life in 1..=2u64 {
-        let node = isolated(id)
-            .with_data_dir(&directory.0)
-            .build()
-            .await
-            .unwrap();
+        let node = on_disk(id, directory.path(), None).await;
         let group = join(&node, 1);
         within("online", group.when().online()).await;
         let wide = Op::Wide {

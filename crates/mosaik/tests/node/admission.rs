@@ -1,7 +1,7 @@
 //! Tests admission to streams, including tickets that expire or are removed.
 
 use {
-    crate::support::{network_id, node, node_knowing, until, within},
+    crate::support::{network_id, node, node_knowing, succeeds, until, within},
     futures::{SinkExt, StreamExt},
     mosaik::{
         Bytes, UniqueId,
@@ -93,7 +93,7 @@ async fn all_validators_must_accept_one_ticket_each() {
     let mut events = consumer.events();
     assert_eq!(ended(&mut events).await, "NotAllowed");
     b.discovery().add_ticket(ticket(b"two"));
-    within("send", producer.send(1)).await.unwrap();
+    succeeds("send", producer.send(1)).await;
     assert_eq!(within("recv", consumer.recv()).await, Some(1));
     // Removing a required ticket ends the subscription.
     b.discovery().remove_ticket(ticket(b"one").id());
@@ -120,7 +120,7 @@ async fn a_subscription_ends_when_the_ticket_that_admitted_it_expires() {
     let b = node_knowing(id, &a).await;
     b.discovery().add_ticket(ticket(b"short"));
     let mut consumer = b.streams().consume::<u32>();
-    within("send", producer.send(1)).await.unwrap();
+    succeeds("send", producer.send(1)).await;
     assert_eq!(within("recv", consumer.recv()).await, Some(1));
     let mut events = consumer.events();
     let connected = within("the channel", async {

@@ -2,18 +2,21 @@
 
 use {
     crate::support::{
-        groups::{Directory, quick, together},
-        isolated, network_id, until, within,
+        data_dirs, durable_builder,
+        groups::{join_machine, quick, together},
+        machines::List,
+        network_id, succeeds, until, within,
     },
     mosaik::{
-        Digest, Network, UniqueId,
-        groups::{ApplyContext, ConsensusConfig, Consistency, Group, LogReplaySync, StateMachine},
+        Digest, Network,
+        groups::{ConsensusConfig, Consistency, Group},
         network::{DamagedData, Error},
     },
     std::{
         fs,
         path::{Path, PathBuf},
     },
+    testkit::TempDir,
 };
 
 const TABLES: &str = "groups.redb";
@@ -21,32 +24,7 @@ const FILES: [&str; 4] = [TABLES, "journal-0", "journal-1", "identity"];
 /// A unique command prefix, used to locate commands in the store's files.
 const WORD: &str = "a word that stands in no other place ";
 
-/// A state machine that appends each command to a list.
-#[derive(Default)]
-struct Words(Vec<String>);
-
-impl StateMachine for Words {
-    type Command = String;
-    type Query = ();
-    type QueryResult = Vec<String>;
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        UniqueId::from("words")
-    }
-
-    fn apply(&mut self, command: String, _: &dyn ApplyContext) {
-        self.0.push(command);
-    }
-
-    fn query(&self, (): ()) -> Vec<String> {
-        self.0.clone()
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-}
+type Words = List<String>;
 
 async fn start(
     network: Digest,
@@ -54,15 +32,8 @@ async fn start(
     damaged: DamagedData,
     peer: Option<&Network>,
 ) -> Result<Network, Error> {
-    let mut discovery = mosaik::discovery::Config::builder();
-    if let Some(peer) = peer {
-        discovery = discovery.with_bootstrap(peer.local().addr());
-    }
-    let builder = isolated(network).with_data_dir(directory);
-    let building = builder
-        .with_damaged_data(damaged)
-        .with_discovery(discovery)
-        .build();
+    let builder = durable_builder(network, directory, peer);
+    let building = builder.with_damaged_data(damaged).build();
     Box::pin(within("a start", building)).await
 }
 
@@ -71,18 +42,13 @@ fn join(node: &Network) -> Group<Words> {
 }
 
 fn join_with(node: &Network, consensus: ConsensusConfig) -> Group<Words> {
-    node.groups()
-        .with_key("words")
-        .with_state_machine(Words::default())
-        .with_consensus_config(consensus)
-        .join()
+    join_machine(node, "words", Words::default(), consensus)
 }
 
 async fn write(group: &Group<Words>, numbers: std::ops::Range<u32>) {
     within("online", group.when().online()).await;
     let words = numbers.map(|number| format!("{WORD}{number}"));
-    let written = within("commands", group.execute_many(words)).await;
-    written.expect("executed");
+    succeeds("commands", group.execute_many(words)).await;
 }
 
 async fn count(group: &Group<Words>) -> usize {
@@ -92,9 +58,9 @@ async fn count(group: &Group<Words>) -> usize {
 }
 
 /// Returns the data directory of a node that committed ten commands and shut down.
-async fn used(network: Digest) -> Directory {
-    let directory = Directory::new();
-    let node = start(network, &directory.0, DamagedData::Refuse, None).await;
+async fn used(network: Digest) -> TempDir {
+    let directory = TempDir::new("data");
+    let node = start(network, directory.path(), DamagedData::Refuse, None).await;
     let node = node.expect("a node starts");
     let group = join(&node);
     write(&group, 0..10).await;
@@ -147,41 +113,41 @@ async fn damaged_data_is_refused_by_name_and_left_as_it_is() {
         fs::write(&path, &bytes[..bytes.len() / 2]).expect("written");
     };
     for damage in 0..4 {
-        let bad = Directory::new();
-        copy(&good.0, &bad.0);
+        let bad = TempDir::new("data");
+        copy(good.path(), bad.path());
         let file = match damage {
             0 => {
-                spoil(&bad.0, &[TABLES]);
+                spoil(bad.path(), &[TABLES]);
                 TABLES
             }
             1 => {
-                cut(bad.0.join(TABLES));
+                cut(bad.file(TABLES));
                 TABLES
             }
             2 => {
-                fs::remove_file(bad.0.join(TABLES)).expect("removed");
+                fs::remove_file(bad.file(TABLES)).expect("removed");
                 TABLES
             }
             _ => {
-                cut(bad.0.join("journal-1"));
+                cut(bad.file("journal-1"));
                 "journal-1"
             }
         };
-        let before = contents(&bad.0);
+        let before = contents(bad.path());
         for _ in 0..2 {
-            let refused = start(network, &bad.0, DamagedData::Refuse, None).await;
+            let refused = start(network, bad.path(), DamagedData::Refuse, None).await;
             let Err(Error::DamagedData { directory, damage }) = refused else {
                 panic!("damage of {file} is refused, not {refused:?}");
             };
-            assert_eq!(directory, bad.0);
-            let path = bad.0.join(file).display().to_string();
+            assert_eq!(directory, bad.path());
+            let path = bad.file(file).display().to_string();
             assert!(damage.starts_with(&path), "{damage}");
             assert!(damage.contains("damaged at"), "{damage}");
-            assert!(before == contents(&bad.0), "nothing is changed");
+            assert!(before == contents(bad.path()), "nothing is changed");
         }
     }
     // An intact directory is not set aside.
-    let node = start(network, &good.0, DamagedData::SetAside, None).await;
+    let node = start(network, good.path(), DamagedData::SetAside, None).await;
     let node = node.expect("a node starts");
     assert_eq!(node.set_aside(), None);
     let group = join(&node);
@@ -193,10 +159,11 @@ async fn damaged_data_is_refused_by_name_and_left_as_it_is() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() {
     let network = network_id();
-    let directories = [Directory::new(), Directory::new(), Directory::new()];
+    let directories = data_dirs::<3>();
     let mut nodes: Vec<Network> = Vec::new();
     for directory in &directories {
-        let node = start(network, &directory.0, DamagedData::Refuse, nodes.first()).await;
+        let path = directory.path();
+        let node = start(network, path, DamagedData::Refuse, nodes.first()).await;
         nodes.push(node.expect("a node starts"));
     }
     let join = |node: &Network| join_with(node, together(3));
@@ -208,7 +175,7 @@ async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() 
     within("closed", nodes.pop().expect("three").close()).await;
     write(&groups[0], 10..20).await;
 
-    let place = &directories[2].0;
+    let place = directories[2].path();
     spoil(place, &[TABLES]);
     let bad = contents(place);
     let node = start(network, place, DamagedData::SetAside, nodes.first()).await;
@@ -247,8 +214,8 @@ async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damage_below_what_a_crash_cut_short_is_refused_and_can_be_set_aside() {
     let network = network_id();
-    let (alive, crashed) = (Directory::new(), Directory::new());
-    let node = start(network, &alive.0, DamagedData::Refuse, None).await;
+    let (alive, crashed) = (TempDir::new("data"), TempDir::new("data"));
+    let node = start(network, alive.path(), DamagedData::Refuse, None).await;
     let node = node.expect("a node starts");
     let group = join(&node);
     // Commit separately: corruption in the last commit could be mistaken for a torn write.
@@ -256,18 +223,18 @@ async fn damage_below_what_a_crash_cut_short_is_refused_and_can_be_set_aside() {
         write(&group, number..number + 1).await;
     }
     // Simulate a crash by copying the directory of the running node.
-    copy(&alive.0, &crashed.0);
+    copy(alive.path(), crashed.path());
     drop(group);
     within("closed", node.close()).await;
-    spoil(&crashed.0, &FILES[..3]);
+    spoil(crashed.path(), &FILES[..3]);
     for _ in 0..2 {
-        let refused = start(network, &crashed.0, DamagedData::Refuse, None).await;
+        let refused = start(network, crashed.path(), DamagedData::Refuse, None).await;
         assert!(
             matches!(refused, Err(Error::DamagedData { .. })),
             "{refused:?}"
         );
     }
-    let node = start(network, &crashed.0, DamagedData::SetAside, None).await;
+    let node = start(network, crashed.path(), DamagedData::SetAside, None).await;
     let node = node.expect("a node starts without its data");
     assert!(node.set_aside().is_some());
     let group = join(&node);

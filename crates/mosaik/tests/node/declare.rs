@@ -1,7 +1,7 @@
 //! Tests the declaration macros against the real library.
 
 use {
-    crate::support::{network_id, node, node_knowing, within},
+    crate::support::{network_id, node, two_nodes, within},
     futures::SinkExt,
     mosaik::{StreamConsumer, StreamProducer, Tag, UniqueId, id, stream, unique_id},
     std::time::Duration,
@@ -66,9 +66,7 @@ async fn opening_a_producer_twice_hands_out_the_existing_one() {
 
 #[tokio::test]
 async fn one_sided_declarations_meet() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     let consumer = tokio::spawn({
         let online = OnlyConsumer::online_consumer(&b);
         async move { within("the consumer is online", online).await }
@@ -83,9 +81,7 @@ async fn one_sided_declarations_meet() {
 
 #[tokio::test]
 async fn what_the_consumer_must_satisfy_is_enforced_by_the_producer() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     let mut producer = Narrow::producer(&a);
     // `Open` is the same stream without the requirement, so only the producer can refuse.
     stream!(consumer Open = u64, "declared.narrow");

@@ -1,7 +1,7 @@
 //! Checks that sent items are delivered when a program exits without calling `close`.
 
 use {
-    crate::support::{isolated, network_id, node, until, within},
+    crate::support::{knowing, network_id, node, start_node, until, within},
     futures::SinkExt,
     mosaik::{Digest, iroh::EndpointAddr, streams::Consumer},
     tokio::runtime::Runtime,
@@ -22,9 +22,7 @@ enum Ending {
 fn program(network: Digest, peer: EndpointAddr, items: u64, ending: Ending) {
     let runtime = Runtime::new().expect("a runtime");
     let network = runtime.block_on(async {
-        let discovery = mosaik::discovery::Config::builder().with_bootstrap(peer);
-        let builder = isolated(network).with_discovery(discovery);
-        let network = builder.build().await.expect("a node starts on loopback");
+        let network = start_node(knowing(network, peer)).await;
         let mut producer = network.streams().produce::<u64>();
         within("a consumer", producer.when().online()).await;
         for n in 0..items {

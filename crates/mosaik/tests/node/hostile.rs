@@ -1,68 +1,19 @@
 //! Checks that invalid input is refused with a typed reason and does not affect other traffic.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, within},
+    crate::support::{
+        isolated, lossless_producer, network_id, node, node_knowing,
+        raw::{DISCOVERY, MOSAIK, STREAM, connect, header, refusal, say, stranger},
+        start_node, succeeds, within,
+    },
     futures::SinkExt,
     mosaik::{
         Digest, Network,
-        iroh::{
-            Endpoint, EndpointAddr, RelayMode,
-            endpoint::{Connection, ConnectionError, RecvStream, presets},
-        },
+        iroh::endpoint::{ConnectionError, RecvStream},
         primitives::Limits,
     },
     std::time::Duration,
 };
-
-const ALPN: &[u8] = b"/mosaik/1";
-const DISCOVERY: u8 = 1;
-const STREAM: u8 = 2;
-
-/// Creates a raw QUIC endpoint for sending arbitrary bytes.
-async fn stranger() -> Endpoint {
-    Endpoint::builder(presets::Minimal)
-        .relay_mode(RelayMode::Disabled)
-        .clear_ip_transports()
-        .bind_addr("127.0.0.1:0")
-        .expect("a loopback address")
-        .bind()
-        .await
-        .expect("an endpoint")
-}
-
-async fn connect(stranger: &Endpoint, addr: EndpointAddr) -> Connection {
-    within("connect", stranger.connect(addr, ALPN))
-        .await
-        .expect("a connection")
-}
-
-/// Encodes a sub-stream header.
-fn header(protocol: u8, network: Digest, resource: Digest, greeting: &[u8]) -> Vec<u8> {
-    let mut body = b"mk\x01".to_vec();
-    body.push(protocol);
-    body.extend_from_slice(network.as_bytes());
-    body.extend_from_slice(resource.as_bytes());
-    body.extend_from_slice(greeting);
-    let mut bytes = (body.len() as u32).to_be_bytes().to_vec();
-    bytes.extend_from_slice(&body);
-    bytes
-}
-
-/// Reads a refusal from a sub-stream and returns its code.
-async fn refusal(mut answer: RecvStream) -> u32 {
-    let answer = within("an answer", answer.read_to_end(64))
-        .await
-        .expect("an answer");
-    assert_eq!(answer[..5], [0, 0, 0, 5, 1], "a refusal");
-    u32::from_be_bytes(answer[5..9].try_into().expect("a code"))
-}
-
-async fn say(connection: &Connection, bytes: &[u8]) -> RecvStream {
-    let (mut send, recv) = connection.open_bi().await.expect("a sub-stream");
-    send.write_all(bytes).await.expect("written");
-    send.finish().expect("finished");
-    recv
-}
 
 /// Two nodes with a stream that must keep flowing while the first receives invalid input.
 struct Pair {
@@ -77,12 +28,7 @@ impl Pair {
     async fn new(network: Digest) -> Self {
         let first = node(network).await;
         let second = node_knowing(network, &first).await;
-        let producer = first
-            .streams()
-            .producer()
-            .disconnect_lagging(false)
-            .build()
-            .unwrap();
+        let producer = lossless_producer(&first);
         let consumer = second.streams().consume();
         within("online", producer.when().online()).await;
         Self {
@@ -96,7 +42,7 @@ impl Pair {
 
     async fn still_flows(&mut self) {
         for _ in 0..100 {
-            within("send", self.producer.send(self.sent)).await.unwrap();
+            succeeds("send", self.producer.send(self.sent)).await;
             assert_eq!(within("recv", self.consumer.recv()).await, Some(self.sent));
             self.sent += 1;
         }
@@ -113,7 +59,7 @@ async fn malformed_headers_are_refused_by_reason() {
     let mut pair = Pair::new(network).await;
     let addr = pair.first.local().addr();
     let stranger = stranger().await;
-    let connection = connect(&stranger, addr).await;
+    let connection = connect(&stranger, addr, MOSAIK).await;
     let good = header(STREAM, network, Digest::from("nothing"), b"");
     let with = |at: usize, byte: u8| {
         let mut bytes = good.clone();
@@ -165,7 +111,7 @@ async fn a_stranger_without_an_entry_cannot_subscribe() {
     let network = network_id();
     let mut pair = Pair::new(network).await;
     let stranger = stranger().await;
-    let connection = connect(&stranger, pair.first.local().addr()).await;
+    let connection = connect(&stranger, pair.first.local().addr(), MOSAIK).await;
     // A valid handshake: version 3, default criteria, no resume offset, no type shape.
     let criteria = mosaik::Criteria::default().to_wire();
     let greeting = [&[3, 0, criteria.len() as u8][..], &criteria, &[0, 0]].concat();
@@ -181,10 +127,10 @@ async fn a_peer_that_says_nothing_is_closed_after_the_handshake_timeout() {
     let network = network_id();
     let mut limits = Limits::default();
     limits.handshake_timeout = Duration::from_millis(500);
-    let quick = isolated(network).with_limits(limits).build().await.unwrap();
+    let quick = start_node(isolated(network).with_limits(limits)).await;
     let stranger = stranger().await;
-    let silent = connect(&stranger, quick.local().addr()).await;
-    let halting = connect(&stranger, quick.local().addr()).await;
+    let silent = connect(&stranger, quick.local().addr(), MOSAIK).await;
+    let halting = connect(&stranger, quick.local().addr(), MOSAIK).await;
     let (mut send, recv) = halting.open_bi().await.unwrap();
     send.write_all(b"\x00\x00").await.unwrap();
 
@@ -212,12 +158,12 @@ async fn silent_peers_stop_nobody_elses_discovery_or_streams() {
     let stranger = stranger().await;
     let mut silent = Vec::new();
     for _ in 0..3 {
-        silent.push(connect(&stranger, first.local().addr()).await);
+        silent.push(connect(&stranger, first.local().addr(), MOSAIK).await);
     }
     let second = node_knowing(network, &first).await;
     let mut producer = first.streams().produce::<u64>();
     let mut consumer = second.streams().consume::<u64>();
-    within("send", producer.send(7)).await.unwrap();
+    succeeds("send", producer.send(7)).await;
     assert_eq!(within("recv", consumer.recv()).await, Some(7));
 }
 
@@ -229,7 +175,7 @@ async fn one_peer_holds_no_more_connections_than_its_limit() {
     let stranger = stranger().await;
     let mut held = Vec::new();
     for _ in 0..=Limits::DEFAULT.connections_per_peer {
-        let connection = connect(&stranger, first.local().addr()).await;
+        let connection = connect(&stranger, first.local().addr(), MOSAIK).await;
         // Use the connection, so that it is not closed as an idle duplicate. This can fail for the
         // connection that exceeds the limit.
         let substream = connection.open_bi().await;

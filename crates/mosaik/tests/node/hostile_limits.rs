@@ -2,14 +2,18 @@
 //! install the process-wide metrics recorder.
 
 use {
-    crate::support::{header, isolated, network_id, node, node_knowing, until, within},
+    crate::support::{
+        isolated, network_id, node, node_knowing,
+        raw::{DISCOVERY, GOSSIP, MOSAIK, bare_header, connect, stranger},
+        start_node, succeeds, until, within,
+    },
     futures::SinkExt,
     metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit},
     mosaik::{
         Digest, Network,
         iroh::{
-            Endpoint, EndpointAddr, RelayMode,
-            endpoint::{Connection, ConnectionError, presets},
+            Endpoint, EndpointAddr,
+            endpoint::{Connection, ConnectionError},
         },
         network::NetworkError,
         primitives::Limits,
@@ -23,10 +27,6 @@ use {
         time::Duration,
     },
 };
-
-const MOSAIK: &[u8] = b"/mosaik/1";
-const GOSSIP: &[u8] = b"/iroh-gossip/1";
-const DISCOVERY: u8 = 1;
 
 /// A metrics recorder that holds the counters of all tests in this process.
 #[derive(Clone, Default)]
@@ -98,23 +98,6 @@ const CONNECTIONS: &str = "mosaik.network.connections.refused";
 const SUBSTREAMS: &str = "mosaik.network.substreams.refused";
 const DISCOVERED: &str = "mosaik.discovery.refused";
 
-async fn stranger() -> Endpoint {
-    Endpoint::builder(presets::Minimal)
-        .relay_mode(RelayMode::Disabled)
-        .clear_ip_transports()
-        .bind_addr("127.0.0.1:0")
-        .expect("a loopback address")
-        .bind()
-        .await
-        .expect("an endpoint")
-}
-
-async fn connect(stranger: &Endpoint, addr: EndpointAddr, alpn: &[u8]) -> Connection {
-    within("connect", stranger.connect(addr, alpn))
-        .await
-        .expect("a connection")
-}
-
 /// Opens a gossip connection and sends one byte. The returned connection may already be closed for
 /// exceeding a limit.
 async fn gossiping(stranger: &Endpoint, addr: EndpointAddr) -> Connection {
@@ -162,7 +145,7 @@ async fn still_flows(first: &Network, second: &Network) {
     let mut consumer = second.streams().consume::<u64>();
     within("online", producer.when().online()).await;
     for n in 0..20 {
-        within("send", producer.send(n)).await.unwrap();
+        succeeds("send", producer.send(n)).await;
         assert_eq!(within("recv", consumer.recv()).await, Some(n));
     }
 }
@@ -215,7 +198,7 @@ async fn all_strangers_together_hold_no_more_connections_than_the_limit() {
     let id = counted_network();
     let mut limits = Limits::default();
     limits.connections = 6;
-    let small = isolated(id).with_limits(limits).build().await.unwrap();
+    let small = start_node(isolated(id).with_limits(limits)).await;
     let mut held = Vec::new();
     let mut strangers = Vec::new();
     for _ in 0..5 {
@@ -243,7 +226,7 @@ async fn a_gossip_connection_on_which_nothing_is_said_is_closed() {
     let id = counted_network();
     let mut limits = Limits::default();
     limits.handshake_timeout = Duration::from_millis(500);
-    let quick = isolated(id).with_limits(limits).build().await.unwrap();
+    let quick = start_node(isolated(id).with_limits(limits)).await;
     let stranger = stranger().await;
     let silent = connect(&stranger, quick.local().addr(), GOSSIP).await;
     within("the silent one is closed", silent.closed()).await;
@@ -272,21 +255,19 @@ async fn whatever_is_refused_is_counted_by_its_reason() {
         let (mut send, mut recv) = connection.open_bi().await.expect("a sub-stream");
         send.write_all(&bytes).await.expect("written");
         send.finish().expect("finished");
-        within("an answer", recv.read_to_end(1 << 20))
-            .await
-            .expect("an answer")
+        succeeds("an answer", recv.read_to_end(1 << 20)).await
     };
-    say(header(200, id, b"")).await;
+    say(bare_header(200, id, b"")).await;
     until("a malformed header", || {
         refused(id, SUBSTREAMS, "ProtocolViolation") == 1
     })
     .await;
 
     // An invalid handshake, then an oversized message.
-    say(header(DISCOVERY, id, b"\xff")).await;
-    say(header(DISCOVERY, id, b"\x01\xff\xff\xff\xff")).await;
+    say(bare_header(DISCOVERY, id, b"\xff")).await;
+    say(bare_header(DISCOVERY, id, b"\x01\xff\xff\xff\xff")).await;
     // An undecodable message, then a datagram that is neither a probe nor a reply.
-    say(header(DISCOVERY, id, b"\x00junk")).await;
+    say(bare_header(DISCOVERY, id, b"\x00junk")).await;
     connection
         .send_datagram(b"\x01junk".as_slice().into())
         .expect("a datagram");

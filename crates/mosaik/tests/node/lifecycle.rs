@@ -1,7 +1,10 @@
 //! Starting and closing a network.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, until, within},
+    crate::support::{
+        isolated, lossless_producer, network_id, node, start_node, succeeds, two_nodes, until,
+        within,
+    },
     futures::SinkExt,
     mosaik::{
         Network, SecretKey,
@@ -82,11 +85,7 @@ async fn configurations_that_cannot_work_are_errors() {
 async fn a_node_keeps_its_id_and_its_network() {
     let secret = SecretKey::generate();
     let id = network_id();
-    let network = isolated(id)
-        .with_secret_key(secret.clone())
-        .build()
-        .await
-        .unwrap();
+    let network = start_node(isolated(id).with_secret_key(secret.clone())).await;
     assert_eq!(network.local().id(), secret.public());
     assert_eq!(*network.network_id(), id);
     assert!(
@@ -146,8 +145,8 @@ async fn simultaneous_dials_lose_no_subscription() {
         let (addr_a, addr_b) = (a.local().addr(), b.local().addr());
         tokio::join!(a.discovery().dial(addr_b), b.discovery().dial(addr_a));
         for n in 0..50 {
-            within("send", to_b.send(n)).await.unwrap();
-            within("send", to_a.send(n)).await.unwrap();
+            succeeds("send", to_b.send(n)).await;
+            succeeds("send", to_a.send(n)).await;
             assert_eq!(within("recv", at_b.recv()).await, Some(n));
             assert_eq!(within("recv", at_a.recv()).await, Some(n));
         }
@@ -158,9 +157,7 @@ async fn simultaneous_dials_lose_no_subscription() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handles_that_outlive_their_network_answer_that_it_is_closed() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     let mut producer = a.streams().produce::<u32>();
     let mut consumer = b.streams().consume::<u32>();
     within("online", producer.when().online()).await;
@@ -172,9 +169,7 @@ async fn handles_that_outlive_their_network_answer_that_it_is_closed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropping_a_network_announces_its_departure() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     until("they know each other", || {
         a.discovery().catalog().peers_count() == 1
     })
@@ -188,15 +183,8 @@ async fn dropping_a_network_announces_its_departure() {
 
 #[tokio::test]
 async fn a_network_works_on_a_single_thread() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
-    let mut producer = a
-        .streams()
-        .producer::<u32>()
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let (a, b) = two_nodes().await;
+    let mut producer = lossless_producer::<u32>(&a);
     let mut consumer = b.streams().consume::<u32>();
     let send = async {
         for n in 0..5_000 {

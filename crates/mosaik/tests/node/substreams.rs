@@ -1,13 +1,17 @@
 //! Tests the limits on resources that sub-streams use, before and after they are accepted.
 
 use {
-    crate::support::{header, isolated, network_id, node, node_knowing, until, within},
+    crate::support::{
+        isolated, knowing, network_id, node, node_knowing,
+        raw::{DISCOVERY, GOSSIP, MOSAIK, STREAM, bare_header, connect, stranger_with},
+        start_node, succeeds, until, within,
+    },
     futures::{SinkExt, future::join_all},
     mosaik::{
         Digest,
         iroh::{
-            Endpoint, EndpointAddr, RelayMode,
-            endpoint::{Connection, ConnectionError, QuicTransportConfig, RecvStream, presets},
+            Endpoint,
+            endpoint::{Connection, ConnectionError, QuicTransportConfig, RecvStream},
         },
         network::NetworkBuilder,
         primitives::Limits,
@@ -23,37 +27,19 @@ use {
     testkit::seconds,
 };
 
-const MOSAIK: &[u8] = b"/mosaik/1";
-const GOSSIP: &[u8] = b"/iroh-gossip/1";
-const DISCOVERY: u8 = 1;
-const STREAM: u8 = 2;
 const PROBE: &[u8] = &[2];
 const WHO_ARE_YOU: &[u8] = &[3];
 /// Bytes that one sub-stream may have in flight unread.
 const WINDOW: usize = Limits::DEFAULT.substream_window_bytes as usize;
 
-async fn stranger(transport: QuicTransportConfig) -> Endpoint {
-    Endpoint::builder(presets::Minimal)
-        .relay_mode(RelayMode::Disabled)
-        .transport_config(transport)
-        .clear_ip_transports()
-        .bind_addr("127.0.0.1:0")
-        .expect("a loopback address")
-        .bind()
-        .await
-        .expect("an endpoint")
+async fn stranger_using(transport: QuicTransportConfig) -> Endpoint {
+    stranger_with(|builder| builder.transport_config(transport)).await
 }
 
 /// Creates an endpoint with a zero receive window, so that replies to it block.
 async fn deaf() -> Endpoint {
     let transport = QuicTransportConfig::builder().stream_receive_window(0u32.into());
-    stranger(transport.build()).await
-}
-
-async fn connect(stranger: &Endpoint, addr: EndpointAddr, alpn: &[u8]) -> Connection {
-    within("connect", stranger.connect(addr, alpn))
-        .await
-        .expect("a connection")
+    stranger_using(transport.build()).await
 }
 
 fn with_handshake_timeout(network: Digest, handshake: Duration) -> NetworkBuilder {
@@ -63,9 +49,7 @@ fn with_handshake_timeout(network: Digest, handshake: Duration) -> NetworkBuilde
 }
 
 async fn answer(mut answer: RecvStream) -> Vec<u8> {
-    within("an answer", answer.read_to_end(1 << 20))
-        .await
-        .expect("an answer")
+    succeeds("an answer", answer.read_to_end(1 << 20)).await
 }
 
 /// Links do not use unidirectional QUIC streams, so their data would never be read.
@@ -73,7 +57,7 @@ async fn answer(mut answer: RecvStream) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
     let first = node(network_id()).await;
-    let stranger = stranger(QuicTransportConfig::default()).await;
+    let stranger = stranger_using(QuicTransportConfig::default()).await;
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
     let mut send = link.open_uni().await.expect("a stream");
     send.write_all(b"x").await.expect("written");
@@ -96,7 +80,7 @@ async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_t
     let mut held = Vec::new();
     for protocol in [DISCOVERY, STREAM, 200] {
         let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
-        let begin = header(protocol, id, WHO_ARE_YOU);
+        let begin = bare_header(protocol, id, WHO_ARE_YOU);
         send.write_all(&begin).await.expect("written");
         // The write fails if the sub-stream has already been refused.
         let _ = send.write_all(&junk).await;
@@ -116,11 +100,11 @@ async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_t
 async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() {
     let id = network_id();
     let first = node(id).await;
-    let stranger = stranger(QuicTransportConfig::default()).await;
+    let stranger = stranger_using(QuicTransportConfig::default()).await;
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
     let ask = async || {
         let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
-        send.write_all(&header(DISCOVERY, id, PROBE))
+        send.write_all(&bare_header(DISCOVERY, id, PROBE))
             .await
             .expect("written");
         assert_eq!(answer(recv).await, [0, 0, 0, 1, 0], "accepted");
@@ -143,12 +127,12 @@ async fn substreams_of_one_protocol_take_no_places_of_another() {
     let mut held = Vec::new();
     for _ in 0..200 {
         let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
-        let begin = header(DISCOVERY, id, WHO_ARE_YOU);
+        let begin = bare_header(DISCOVERY, id, WHO_ARE_YOU);
         send.write_all(&begin).await.expect("written");
         held.push((send, recv));
     }
     let (mut send, _recv) = link.open_bi().await.expect("a sub-stream");
-    send.write_all(&header(STREAM, id, b"")).await.unwrap();
+    send.write_all(&bare_header(STREAM, id, b"")).await.unwrap();
     within("refused, and so not read", send.stopped())
         .await
         .unwrap();
@@ -161,9 +145,9 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
     let mut limits = Limits::default();
     limits.substreams_per_peer = 3;
     limits.handshake_timeout = seconds(300);
-    let first = isolated(id).with_limits(limits).build().await.unwrap();
+    let first = start_node(isolated(id).with_limits(limits)).await;
     let addr = first.local().addr();
-    let stranger = stranger(QuicTransportConfig::default()).await;
+    let stranger = stranger_using(QuicTransportConfig::default()).await;
     let ask = async |link: &Connection, bytes: &[u8]| {
         let (mut send, recv) = link.open_bi().await.expect("a sub-stream");
         send.write_all(bytes).await.expect("written");
@@ -174,7 +158,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
         connect(&stranger, addr, MOSAIK).await,
     ];
     // A successful probe shows that the node is serving each connection.
-    let probe = header(DISCOVERY, id, PROBE);
+    let probe = bare_header(DISCOVERY, id, PROBE);
     for link in &links {
         assert_eq!(answer(ask(link, &probe).await.1).await, [0, 0, 0, 1, 0]);
     }
@@ -204,7 +188,7 @@ async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_toget
     let id = network_id();
     let first = node(id).await;
     let transport = QuicTransportConfig::builder().send_window(64 << 10);
-    let stranger = stranger(transport.build()).await;
+    let stranger = stranger_using(transport.build()).await;
     let guest = connect(&stranger, first.local().addr(), GOSSIP).await;
     let written = Arc::new(AtomicUsize::new(0));
     let mut writers = tokio::task::JoinSet::new();
@@ -225,7 +209,7 @@ async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_toget
     let mut consumer = second.streams().consume::<u64>();
     within("online", producer.when().online()).await;
     for n in 0..500 {
-        within("send", producer.send(n)).await.unwrap();
+        succeeds("send", producer.send(n)).await;
         assert_eq!(within("recv", consumer.recv()).await, Some(n));
     }
     assert!(written() <= BOUND, "{} bytes", written());
@@ -240,11 +224,8 @@ async fn many_stalled_subscriptions_slow_nothing_else_between_the_two_peers() {
     let id = network_id();
     let mut limits = Limits::default();
     (limits.producer_bytes, limits.consumer_bytes) = (ITEM, ITEM);
-    let first = isolated(id).with_limits(limits.clone()).build();
-    let first = first.await.unwrap();
-    let known = mosaik::discovery::Config::builder().with_bootstrap(first.local().addr());
-    let second = isolated(id).with_limits(limits).with_discovery(known);
-    let second = second.build().await.unwrap();
+    let first = start_node(isolated(id).with_limits(limits.clone())).await;
+    let second = start_node(knowing(id, first.local().addr()).with_limits(limits)).await;
     let mut unread = Vec::new();
     let mut blocked = tokio::task::JoinSet::new();
     for n in 0..10 {
@@ -270,7 +251,7 @@ async fn many_stalled_subscriptions_slow_nothing_else_between_the_two_peers() {
     let mut read = second.streams().consume::<u64>();
     within("online", flowing.when().online()).await;
     for n in 0..500 {
-        within("send", flowing.send(n)).await.unwrap();
+        succeeds("send", flowing.send(n)).await;
         assert_eq!(within("recv", read.recv()).await, Some(n));
     }
     drop(unread);

@@ -1,44 +1,16 @@
 //! Merging two lineages whose state machine cannot be reset.
 
 use {
+    crate::support::machines::List,
     mosaik::{
-        Group, GroupKey, Network, Strong, UniqueId,
-        groups::{
-            ApplyContext, CommandError, ConsensusConfig, Halted, LogReplaySync, StateMachine,
-        },
+        Group, GroupKey, Network, Strong,
+        groups::{CommandError, ConsensusConfig, Halted},
         network::Preset,
     },
     std::time::Duration,
 };
 
-/// An append-only list.
-#[derive(Default)]
-struct List(Vec<u64>);
-
-impl StateMachine for List {
-    type Command = u64;
-    type Query = ();
-    type QueryResult = Vec<u64>;
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        UniqueId::from("fixture.list")
-    }
-
-    fn apply(&mut self, number: u64, _: &dyn ApplyContext) {
-        self.0.push(number);
-    }
-
-    fn query(&self, (): ()) -> Vec<u64> {
-        self.0.clone()
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-}
-
-async fn alone(name: &str) -> (Network, Group<List>) {
+async fn alone(name: &str) -> (Network, Group<List<u64>>) {
     let consensus = ConsensusConfig::builder()
         .with_heartbeat_interval(Duration::from_millis(100))
         .with_election_timeout(Duration::from_millis(500))
@@ -55,7 +27,7 @@ async fn alone(name: &str) -> (Network, Group<List>) {
         .groups()
         .with_key(GroupKey::from_secret(name))
         .with_consensus_config(consensus)
-        .with_state_machine(List::default())
+        .with_state_machine(List::<u64>::default())
         .join();
     group.when().online().await;
     (network, group)

@@ -18,6 +18,7 @@ use {
         iroh::EndpointAddr,
         network::{DamagedData, Preset},
     },
+    mosaik_primitives::prng::Prng,
     serde::{Deserialize, Serialize},
     std::{
         io::BufRead,
@@ -340,7 +341,7 @@ fn start_clients<M: RegisterMachine>(
         .map(|client| {
             let (group, stop, next) = (group.clone(), Arc::clone(stop), Arc::clone(&next));
             tokio::spawn(async move {
-                let mut random = first ^ (client << 32) ^ now();
+                let mut random = Prng::new(first ^ (client << 32) ^ now());
                 while !stop.load(Ordering::Relaxed) {
                     let id = first + next.fetch_add(1, Ordering::Relaxed);
                     operate(&group, id, &mut random).await;
@@ -355,22 +356,13 @@ fn now() -> u64 {
     since.expect("after 1970").as_nanos() as u64
 }
 
-/// Returns the next pseudorandom number (`SplitMix64`).
-pub(crate) const fn draw(random: &mut u64) -> u64 {
-    *random = random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut z = *random;
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
-}
-
 /// Executes a random operation, and reports its start and outcome.
-async fn operate<M: RegisterMachine>(group: &Group<M>, id: Id, random: &mut u64) {
-    let key = (draw(random) % KEYS) as usize;
-    let call = match draw(random) % 5 {
+async fn operate<M: RegisterMachine>(group: &Group<M>, id: Id, random: &mut Prng) {
+    let key = (random.next() % KEYS) as usize;
+    let call = match random.next() % 5 {
         0 | 1 => Call::Read,
-        2 | 3 => Call::Swap(draw(random) % 10),
-        _ => Call::Replace(draw(random) % 10, draw(random) % 10),
+        2 | 3 => Call::Swap(random.next() % 10),
+        _ => Call::Replace(random.next() % 10, random.next() % 10),
     };
     let command = |id, key, call| Command {
         id,

@@ -5,11 +5,11 @@
 
 use {
     super::{
-        member::draw,
         process::{Cluster, PROGRESS_OPS},
         shapes::Shape,
     },
     core::time::Duration,
+    mosaik_primitives::prng::Prng,
     std::{
         collections::{BTreeMap, BTreeSet},
         time::{Instant, SystemTime, UNIX_EPOCH},
@@ -53,11 +53,10 @@ fn whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again() {
         if left.is_zero() {
             break;
         }
-        let mut random = round;
         let compacts = round % 2 == 0;
         println!("round {}, logs are cut: {compacts}", round - seed);
         let results = Injector::run(
-            draw(&mut random),
+            Prng::new(Prng::new(round).next()),
             compacts,
             left.min(ROUND_DURATION),
             &mut counts,
@@ -96,7 +95,7 @@ impl Repair {
 /// Injects faults into a cluster and schedules their repair.
 struct Injector<'a> {
     cluster: Cluster,
-    random: u64,
+    random: Prng,
     repairs: Vec<(Instant, Repair)>,
     counts: &'a mut BTreeMap<&'static str, u32>,
 }
@@ -104,7 +103,7 @@ struct Injector<'a> {
 impl<'a> Injector<'a> {
     /// Runs one round with a new group, and returns the counts of [`Cluster::conclude`].
     fn run(
-        random: u64,
+        random: Prng,
         compacts: bool,
         duration: Duration,
         counts: &'a mut BTreeMap<&'static str, u32>,
@@ -139,7 +138,7 @@ impl<'a> Injector<'a> {
     }
 
     fn draw(&mut self, below: u64) -> u64 {
-        draw(&mut self.random) % below
+        self.random.next() % below
     }
 
     fn draw_time(&mut self, least_ms: u64, most_ms: u64) -> Duration {
@@ -284,7 +283,7 @@ impl<'a> Injector<'a> {
         self.cluster.kill(member);
         if damages {
             self.count("damaged");
-            let places: [u64; 16] = std::array::from_fn(|_| draw(&mut self.random));
+            let places: [u64; 16] = std::array::from_fn(|_| self.random.next());
             self.cluster.damage(member, &places);
         } else {
             self.count("wiped");

@@ -1,7 +1,7 @@
 //! Tests delivery and departure when a network closes while a consumer is stalled.
 
 use {
-    crate::support::{network_id, node, node_knowing, reading_little, until, within},
+    crate::support::{network_id, node, node_knowing, reading_little, succeeds, until, within},
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Network,
@@ -85,7 +85,7 @@ async fn send_and_leave(network: Network, mut producer: Producer<Vec<u8>>, close
     within("online", producer.when().online()).await;
     for number in 0..ITEMS {
         let item = [&number.to_le_bytes()[..], &vec![0; 64 << 10]].concat();
-        within("send", producer.send(item)).await.unwrap();
+        succeeds("send", producer.send(item)).await;
     }
     drop(producer);
     if closes {

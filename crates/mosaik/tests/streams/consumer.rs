@@ -1,13 +1,10 @@
 //! Tests the `Consumer` API and its buffer limits.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, until, within},
+    crate::support::{bounded, network_id, node, node_knowing, succeeds, two_nodes, until, within},
     core::cell::Cell,
     futures::SinkExt,
-    mosaik::{
-        Digest, Network, StreamConsumer, StreamProducer, primitives::Limits, stream,
-        streams::Consumer,
-    },
+    mosaik::{Network, StreamConsumer, StreamProducer, stream, streams::Consumer},
     serde::{Deserialize, Deserializer, Serialize},
     std::sync::atomic::{AtomicUsize, Ordering},
     testkit::seconds,
@@ -36,23 +33,19 @@ async fn a_consumer_is_shared_between_threads_though_its_items_are_not() {
     let consumer = shared(Unshareds::online_consumer(&b)).await;
     let mut consumer = types::<Unshared>()(consumer);
     let mut producer = within("online", producing).await;
-    within("send", producer.send(Unshared(Cell::new(7))))
-        .await
-        .unwrap();
+    succeeds("send", producer.send(Unshared(Cell::new(7)))).await;
     let item = within("recv", shared(consumer.recv())).await;
     assert_eq!(item, Some(Unshared(Cell::new(7))));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn try_recv_tells_nothing_yet_and_nothing_any_more_apart() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     let mut producer = a.streams().produce::<u32>();
     let mut consumer = b.streams().consume::<u32>();
     assert_eq!(consumer.try_recv(), Err(TryRecvError::Empty));
     for number in 0..3 {
-        within("send", producer.send(number)).await.unwrap();
+        succeeds("send", producer.send(number)).await;
     }
     until("all have arrived", || consumer.stats().datums() == 3).await;
     let mut taken = Vec::new();
@@ -100,16 +93,6 @@ impl Drop for Tiny {
     }
 }
 
-/// Starts a node with the given consumer buffer limits, bootstrapped from `peer`.
-async fn bounded(id: Digest, peer: &Network, items: usize, bytes: usize) -> Network {
-    let mut limits = Limits::default();
-    limits.consumer_items = items;
-    limits.consumer_bytes = bytes;
-    let discovery = mosaik::discovery::Config::builder().with_bootstrap(peer.local().addr());
-    let builder = isolated(id).with_limits(limits).with_discovery(discovery);
-    builder.build().await.expect("a node starts on loopback")
-}
-
 /// Regression test: each network read was decoded in full, regardless of the item limit.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,7 +108,7 @@ async fn small_items_are_decoded_when_there_is_room_for_them() {
     within("online", producer.when().online()).await;
     for n in 0..ITEMS {
         let item = Tiny(n as u8, false);
-        within("send", producer.feed(item)).await.unwrap();
+        succeeds("send", producer.feed(item)).await;
     }
     let channel = producer.consumers().next().unwrap();
     drop(producer);
@@ -157,7 +140,7 @@ async fn a_producer_that_ends_and_comes_back_fills_no_more_than_its_share() {
             break producer;
         }
         let item = vec![rounds; ITEM_BYTES];
-        within("send", producer.send(item)).await.unwrap();
+        succeeds("send", producer.send(item)).await;
         let channel = producer.consumers().next().unwrap();
         drop(producer);
         within("it ends", channel.disconnected()).await;

@@ -2,10 +2,13 @@
 //! reconnections.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
+    crate::support::{
+        isolated, knowing, network_id, node, node_knowing, nodes, start_node, succeeds, until,
+        within,
+    },
     futures::{FutureExt, SinkExt, StreamExt, future::join_all},
     mosaik::{
-        Criteria, Digest, Network, discovery,
+        Criteria, Digest, Network,
         primitives::Limits,
         streams::{
             Consumer, Producer, StreamDef,
@@ -47,7 +50,7 @@ async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last
             // In lossy mode, send few enough items that no consumer is disconnected for lagging.
             let turn = if lossy { 500 } else { ITEMS };
             for number in 0..turn {
-                within("send", publisher.send(number)).await.unwrap();
+                succeeds("send", publisher.send(number)).await;
             }
             (within("finish", publisher.finish()).await, turn)
         };
@@ -80,7 +83,7 @@ async fn what_a_program_sent_before_it_ends_arrives_at_all_who_were_there() {
     let publisher = node_knowing(id, &subscribers[0]).await;
     let mut producer = publisher.streams().produce::<u64>();
     for number in 0..3 {
-        within("send", producer.send(number)).await.unwrap();
+        succeeds("send", producer.send(number)).await;
     }
     drop(producer);
     let closing = tokio::spawn(publisher.close());
@@ -99,9 +102,7 @@ async fn a_slow_consumer_that_keeps_taking_is_served_to_the_end() {
     let a = node(id).await;
     let mut limits = Limits::default();
     limits.consumer_items = 40;
-    let known = discovery::Config::builder().with_bootstrap(a.local().addr());
-    let b = isolated(id).with_limits(limits).with_discovery(known);
-    let b = b.build().await.expect("a node starts on loopback");
+    let b = start_node(knowing(id, a.local().addr()).with_limits(limits)).await;
     let producer = a.streams().producer::<Vec<u8>>().with_buffer_size(4);
     let mut producer = producer.build().unwrap();
     let mut consumer = b.streams().consume::<Vec<u8>>();
@@ -151,9 +152,7 @@ fn apart<T: Send + 'static>(
 }
 
 async fn introduced(id: Digest, to: mosaik::iroh::EndpointAddr) -> Network {
-    let known = discovery::Config::builder().with_bootstrap(to);
-    let node = isolated(id).with_discovery(known).build().await;
-    node.expect("a node starts on loopback")
+    start_node(knowing(id, to)).await
 }
 
 /// Regression test: items in flight were silently lost when the connection broke.
@@ -190,7 +189,7 @@ async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where
     within("both", producer.when().subscribed().minimum_of(2)).await;
     let breaks = join_all(producer.consumers().map(|channel| channel.disconnected()));
     for number in 0..ITEMS {
-        within("send", producer.send(number)).await.unwrap();
+        succeeds("send", producer.send(number)).await;
     }
     within("both connections are lost", breaks).await;
     let delivered = within("finished", producer.finish()).await;
@@ -217,7 +216,7 @@ async fn a_producer_that_ended_is_told_from_one_that_died() {
             let node = introduced(id, addr).await;
             let mut producer = node.streams().produce::<u64>();
             for number in 0..100 {
-                within("send", producer.send(number)).await.unwrap();
+                succeeds("send", producer.send(number)).await;
             }
             let publisher = node.local().id();
             if dies {
@@ -276,9 +275,7 @@ async fn what_is_given_up_is_counted() {
     let mut unread = b.streams().consume::<Vec<u8>>();
     let mut events = unread.events();
     for _ in 0..64 {
-        within("send", producer.send(vec![0; 64 << 10]))
-            .await
-            .unwrap();
+        succeeds("send", producer.send(vec![0; 64 << 10])).await;
     }
     let undelivered = within("given up", producer.finish()).await;
     let undelivered = undelivered.expect_err("nobody read");
@@ -315,7 +312,7 @@ async fn subscriptions_beyond_the_limit_fail_with_its_name() {
     let id = network_id();
     let mut limits = Limits::default();
     limits.substreams_per_peer = LIMIT as u32;
-    let a = isolated(id).with_limits(limits).build().await.unwrap();
+    let a = start_node(isolated(id).with_limits(limits)).await;
     let b = node_knowing(id, &a).await;
     let producers: Vec<_> = (0..LIMIT + 8)
         .map(|n| {

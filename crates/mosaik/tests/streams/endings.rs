@@ -1,11 +1,15 @@
 //! Tests how subscriptions end, and the events that report it.
 
 use {
-    crate::support::{network_id, node, node_knowing, reading_little, within},
+    crate::support::{network_id, node, node_knowing, reading_little, succeeds, two_nodes, within},
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Criteria,
-        streams::{Producer, consumer::ConsumerEvent, consumer::Events, status::ChannelInfo},
+        streams::{
+            Producer,
+            consumer::{ConsumerEvent, Events},
+            status::ChannelInfo,
+        },
     },
 };
 
@@ -29,9 +33,7 @@ async fn turn(events: &mut Events) -> ConsumerEvent {
 /// Sends more than the only consumer can buffer, and then drops the producer.
 async fn drop_with_a_backlog(mut producer: Producer<Vec<u8>>) -> ChannelInfo {
     for _ in 0..64 {
-        within("send", producer.send(vec![0; 64 << 10]))
-            .await
-            .unwrap();
+        succeeds("send", producer.send(vec![0; 64 << 10])).await;
     }
     producer.consumers().next().expect("it is connected")
 }
@@ -39,9 +41,7 @@ async fn drop_with_a_backlog(mut producer: Producer<Vec<u8>>) -> ChannelInfo {
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_is_told_after_what_it_tells_of_also_by_a_consumer_that_wants_no_more() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     let _producer = a.streams().produce::<u64>();
     let consumer = b
         .streams()
@@ -73,9 +73,7 @@ async fn an_event_is_told_after_what_it_tells_of_also_by_a_consumer_that_wants_n
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn consumers_of_a_producer_that_ends_early_get_what_there_is_and_know_that_it_is_not_all() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     for is_whole in [true, false] {
         let stream = format!("whole {is_whole}");
         let streams = a.streams();
@@ -90,7 +88,7 @@ async fn consumers_of_a_producer_that_ends_early_get_what_there_is_and_know_that
             .with_stream_id(stream.as_str())
             .build();
         for item in 0..1_000 {
-            within("send", producer.feed(item)).await.unwrap();
+            succeeds("send", producer.feed(item)).await;
         }
         if is_whole {
             drop(producer);
@@ -147,9 +145,7 @@ async fn who_is_no_longer_admitted_gets_no_more_of_a_dropped_lossless_producer()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_is_a_newcomer_to_the_next_producer_of_the_same_node() {
-    let id = network_id();
-    let a = node(id).await;
-    let b = node_knowing(id, &a).await;
+    let (a, b) = two_nodes().await;
     let build = || {
         let builder = a.streams().producer::<u64>().with_history(3);
         builder.online_when(|when| when.minimum_of(0)).build()

@@ -1,7 +1,10 @@
 //! Tests ordering, backpressure and other stream guarantees between nodes on loopback.
 
 use {
-    crate::support::{network_id, node, node_knowing, nodes, until, within},
+    crate::support::{
+        isolated, knowing, lossless_producer, network_id, node, node_knowing, nodes, start_node,
+        succeeds, two_nodes, until, within,
+    },
     futures::{SinkExt, StreamExt},
     mosaik::{
         Criteria, Network,
@@ -24,23 +27,11 @@ fn reading(number: u64) -> Reading {
     }
 }
 
-async fn two() -> (Network, Network) {
-    let id = network_id();
-    let first = node(id).await;
-    let second = node_knowing(id, &first).await;
-    (first, second)
-}
-
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn items_arrive_in_order_and_nothing_is_lost() {
-    let (a, b) = two().await;
-    let mut producer = a
-        .streams()
-        .producer::<Reading>()
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let (a, b) = two_nodes().await;
+    let mut producer = lossless_producer::<Reading>(&a);
     let mut consumer = b.streams().consume::<Reading>();
     let sending = tokio::spawn(async move {
         for number in 0..50_000 {
@@ -81,9 +72,7 @@ async fn producers_and_consumers_connect_in_any_order() {
         .build()
         .unwrap();
     a.discovery().dial(b.local().addr()).await;
-    within("send to the early consumer", producer.send(7))
-        .await
-        .unwrap();
+    succeeds("send to the early consumer", producer.send(7)).await;
     assert_eq!(within("early", early.recv()).await, Some(7));
     let c = node_knowing(id, &b).await;
     let mut late = c
@@ -105,28 +94,13 @@ async fn large_items_arrive_whole_and_oversized_ones_come_back() {
         limits.frame_bytes = 3 << 20;
         limits
     };
-    let a = crate::support::isolated(id)
-        .with_limits(limits.clone())
-        .build()
-        .await
-        .unwrap();
-    let discovery = mosaik::discovery::Config::builder().with_bootstrap(a.local().addr());
-    let b = crate::support::isolated(id)
-        .with_limits(limits)
-        .with_discovery(discovery)
-        .build()
-        .await
-        .unwrap();
-    let mut producer = a
-        .streams()
-        .producer::<Vec<u8>>()
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let a = start_node(isolated(id).with_limits(limits.clone())).await;
+    let b = start_node(knowing(id, a.local().addr()).with_limits(limits)).await;
+    let mut producer = lossless_producer::<Vec<u8>>(&a);
     let mut consumer = b.streams().consume::<Vec<u8>>();
     let big: Vec<u8> = (0..(3 << 20) - 8).map(|i| (i % 251) as u8).collect();
     for _ in 0..5 {
-        within("send", producer.send(big.clone())).await.unwrap();
+        succeeds("send", producer.send(big.clone())).await;
         assert!(within("big", consumer.recv()).await == Some(big.clone()));
     }
     match producer.try_send(vec![1; 4 << 20]) {
@@ -140,7 +114,7 @@ async fn large_items_arrive_whole_and_oversized_ones_come_back() {
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let mut producer = a
         .streams()
         .producer::<Vec<u8>>()
@@ -186,7 +160,7 @@ async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let mut producer = a
         .streams()
         .producer::<Vec<u8>>()
@@ -234,7 +208,7 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
     // The consumer reconnects, learns of the gap, and receives later items.
     within("back", producer.when().subscribed()).await;
     let marker = sent + 1_000_000;
-    within("send", producer.send(item(marker))).await.unwrap();
+    succeeds("send", producer.send(item(marker))).await;
     loop {
         let next = number(&within("next", consumer.recv()).await.unwrap());
         if next == marker {
@@ -277,9 +251,9 @@ async fn a_consumer_that_does_not_read_costs_the_others_nothing_but_a_moment() {
         read.stats().missed()
     });
     for n in 0..1_000u32 {
-        within("read", ahead.acquire()).await.unwrap().forget();
+        succeeds("read", ahead.acquire()).await.forget();
         let item = [&n.to_le_bytes()[..], &vec![0; 20_000]].concat();
-        within("send", producer.send(item)).await.unwrap();
+        succeeds("send", producer.send(item)).await;
     }
     assert_eq!(reading.await.unwrap(), 0);
     assert!(
@@ -290,7 +264,7 @@ async fn a_consumer_that_does_not_read_costs_the_others_nothing_but_a_moment() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_items_one_by_one_to_a_consumer_that_does_not_read_cost_no_link() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let trickle = StreamDef::<Vec<u8>>::with_stream_id("trickle".into());
     let lively = StreamDef::<u64>::with_stream_id("lively".into());
     let mut dripping = a
@@ -311,10 +285,8 @@ async fn small_items_one_by_one_to_a_consumer_that_does_not_read_cost_no_link() 
     within("online", dripping.when().online()).await;
     // Waiting for delivery on the other stream forces each item into a separate packet.
     for n in 0..6_000u64 {
-        within("drip", dripping.send(vec![n as u8; 200]))
-            .await
-            .unwrap();
-        within("send", flowing.send(n)).await.unwrap();
+        succeeds("drip", dripping.send(vec![n as u8; 200])).await;
+        succeeds("send", flowing.send(n)).await;
         assert_eq!(
             within("recv", read.recv()).await,
             Some(n),
@@ -333,7 +305,7 @@ async fn small_items_one_by_one_to_a_consumer_that_does_not_read_cost_no_link() 
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stalled_subscription_slows_nothing_else_between_the_two_peers() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let stalled = StreamDef::<Vec<u8>>::with_stream_id("stalled".into());
     let lively = StreamDef::<u64>::with_stream_id("lively".into());
     let mut blocked = a
@@ -358,7 +330,7 @@ async fn a_stalled_subscription_slows_nothing_else_between_the_two_peers() {
     });
     until("it stalls", || unread.stats().datums() > 0).await;
     for n in 0..20_000 {
-        within("send", flowing.send(n)).await.unwrap();
+        succeeds("send", flowing.send(n)).await;
         if n % 64 == 63 {
             for m in n - 63..=n {
                 assert_eq!(within("recv", read.recv()).await, Some(m));
@@ -371,7 +343,7 @@ async fn a_stalled_subscription_slows_nothing_else_between_the_two_peers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn criteria_are_evaluated_where_the_item_is_sent() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let (undelivered, mut rejected) = tokio::sync::mpsc::unbounded_channel();
     let mut producer = a
         .streams()
@@ -414,7 +386,7 @@ async fn criteria_are_evaluated_where_the_item_is_sent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_consumer_gets_the_last_matching_items_first() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let mut producer = a
         .streams()
         .producer::<Reading>()
@@ -444,13 +416,8 @@ async fn a_late_consumer_gets_the_last_matching_items_first() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn several_consumers_on_one_node_and_clones_of_a_producer() {
-    let (a, b) = two().await;
-    let producer = a
-        .streams()
-        .producer::<u64>()
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let (a, b) = two_nodes().await;
+    let producer = lossless_producer::<u64>(&a);
     let second = a.streams().producer::<u64>().build();
     let Err(producer::BuilderError::AlreadyExists(mut again)) = second else {
         panic!("a second producer of the stream")
@@ -470,7 +437,7 @@ async fn several_consumers_on_one_node_and_clones_of_a_producer() {
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn try_send_gives_back_what_it_does_not_take() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let producer = a
         .streams()
         .producer::<u64>()
@@ -535,12 +502,7 @@ async fn requirements_and_capacity_are_enforced_and_looked_at_again() {
 async fn closing_hands_over_what_was_accepted_and_leaves_nothing() {
     let nodes = nodes(network_id(), 2).await;
     let [a, b] = <[Network; 2]>::try_from(nodes).unwrap();
-    let mut producer = a
-        .streams()
-        .producer::<u64>()
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let mut producer = lossless_producer::<u64>(&a);
     let mut consumer = b.streams().consume::<u64>();
     within("online", producer.when().online()).await;
     for n in 0..500 {
@@ -558,13 +520,8 @@ async fn closing_hands_over_what_was_accepted_and_leaves_nothing() {
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_producer_dropped_right_after_its_last_item_does_not_cut_its_readers() {
-    let (a, b) = two().await;
-    let mut producer = a
-        .streams()
-        .producer::<Vec<u8>>()
-        .disconnect_lagging(false)
-        .build()
-        .unwrap();
+    let (a, b) = two_nodes().await;
+    let mut producer = lossless_producer::<Vec<u8>>(&a);
     let mut consumer = b.streams().consume::<Vec<u8>>();
     let mut events = consumer.events();
     within("online", producer.when().online()).await;
@@ -595,7 +552,7 @@ async fn a_producer_dropped_right_after_its_last_item_does_not_cut_its_readers()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_network_is_noticed_within_two_seconds() {
-    let (a, b) = two().await;
+    let (a, b) = two_nodes().await;
     let producer = a.streams().producer::<u64>().build().unwrap();
     let _consumer = b.streams().consume::<u64>();
     within("online", producer.when().online()).await;

@@ -1,20 +1,23 @@
 //! Tests which slow consumers are disconnected, using raw QUIC streams to control the read rate.
 
 use {
-    crate::support::{isolated, network_id, node, within},
+    crate::support::{
+        isolated, network_id, node,
+        raw::{MOSAIK, STREAM, connect, header, stranger_with},
+        start_node, within,
+    },
     futures::SinkExt,
     mosaik::{
         Digest, Network, SecretKey,
         iroh::{
-            Endpoint, RelayMode,
-            endpoint::{Connection, QuicTransportConfig, RecvStream, SendStream, VarInt, presets},
+            Endpoint,
+            endpoint::{Connection, QuicTransportConfig, RecvStream, SendStream, VarInt},
         },
         streams::Producer,
     },
     std::time::Duration,
 };
 
-const STREAM: u8 = 2;
 /// Bytes per read. This is an eighth of the receive window, the granularity of window updates.
 const STEP_BYTES: usize = 4 << 10;
 
@@ -32,39 +35,26 @@ impl Bare {
         let key = SecretKey::from_bytes(Digest::random().as_bytes());
         let id = *network.network_id();
         // Start a temporary node with the same key to obtain a signed entry.
-        let known = isolated(id).with_secret_key(key.clone()).build().await;
-        let known = known.expect("a node starts on loopback");
+        let known = start_node(isolated(id).with_secret_key(key.clone())).await;
         assert!(network.discovery().insert(known.discovery().me()));
         known.close().await;
         let window = VarInt::from_u32(8 * STEP_BYTES as u32);
         let transport = QuicTransportConfig::builder().stream_receive_window(window);
-        let endpoint = Endpoint::builder(presets::Minimal)
-            .secret_key(key)
-            .transport_config(transport.build())
-            .relay_mode(RelayMode::Disabled)
-            .clear_ip_transports()
-            .bind_addr("127.0.0.1:0")
-            .expect("a loopback address")
-            .bind()
-            .await
-            .expect("an endpoint");
-        let connecting = endpoint.connect(network.local().addr(), b"/mosaik/1");
-        let connection = within("connect", connecting).await.expect("a connection");
+        let endpoint =
+            stranger_with(|builder| builder.secret_key(key).transport_config(transport.build()))
+                .await;
+        let connection = connect(&endpoint, network.local().addr(), MOSAIK).await;
         let (mut send, mut recv) = connection.open_bi().await.expect("a sub-stream");
         let criteria = mosaik::Criteria::default().to_wire();
-        let body = [
-            &b"mk\x01"[..],
-            &[STREAM],
-            id.as_bytes(),
-            stream.as_bytes(),
-            &[3, 0, criteria.len() as u8],
+        let greeting = [
+            &[3, 0, criteria.len() as u8][..],
             &criteria,
             // No resume offset and no type shape.
             &[0, 0],
         ]
         .concat();
-        let header = [&(body.len() as u32).to_be_bytes()[..], &body].concat();
-        send.write_all(&header).await.expect("written");
+        let bytes = header(STREAM, id, stream, &greeting);
+        send.write_all(&bytes).await.expect("written");
         let mut len = [0; 4];
         let read = recv.read_exact(&mut len);
         within("an answer", read).await.expect("an answer");

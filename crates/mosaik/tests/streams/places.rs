@@ -1,11 +1,11 @@
 //! Tests refused subscriptions and when consumers retry them.
 
 use {
-    crate::support::{isolated, network_id, node, node_knowing, nodes, until, within},
+    crate::support::{knowing, network_id, node, node_knowing, nodes, start_node, until, within},
     futures::StreamExt,
     mosaik::{
         Digest, Network,
-        discovery::{self, PeerEntry},
+        discovery::PeerEntry,
         streams::{
             Consumer, Producer,
             backoff::Backoff,
@@ -101,9 +101,7 @@ impl Doomed {
                 .build()
                 .unwrap();
             let held = runtime.block_on(async {
-                let discovery = discovery::Config::builder().with_bootstrap(addr);
-                let network = isolated(id).with_discovery(discovery).build().await;
-                let network = network.expect("a node starts on loopback");
+                let network = start_node(knowing(id, addr)).await;
                 let consume = |stream: &&str| {
                     let builder = network.streams().consumer::<u32>();
                     builder.with_stream_id(*stream).build()

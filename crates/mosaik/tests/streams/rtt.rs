@@ -1,7 +1,7 @@
 //! Conditions on round-trip times.
 
 use {
-    crate::support::{isolated, network_id, node, until, within},
+    crate::support::{isolated, network_id, node, start_node, succeeds, until, within},
     futures::SinkExt,
     mosaik::{Network, discovery::Config},
     std::time::Duration,
@@ -49,14 +49,13 @@ async fn a_producer_is_cut_off_when_its_measured_round_trip_is_not_wanted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_is_near_enough_is_served_before_it_is_measured_and_after() {
     let discovery = Config::builder().with_max_rtt(Duration::from_mins(1));
-    let a = isolated(network_id()).with_discovery(discovery).build();
-    let a = a.await.unwrap();
+    let a = start_node(isolated(network_id()).with_discovery(discovery)).await;
     let mut producer = a.streams().produce::<u32>();
     let b = told_of(&a).await;
     let mut consumer = b.streams().consume::<u32>();
     within("admitted", producer.when().online()).await;
     until("measured", || a.discovery().rtt(&b.local().id()).is_some()).await;
-    within("send", producer.send(7)).await.unwrap();
+    succeeds("send", producer.send(7)).await;
     assert_eq!(within("recv", consumer.recv()).await, Some(7));
     assert_eq!(consumer.stats().missed(), 0);
 }

@@ -1,7 +1,7 @@
 //! Tickets that are replaced before they expire.
 
 use {
-    crate::support::{network_id, node, node_knowing, until, within},
+    crate::support::{network_id, node, node_knowing, succeeds, until, within},
     futures::{FutureExt, SinkExt, StreamExt},
     mosaik::{
         Bytes, Network, UniqueId,
@@ -54,7 +54,7 @@ async fn outlives(
     mut consumer: Consumer<u64>,
     expires: Instant,
 ) {
-    within("send", producer.send(0)).await.unwrap();
+    succeeds("send", producer.send(0)).await;
     assert_eq!(within("recv", consumer.recv()).await, Some(0));
     let mut events = consumer.events();
 
@@ -73,7 +73,7 @@ async fn outlives(
     let mut number = 1;
     let until = expires + Duration::from_secs(1);
     while Instant::now() < until {
-        within("send", producer.send(number)).await.unwrap();
+        succeeds("send", producer.send(number)).await;
         assert_eq!(within("recv", consumer.recv()).await, Some(number));
         number += 1;
         tokio::time::sleep(Duration::from_millis(5)).await;

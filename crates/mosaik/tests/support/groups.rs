@@ -3,12 +3,12 @@
 use {
     super::{until, within},
     mosaik::{
-        Digest, Network, UniqueId,
+        Network, UniqueId,
         groups::{
             ApplyContext, ConsensusConfig, Consistency, Event, Group, LogReplaySync, StateMachine,
         },
     },
-    std::{path::PathBuf, time::Duration},
+    std::time::Duration,
 };
 
 /// The command that makes a [`Counter`] panic.
@@ -82,32 +82,31 @@ pub fn late() -> ConsensusConfig {
     }
 }
 
-/// The path of a temporary directory, which is removed on drop.
-pub struct Directory(pub PathBuf);
-
-impl Directory {
-    pub fn new() -> Self {
-        Self(std::env::temp_dir().join(format!("mosaik-groups-{}", Digest::random())))
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        // Cleanup is best effort.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 pub fn join(node: &Network) -> Group<Counter> {
     join_with(node, quick())
 }
 
 pub fn join_with(node: &Network, consensus: ConsensusConfig) -> Group<Counter> {
+    join_machine(node, "the key", Counter::default(), consensus)
+}
+
+pub fn join_machine<M: StateMachine>(
+    node: &Network,
+    key: &str,
+    machine: M,
+    consensus: ConsensusConfig,
+) -> Group<M> {
     node.groups()
-        .with_key("the key")
-        .with_state_machine(Counter::default())
+        .with_key(key)
+        .with_state_machine(machine)
         .with_consensus_config(consensus)
         .join()
+}
+
+pub async fn all_online<M: StateMachine>(groups: &[Group<M>]) {
+    for group in groups {
+        within("online", group.when().online()).await;
+    }
 }
 
 /// Forms one group of all nodes, and waits until they are online and agree on the leader.
@@ -117,9 +116,7 @@ pub async fn formed(nodes: &[Network]) -> Vec<Group<Counter>> {
         .iter()
         .map(|node| join_with(node, consensus.clone()))
         .collect();
-    for group in &groups {
-        within("online", group.when().online()).await;
-    }
+    all_online(&groups).await;
     let leader = groups[0].leader();
     until("one leader", || {
         groups

@@ -7,15 +7,20 @@
 )]
 
 pub mod groups;
+pub mod machines;
+pub mod raw;
+pub mod tickets;
 
 use {
     mosaik::{
-        Digest, Network,
+        Datum, Digest, Network, discovery,
+        iroh::EndpointAddr,
         network::{NetworkBuilder, Preset},
         primitives::Limits,
+        streams::Producer,
     },
-    std::{future::Future, time::Duration},
-    testkit::seconds,
+    std::{fmt::Debug, future::Future, panic::Location, path::Path, time::Duration},
+    testkit::{TempDir, seconds},
 };
 
 /// Awaits `future`, and panics with the description `what` on timeout.
@@ -24,6 +29,20 @@ pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     deadline
         .await
         .unwrap_or_else(|_| panic!("not in time: {what}"))
+}
+
+/// Like [`within`], but also unwraps the result.
+#[track_caller]
+pub fn succeeds<T, E: Debug>(
+    what: &str,
+    future: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = T> {
+    let caller = Location::caller();
+    let future = Box::pin(future);
+    async move {
+        let result = within(what, future).await;
+        result.unwrap_or_else(|error| panic!("failed at {caller}: {what}: {error:?}"))
+    }
 }
 
 /// Waits until `condition` holds.
@@ -53,22 +72,45 @@ pub fn isolated(network: Digest) -> NetworkBuilder {
     Network::builder(network).with_preset(Preset::Isolated)
 }
 
+/// Returns a builder for a node that bootstraps from `peer`.
+pub fn knowing(network: Digest, peer: EndpointAddr) -> NetworkBuilder {
+    isolated(network).with_discovery(discovery::Config::builder().with_bootstrap(peer))
+}
+
+/// Returns a builder for a node with a data directory and an optional bootstrap peer.
+pub fn durable_builder(
+    network: Digest,
+    directory: &Path,
+    peer: Option<&Network>,
+) -> NetworkBuilder {
+    let builder = match peer {
+        Some(peer) => knowing(network, peer.local().addr()),
+        None => isolated(network),
+    };
+    builder.with_data_dir(directory)
+}
+
+pub async fn start_node(builder: NetworkBuilder) -> Network {
+    let node = Box::pin(builder.build()).await;
+    node.expect("a node starts on loopback")
+}
+
 /// Starts a node without bootstrap peers.
 pub async fn node(network: Digest) -> Network {
-    isolated(network)
-        .build()
-        .await
-        .expect("a node starts on loopback")
+    start_node(isolated(network)).await
 }
 
 /// Starts a node that bootstraps from `peer`.
 pub async fn node_knowing(network: Digest, peer: &Network) -> Network {
-    let discovery = mosaik::discovery::Config::builder().with_bootstrap(peer.local().addr());
-    isolated(network)
-        .with_discovery(discovery)
-        .build()
-        .await
-        .expect("a node starts on loopback")
+    start_node(knowing(network, peer.local().addr())).await
+}
+
+/// Starts two nodes of a new network. The second bootstraps from the first.
+pub async fn two_nodes() -> (Network, Network) {
+    let id = network_id();
+    let first = node(id).await;
+    let second = node_knowing(id, &first).await;
+    (first, second)
 }
 
 /// Starts `count` nodes that bootstrap from the first one.
@@ -81,28 +123,40 @@ pub async fn nodes(network: Digest, count: usize) -> Vec<Network> {
     nodes
 }
 
-/// Starts a node with small consumer buffers.
-pub async fn reading_little(id: Digest, peer: &Network) -> Network {
-    let mut limits = Limits::default();
-    limits.consumer_items = 4;
-    limits.consumer_bytes = 64 << 10;
-    let discovery = mosaik::discovery::Config::builder().with_bootstrap(peer.local().addr());
-    isolated(id)
-        .with_limits(limits)
-        .with_discovery(discovery)
-        .build()
-        .await
-        .expect("a node starts on loopback")
+/// Starts a node that keeps its groups in `directory`.
+pub async fn on_disk(network: Digest, directory: &Path, peer: Option<&Network>) -> Network {
+    start_node(durable_builder(network, directory, peer)).await
 }
 
-/// Encodes a sub-stream header whose target id is zero.
-pub fn header(protocol: u8, network: Digest, greeting: &[u8]) -> Vec<u8> {
-    let mut body = b"mk\x01".to_vec();
-    body.push(protocol);
-    body.extend_from_slice(network.as_bytes());
-    body.extend_from_slice(Digest::zero().as_bytes());
-    body.extend_from_slice(greeting);
-    let mut bytes = (body.len() as u32).to_be_bytes().to_vec();
-    bytes.extend_from_slice(&body);
-    bytes
+/// Starts one node per directory. All bootstrap from the first one.
+pub async fn nodes_on_disk(network: Digest, directories: &[TempDir]) -> Vec<Network> {
+    let mut nodes = Vec::new();
+    for directory in directories {
+        let next = on_disk(network, directory.path(), nodes.first()).await;
+        nodes.push(next);
+    }
+    nodes
+}
+
+pub fn data_dirs<const N: usize>() -> [TempDir; N] {
+    std::array::from_fn(|_| TempDir::new("data"))
+}
+
+/// Starts a node with the given consumer buffer limits, bootstrapped from `peer`.
+pub async fn bounded(id: Digest, peer: &Network, items: usize, bytes: usize) -> Network {
+    let mut limits = Limits::default();
+    limits.consumer_items = items;
+    limits.consumer_bytes = bytes;
+    start_node(knowing(id, peer.local().addr()).with_limits(limits)).await
+}
+
+/// Starts a node with small consumer buffers.
+pub async fn reading_little(id: Digest, peer: &Network) -> Network {
+    bounded(id, peer, 4, 64 << 10).await
+}
+
+/// Creates a producer that waits for slow consumers instead of disconnecting them.
+pub fn lossless_producer<D: Datum>(node: &Network) -> Producer<D> {
+    let builder = node.streams().producer::<D>().disconnect_lagging(false);
+    builder.build().expect("the stream has no producer yet")
 }

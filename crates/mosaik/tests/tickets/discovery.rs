@@ -1,7 +1,7 @@
 //! A network whose discovery requires a ticket.
 
 use {
-    crate::support::{isolated, network_id, until, within},
+    crate::support::{isolated, network_id, start_node, until, within},
     futures::SinkExt,
     mosaik::{
         Digest, Network, PeerId,
@@ -33,8 +33,7 @@ impl Issuer {
             config.with_bootstrap(node.local().addr())
         });
         let config = config.require_ticket(validator.with_revocations(self.revoked.clone()));
-        let node = isolated(self.network).with_discovery(config).build().await;
-        node.expect("a node starts on loopback")
+        start_node(isolated(self.network).with_discovery(config)).await
     }
 
     async fn member(&self, others: &[&Network]) -> Network {

@@ -1,7 +1,7 @@
 //! Ticket renewal, and revocation lists from files and sets.
 
 use {
-    crate::support::{groups::quick, network_id, node, until, within},
+    crate::support::{groups::quick, network_id, node, succeeds, until},
     mosaik::{
         collections::{CollectionConfig, Set},
         discovery::PeerEntry,
@@ -84,12 +84,10 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
         format!("peer {}", network.local().id()),
     ] {
         for text in ["no revocation", &revocation] {
-            let written = within("a write", set.insert(text.to_owned())).await;
-            written.expect("written");
+            succeeds("a write", set.insert(text.to_owned())).await;
         }
         until(&revocation, || !is_valid()).await;
-        let written = within("a write", set.remove(&revocation)).await;
-        written.expect("written");
+        succeeds("a write", set.remove(&revocation)).await;
         until("it is good again", is_valid).await;
     }
 }

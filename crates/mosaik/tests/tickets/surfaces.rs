@@ -3,7 +3,7 @@
 use {
     crate::support::{
         groups::{Counter, late, quick},
-        network_id, node, node_knowing, within,
+        network_id, node, node_knowing, succeeds, within,
     },
     futures::StreamExt,
     mosaik::{
@@ -134,12 +134,8 @@ impl Guard {
         within("a group", guard.group.when().online()).await;
         within("a set", guard.set.when().online()).await;
         within("a map", guard.map.when().online()).await;
-        within("a write", guard.set.insert(1))
-            .await
-            .expect("written");
-        within("a write", guard.map.insert(1, 1))
-            .await
-            .expect("written");
+        succeeds("a write", guard.set.insert(1)).await;
+        succeeds("a write", guard.map.insert(1, 1)).await;
         guard
     }
 
