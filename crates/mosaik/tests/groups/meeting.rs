@@ -15,7 +15,17 @@ use {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn holders_of_a_key_that_run_it_differently_are_told_what_differs() {
+    assert_mismatch_is_reported(&nodes(network_id(), 2).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mismatch_is_reported_between_nodes_that_share_another_group() {
     let nodes = nodes(network_id(), 2).await;
+    let _shared = crate::support::groups::formed(&nodes).await;
+    assert_mismatch_is_reported(&nodes).await;
+}
+
+async fn assert_mismatch_is_reported(nodes: &[mosaik::Network]) {
     let one = join(&nodes[0]);
     let mut of_one = one.events();
     let other_timing = ConsensusConfig {

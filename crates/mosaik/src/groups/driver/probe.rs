@@ -58,24 +58,6 @@ impl Member {
         io.timers.set(timer, &mut self.probing.timer, None);
     }
 
-    /// Asks members of other groups whether they hold this group's key.
-    pub(super) fn on_probe_timer(&mut self, io: &mut Io) {
-        self.probing.timer = None;
-        self.probing.rounds += 1;
-        if self.listed.peers.is_empty() {
-            let others = io.discovery.infos().into_iter();
-            let others: Vec<_> = others
-                .filter(|info| !info.groups().is_empty())
-                .map(|info| *info.id())
-                .take(PEERS_PER_ROUND)
-                .collect();
-            for peer in others {
-                io.peers.probe(peer, self.slot);
-            }
-        }
-        self.schedule_probe(io);
-    }
-
     /// Builds a probe bound to `link`.
     fn probe(&self, link: &Link, local: PeerId, answer: bool) -> Frame {
         Frame::Probe(Probe {
@@ -127,6 +109,27 @@ impl Member {
 }
 
 impl Driver {
+    /// Asks members of other groups whether they hold the key of the group in `slot`.
+    pub(super) fn on_probe_timer(&mut self, slot: Slot) {
+        let Some(member) = self.members.get_mut(&slot) else {
+            return;
+        };
+        member.probing.timer = None;
+        member.probing.rounds += 1;
+        member.schedule_probe(&mut self.io);
+        if member.listed.peers.is_empty() {
+            let others = self.io.discovery.infos().into_iter();
+            for info in others
+                .filter(|info| !info.groups().is_empty())
+                .take(PEERS_PER_ROUND)
+            {
+                self.io.peers.probe(*info.id(), slot);
+                // The lane may already be open for another group.
+                self.send_probes(*info.id());
+            }
+        }
+    }
+
     /// Sends the queued probes if the lane is open.
     pub(super) fn send_probes(&mut self, peer: PeerId) {
         for (slot, answer) in self.io.peers.take_probes(&peer) {

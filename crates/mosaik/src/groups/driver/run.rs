@@ -468,7 +468,7 @@ impl Driver {
                     self.with(slot, |member, io| member.on_bond_timer(key, io));
                 }
                 Timer::Leave(slot) => self.with(slot, |member, _| member.on_leave_timer()),
-                Timer::Probe(slot) => self.with(slot, Member::on_probe_timer),
+                Timer::Probe(slot) => self.on_probe_timer(slot),
                 Timer::Pacing(slot) => self.with(slot, Member::on_pacing_timer),
                 Timer::Lane(peer) => self.io.peers.on_timer(peer),
             }
