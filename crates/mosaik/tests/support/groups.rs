@@ -117,14 +117,9 @@ pub async fn formed(nodes: &[Network]) -> Vec<Group<Counter>> {
         .map(|node| join_with(node, consensus.clone()))
         .collect();
     all_online(&groups).await;
-    let leader = groups[0].leader();
     until("one leader", || {
-        groups
-            .iter()
-            .all(|group| group.leader() == leader && leader.is_some())
-            || groups
-                .iter()
-                .all(|group| group.leader() == groups[0].leader())
+        let leader = groups[0].leader();
+        leader.is_some() && groups.iter().all(|group| group.leader() == leader)
     })
     .await;
     groups
