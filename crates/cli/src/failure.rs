@@ -16,7 +16,6 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// A general failure.
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),

@@ -167,7 +167,6 @@ impl NetworkArgs {
         })
     }
 
-    /// Joins the network.
     pub(crate) async fn join(&self) -> Result<Network, Failure> {
         start(self.builder(Vec::new()).await?).await
     }

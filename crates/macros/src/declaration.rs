@@ -150,7 +150,6 @@ impl<What> Declaration<What> {
         generics::cfgs(&self.attrs)
     }
 
-    /// Returns whether the declaration exposes `side`.
     pub(crate) fn has(&self, side: Side) -> bool {
         self.only.is_none_or(|only| only == side)
     }

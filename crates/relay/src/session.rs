@@ -75,7 +75,6 @@ pub(crate) async fn next(socket: &mut Socket) -> Option<Bytes> {
     }
 }
 
-/// Writes one message.
 pub(crate) async fn write(socket: &mut Socket, message: Bytes) -> Result<(), Error> {
     let written = timeout(WRITE_TIMEOUT, socket.send(Message::binary(message)));
     written.await.unwrap_or(Err(Error::AlreadyClosed))

@@ -37,7 +37,6 @@ mosaik-sim: runs the consensus core in a hostile deterministic world
   --mutant NAME     with --seed, --seeds or --scenarios: plant this fault
 ";
 
-/// Seeds that CI runs.
 const CI_SEEDS: u64 = 2_000;
 
 #[derive(Debug, Default)]

@@ -82,7 +82,6 @@ impl fmt::Display for Report {
 
 /// The alarm number of the nemesis. Clients use the numbers from 1.
 const NEMESIS: u64 = 0;
-/// Clients of a run.
 const CLIENTS: u64 = 4;
 /// How long a client waits for a reply before it picks a node again.
 const CLIENT_TIMEOUT: Nanos = 2 * SECOND;

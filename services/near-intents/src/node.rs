@@ -32,7 +32,6 @@ const MIN_SECRET_BYTES: usize = 16;
 const DIGEST_INTERVAL: NonZero<u64> = NonZero::new(10_000).expect("not zero");
 
 impl Node {
-    /// Joins the network.
     pub(crate) async fn join(&self) -> Result<Network, Failure> {
         let mut builder = Network::builder(self.network.as_str())
             .with_preset(self.preset)

@@ -14,7 +14,6 @@ use {
 /// Timeout for any single operation.
 pub(super) const TIMEOUT: Duration = Duration::from_mins(5);
 pub(super) const VALUE_BYTES: usize = 64;
-/// Size of an entry: a `u64` key and a value.
 pub(super) const ENTRY_BYTES: usize = size_of::<u64>() + VALUE_BYTES;
 /// Number of entries in the large-map benchmarks.
 pub(super) const MANY: u64 = 1_000_000;

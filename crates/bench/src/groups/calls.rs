@@ -18,7 +18,6 @@ use {
     tokio::task::JoinHandle,
 };
 
-/// Number of concurrent calls.
 const CONCURRENCY: usize = 64;
 /// Number of commands per `execute_many` call.
 pub(super) const MANY: usize = 1_000;

@@ -38,7 +38,6 @@ impl Style {
 pub(super) struct Line(Vec<(Style, String)>);
 
 impl Line {
-    /// Appends styled text.
     pub(super) fn with(mut self, style: Style, text: impl Into<String>) -> Self {
         self.0.push((style, text.into()));
         self

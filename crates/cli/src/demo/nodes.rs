@@ -42,7 +42,6 @@ const MAX_BUFFER_BYTES: usize = 128 << 20;
 /// The pause between bursts when the rate is limited.
 const BURST_INTERVAL: Duration = Duration::from_millis(2);
 
-/// All nodes of the demo.
 pub(crate) struct Nodes {
     networks: Vec<Network>,
     /// The dedicated runtime of each node. Only group members have one.

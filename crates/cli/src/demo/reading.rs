@@ -17,7 +17,6 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    /// The reading with this sequence number.
     pub(crate) fn nth(sequence: u64) -> Self {
         const SITES: [&str; 4] = ["roof", "cellar", "north", "south"];
         // A multiplication by a large odd number spreads neighbouring numbers over all bits.

@@ -33,7 +33,6 @@ impl NodeRuntime {
         })
     }
 
-    /// Spawns `future` on this runtime.
     pub(crate) fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send> + Send + 'static,
@@ -47,7 +46,6 @@ impl NodeRuntime {
         code()
     }
 
-    /// Runs `future` on this runtime and returns its output.
     pub(crate) async fn run<F>(&self, future: F) -> Result<F::Output, Failure>
     where
         F: Future<Output: Send> + Send + 'static,

@@ -95,7 +95,6 @@ impl<'n> Announcer<'n> {
     }
 }
 
-/// Returns the count that `peer` has announced for `stream`.
 fn announced_by(peer: &PeerEntry, stream: &StreamId) -> Option<u64> {
     let of_stream = |ticket: &Ticket| {
         let lines = ticket.data().strip_prefix(&stream.as_bytes()[..])?;

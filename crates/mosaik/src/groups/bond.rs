@@ -240,7 +240,6 @@ impl BondsSender {
         Some(ended.unwrap_or(self.since).elapsed())
     }
 
-    /// Closes all bonds.
     pub(crate) fn end(&self, reason: &ApplicationClose) {
         for bond in self.bonds.send_replace(Arc::default()).values() {
             bond.set_closed(reason.clone());
@@ -288,7 +287,6 @@ impl<M: StateMachine> Bonds<M> {
         })
     }
 
-    /// Returns the ids of all bonded peers.
     pub(crate) fn all_peers(&self) -> Vec<PeerId> {
         self.now().keys().copied().collect()
     }

@@ -97,7 +97,6 @@ impl<C: Command> Default for InMemoryLogStore<C> {
 }
 
 impl<C: Command> InMemoryLogStore<C> {
-    /// Returns the offset of `index` in `entries`.
     fn offset(&self, index: Index) -> Option<usize> {
         let offset = index.as_u64().checked_sub(self.base.index().as_u64() + 1)?;
         usize::try_from(offset)

@@ -41,7 +41,6 @@ pub enum DamagedData {
     SetAside,
 }
 
-/// An open store.
 pub(super) struct Opened {
     pub(super) store: DiskStore,
     /// Absolute, because the program may change its working directory.

@@ -91,7 +91,6 @@ fn tickets_from_list<'de, D: Deserializer<'de>>(
 }
 
 impl PeerEntry {
-    /// Creates an empty entry for a peer that starts now.
     pub(crate) fn starting_now(network_id: NetworkId, address: EndpointAddr) -> Self {
         let protocol_version = Version::parse(env!("CARGO_PKG_VERSION"))
             .expect("the package version is a semantic version");

@@ -27,7 +27,6 @@ impl SignedPeerEntry {
         Ok(Self(entry, signature))
     }
 
-    /// Verifies the entry's signature.
     pub(crate) fn verify(entry: PeerEntry, signature: Signature) -> Result<Self, Error> {
         let digest = entry.entry_digest();
         let valid = Statement::Entry.verify(

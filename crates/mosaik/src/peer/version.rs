@@ -24,7 +24,6 @@ impl PeerEntryVersion {
     /// Placeholder for signing data that has no version.
     pub(crate) const NONE: Self = Self(0, 0);
 
-    /// The first version of a peer that starts now.
     pub(crate) fn starting_now() -> Self {
         let now_us = unix_micros();
         Self(now_us / 1_000, now_us)

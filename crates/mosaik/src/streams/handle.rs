@@ -147,7 +147,6 @@ impl Streams {
         self.0.links.local_id()
     }
 
-    /// The labels of a stream's metrics.
     pub(super) fn labels(&self, stream_id: &StreamId) -> [(&'static str, String); 2] {
         [
             ("network", self.0.links.network_id().short().to_string()),

@@ -21,7 +21,6 @@ impl Backoff {
         }
     }
 
-    /// Returns the current delay.
     pub(crate) fn delay(&self) -> Duration {
         self.after(self.doublings)
     }

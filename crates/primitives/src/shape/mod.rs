@@ -27,7 +27,6 @@ use {
 
 /// Maximum size of an encoded shape in bytes. A type with a larger one has no shape.
 pub const MAX_WIRE_BYTES: usize = 32 << 10;
-/// Maximum number of nodes in a shape.
 pub(crate) const MAX_NODES: usize = 4_096;
 
 /// The index of a node in a shape. The root is 0.

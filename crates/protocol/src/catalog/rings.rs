@@ -17,7 +17,6 @@ use {
     },
 };
 
-/// Number of rings.
 pub(super) const RINGS: usize = 3;
 /// With at most this many peers, a node monitors all of them.
 const FULL_MESH_PEERS: usize = 2 * RINGS;
@@ -63,7 +62,6 @@ impl Rings {
         }
     }
 
-    /// Returns the peers that `me` monitors.
     pub(super) fn monitored_by(&self, me: NodeKey) -> BTreeSet<NodeKey> {
         self.beside(me, |ring, at| {
             ring.range((Excluded(at), Unbounded))
@@ -73,7 +71,6 @@ impl Rings {
         })
     }
 
-    /// Returns the peers that monitor `me`.
     pub(super) fn monitors_of(&self, me: NodeKey) -> BTreeSet<NodeKey> {
         self.beside(me, |ring, at| {
             ring.range(..at)

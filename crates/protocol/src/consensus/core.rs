@@ -415,7 +415,6 @@ impl Core {
     }
 }
 
-/// Reports a protocol violation by `peer`.
 pub(super) fn violation(peer: PeerKey, what: &'static str, out: &mut Outputs) {
     out.push(Output::Event(Event::Violation { peer, what }));
 }

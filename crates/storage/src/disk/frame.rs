@@ -163,7 +163,6 @@ fn encode_batch(batch: &WriteBatch, out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes the batches of a frame.
 pub(super) fn decode_batches(body: &[u8]) -> Result<Vec<WriteBatch>, &'static str> {
     let mut reader = Reader::new(body);
     let mut batches = Vec::new();

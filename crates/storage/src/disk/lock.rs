@@ -188,7 +188,6 @@ impl DirectoryLock {
     }
 }
 
-/// Opens the files in a directory for reading only.
 pub(super) fn open_files_read_only(directory: &Path) -> Result<Media, OpenError> {
     let tables = directory.join(TABLES);
     let exists = tables

@@ -163,7 +163,6 @@ impl FileMedium {
         Self::of(file, path)
     }
 
-    /// Opens a file read-only.
     pub(super) fn open_to_read(path: &Path) -> io::Result<Self> {
         Self::of(File::open(path)?, path)
     }

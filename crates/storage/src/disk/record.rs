@@ -70,9 +70,7 @@ pub(super) fn group_key(group: &GroupId) -> [u8; 33] {
     key
 }
 
-/// The range of all group keys.
 pub(super) const GROUP_KEYS: core::ops::Range<&[u8]> = b"g".as_slice()..b"h".as_slice();
-/// The range of all garbage keys.
 pub(super) const GARBAGE_KEYS: core::ops::Range<&[u8]> = b"x".as_slice()..b"y".as_slice();
 
 pub(super) fn group_of_key(key: &[u8]) -> Option<GroupId> {

@@ -136,7 +136,6 @@ impl Shared {
             .is_some_and(|current| Arc::ptr_eq(current, database))
     }
 
-    /// The store's directory.
     pub(super) fn directory(&self) -> &Path {
         Path::new(&self.file).parent().unwrap_or(Path::new(""))
     }

@@ -177,7 +177,6 @@ impl Signed {
         }
     }
 
-    /// Parses the signed payload.
     pub(crate) fn payload(&self) -> Result<Payload, serde_json::Error> {
         /// A payload without the nonce and contract, which NEP-413 puts in the envelope.
         #[derive(Deserialize)]

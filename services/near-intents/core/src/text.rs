@@ -76,7 +76,6 @@ pub(crate) fn base58<const N: usize>(text: &str) -> Option<[u8; N]> {
     (len == N).then_some(bytes)
 }
 
-/// Writes bytes in base58.
 pub(crate) fn write_base58(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_str(&bs58::encode(bytes).into_string())
 }

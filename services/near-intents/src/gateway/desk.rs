@@ -210,7 +210,6 @@ impl Desk {
         }
     }
 
-    /// Returns the settlement with this id.
     pub(super) async fn settlement(&self, id: Hash) -> Result<Option<Box<Settlement>>, Problem> {
         match self.ask(Question::Settlement(id)).await? {
             Reply::Settlement(settlement) => Ok(settlement),

@@ -101,7 +101,6 @@ impl World {
         switch.run(&["ip", "-batch", "-"], &order).expect("a port");
     }
 
-    /// A command that runs `program` on a machine.
     pub(super) fn command(&self, machine: usize, program: impl AsRef<OsStr>) -> Command {
         let (mut command, place, preset) = if let Some(switch) = &self.switch {
             let (host, place) = self.machine(switch, machine);

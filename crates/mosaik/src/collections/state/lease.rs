@@ -9,7 +9,6 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Length of an attempt id.
 pub(super) const ATTEMPT_ID_BYTES: usize = 16;
 /// Length of a node id.
 pub(super) const HOLDER_ID_BYTES: usize = 32;

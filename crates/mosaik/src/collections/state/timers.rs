@@ -20,7 +20,6 @@ use {
 const STEP_DIVISOR: u64 = 4;
 /// A clock step of this many milliseconds is always allowed.
 const MIN_STEP_LIMIT_MS: u64 = 250;
-/// Maximum number of timers that expire per command.
 const MAX_EXPIRED_PER_COMMAND: usize = 1_000;
 /// Minimum milliseconds between ticks, unless timers are already due.
 const MIN_TICK_INTERVAL_MS: u64 = 50;

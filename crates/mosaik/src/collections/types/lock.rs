@@ -22,11 +22,9 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// The default lease.
 pub(in crate::collections) const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 /// The shortest lease, which leaves time for several renewal attempts.
 pub(super) const MIN_LEASE: Duration = Duration::from_secs(1);
-/// Renewals per lease period.
 const RENEWALS_PER_LEASE: u32 = 4;
 /// Retry delay after a rejected command.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -2,7 +2,6 @@
 
 use parking_lot::Mutex;
 
-/// Tokens earned per call.
 const TOKENS_PER_CALL: f64 = 0.2;
 /// Initial and maximum number of tokens.
 const MAX_TOKENS: f64 = 100.0;

@@ -217,7 +217,6 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
     }
 }
 
-/// Decodes a unary response.
 fn decode_unary<Res: Datum, E: Datum>(answered: Answered) -> Result<Res, CallError<E>> {
     match answered {
         Answered::One(Ok(answer), readings) => {

@@ -2,7 +2,6 @@
 
 use {core::time::Duration, parking_lot::Mutex};
 
-/// Number of samples kept.
 const MAX_SAMPLES: usize = 256;
 /// Samples between recomputations of the percentile, and before the first.
 const SORT_INTERVAL: usize = 32;

@@ -99,7 +99,6 @@ impl Entries {
 }
 
 impl Claim {
-    /// Records the outcome.
     pub(super) fn settle(self, outcome: Outcome) {
         let mut entries = self.answers.0.lock();
         entries.answered.push_back(self.key);

@@ -71,7 +71,6 @@ impl Bond {
     }
 }
 
-/// The decision on a peer's hello.
 enum HelloDecision {
     Accepted(Rights),
     Refused(ApplicationClose),

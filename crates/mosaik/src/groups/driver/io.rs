@@ -139,7 +139,6 @@ pub(crate) fn wall_clock() -> UnixMillis {
     UnixMillis(since.map_or(0, |since| since.as_millis() as u64))
 }
 
-/// Returns an unpredictable number.
 pub(crate) fn random() -> u64 {
     let mut bytes = [0; 8];
     bytes.copy_from_slice(&Digest::random().as_bytes()[..8]);

@@ -54,7 +54,6 @@ impl Linger {
         self.answered = Some(now);
     }
 
-    /// Returns whether the batch should keep lingering.
     pub(super) fn should_wait(&mut self, batch: Batch, now: Instant) -> bool {
         let since = *self.since.get_or_insert(now);
         let callers = batch.calls + batch.in_flight;

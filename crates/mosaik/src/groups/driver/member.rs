@@ -62,7 +62,6 @@ pub(super) struct Leaving {
     keeps_membership: bool,
 }
 
-/// A group that could not start.
 pub(super) struct NotStarted {
     pub(super) join: Box<Join>,
     pub(super) error: StartError,

@@ -24,7 +24,6 @@ use {
 const INITIAL_DELAY: Duration = Duration::from_secs(2);
 /// Maximum delay between rounds.
 const MAX_DELAY: Duration = Duration::from_mins(1);
-/// Peers probed per round.
 const PEERS_PER_ROUND: usize = 16;
 
 /// Replaces the group id in a probe's proof, because the two nodes' group ids may differ.

@@ -52,7 +52,6 @@ impl Opening {
     }
 }
 
-/// The driver of a node's groups.
 pub(crate) struct Driver {
     pub(super) io: Io,
     pub(super) members: HashMap<Slot, Member>,

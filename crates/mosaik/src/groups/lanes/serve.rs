@@ -59,7 +59,6 @@ pub(crate) struct OpenedLane {
     pub(crate) link: Link,
 }
 
-/// Opens a lane to a peer.
 pub(crate) async fn open(
     links: &Links,
     peer: EndpointAddr,

@@ -66,7 +66,6 @@ impl Kind {
 }
 
 impl<M: StateMachine> Parts<M> {
-    /// Sends a message to the replica of a peer.
     pub(super) fn send(&self, peer: PeerId, kind: Kind, payload: &[u8]) {
         let mut message = BytesMut::with_capacity(1 + payload.len());
         message.put_u8(kind as u8);

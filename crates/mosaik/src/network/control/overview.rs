@@ -232,7 +232,6 @@ impl GroupOverview {
         shown
     }
 
-    /// A group as it is stored.
     pub(super) fn stored(id: GroupId, stored: &Stored) -> Self {
         Self::new(id, &stored.status, |member| MemberOverview {
             is_self: Some(member.peer) == stored.node,

@@ -101,7 +101,6 @@ impl Socket {
         Ok((Self { path }, listener))
     }
 
-    /// Connects to the socket at `path`.
     pub(super) async fn connect(path: &Path) -> io::Result<tokio::net::UnixStream> {
         let parts = path.parent().zip(path.file_name());
         let (directory, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;

@@ -48,7 +48,6 @@ impl Missed {
     }
 }
 
-/// A filtered subscription.
 pub(super) struct FilteredSubscription {
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,

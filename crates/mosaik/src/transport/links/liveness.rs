@@ -29,7 +29,6 @@ const TICK: Duration = Duration::from_millis(250);
 const PING_AFTER: Duration = Duration::from_millis(450);
 /// Silence after which the peer is lost.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(1_700);
-/// Polling interval of [`Links::silence`].
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Consecutive polls without traffic after which [`Links::silence`] resolves.
 const SILENT_POLLS: u32 = 4;

@@ -267,7 +267,6 @@ impl Links {
         conn.connection.send_datagram(datagram.freeze()).is_ok()
     }
 
-    /// Subscribes to link events.
     pub(crate) fn events(&self) -> broadcast::Receiver<LinkEvent> {
         self.0.events.subscribe()
     }

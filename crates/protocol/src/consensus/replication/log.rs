@@ -89,7 +89,6 @@ impl Log {
         self.base
     }
 
-    /// Returns the end of the log.
     pub(crate) fn end(&self) -> Mark {
         self.slots.back().map_or(self.edge, |slot| slot.mark)
     }

@@ -86,7 +86,6 @@ impl Reader {
         self.0.len()
     }
 
-    /// Returns the unread bytes.
     pub(crate) fn into_rest(self) -> Bytes {
         self.0
     }

@@ -10,7 +10,6 @@ use {
     std::sync::Arc,
 };
 
-/// Reports that are kept.
 const KEPT: usize = 65_536;
 /// Bytes of their items. A single report that is larger is truncated.
 const BYTES: usize = 24 << 20;

@@ -28,7 +28,6 @@ pub(super) fn load(data_dir: &Path) -> Vec<SocketAddrV4> {
     addresses.take(MAX_NODES).collect()
 }
 
-/// Replaces the saved nodes.
 pub(super) fn save(data_dir: &Path, nodes: &[String]) {
     let lines = nodes.iter().take(MAX_NODES).map(|node| format!("{node}\n"));
     let new = data_dir.join(format!("{FILE}.new"));

@@ -28,7 +28,6 @@ use {
 };
 
 const NETWORK: &str = "weather";
-/// Latency of a DHT request.
 const LATENCY: Duration = Duration::from_millis(700);
 /// Time within which nodes that start together must converge.
 const LIMIT: Duration = Duration::from_secs(10);

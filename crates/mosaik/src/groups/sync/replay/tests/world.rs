@@ -213,7 +213,6 @@ impl BondControl for NoControl {
     }
 }
 
-/// A simulated group member.
 pub(super) struct Member {
     entry: SignedPeerEntry,
     pub(super) machine: Notes,
