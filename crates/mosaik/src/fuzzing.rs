@@ -60,7 +60,7 @@ pub fn subscribed(bytes: &[u8]) -> bool {
     streams::subscribed(bytes)
 }
 
-/// The frames of a subscription, cut into chunks as the first byte says.
+/// Decodes the frames of a subscription. The first byte selects the chunk size.
 pub fn frames(bytes: &[u8]) -> bool {
     streams::frames(bytes)
 }
@@ -85,7 +85,7 @@ pub fn lane_greeting(bytes: &[u8]) -> bool {
     groups::greeting(bytes)
 }
 
-/// The frames of a lane, hellos among them, cut into chunks as the first byte says.
+/// Decodes the frames of a lane, including hellos. The first byte selects the chunk size.
 pub fn lane(bytes: &[u8]) -> bool {
     groups::lane(bytes)
 }

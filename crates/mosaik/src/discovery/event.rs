@@ -21,7 +21,7 @@ pub enum Event {
     PeerDeparted(PeerId),
 }
 
-/// What peers themselves announced, whether or not it changed the local catalog.
+/// An announcement from a peer, reported whether or not it changed the local catalog.
 #[derive(Clone, Debug)]
 #[expect(
     clippy::large_enum_variant,

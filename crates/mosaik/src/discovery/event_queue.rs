@@ -13,7 +13,7 @@ use {
     tokio::sync::broadcast,
 };
 
-/// Kept small because announcements are large and infrequent.
+/// Capacity of the announcement channel. Small, because announcements are large and infrequent.
 const ANNOUNCES_BACKLOG: usize = 64;
 
 /// A change that has not been emitted yet.

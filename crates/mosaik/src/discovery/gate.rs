@@ -22,7 +22,7 @@ use {
 const QUEUE_CAPACITY: usize = 1_024;
 /// Maximum number of unknown peers being asked for their entries at once.
 const MAX_UNKNOWN_PEERS: usize = 4_096;
-/// Minimum interval between entry requests to the same peer, which may get its ticket later.
+/// Minimum interval between requests for a peer's entry. They repeat in case it gains a ticket.
 pub(super) const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Entries that await validation before the catalog accepts them.
@@ -90,8 +90,8 @@ impl Gate {
             .known(&PeerInfo::signed(Arc::clone(entry), None));
         let is_admitted = matches!(known, Some(Ok(_)));
         if !is_admitted {
-            // Queue rejected entries too: the catalog may hold an older entry of the peer. If the
-            // queue is full, the entry arrives again with a later sync.
+            // Queue rejected entries too, so that `keep` removes the peer's older entry from the
+            // catalog. If the queue is full, the entry arrives again with a later sync.
             let _ = inner.waiting.try_send(Arc::clone(entry));
         }
         is_admitted

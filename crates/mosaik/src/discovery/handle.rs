@@ -43,7 +43,7 @@ use {
     },
 };
 
-/// How long an unknown peer that contacted us has to show its entry.
+/// Time limit for fetching the entry of an unknown peer that contacted this node.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queue capacity for suspected duplicate identities that have yet to be contacted.
 const SUSPECT_QUEUE_CAPACITY: usize = 4;
@@ -179,7 +179,7 @@ impl Discovery {
             if !alone {
                 // Fails only if the driver has stopped, which leaves nothing to wait for.
                 let _ = dispatched.await;
-                // Direct messages wait for a reply, so they take longer than a broadcast.
+                // Also wait for the leave messages sent directly, which peers acknowledge.
                 transport.flushed().await;
             }
         };
@@ -212,7 +212,6 @@ impl Discovery {
         SignedPeerEntry::clone(&self.0.state.me())
     }
 
-    /// Returns the local entry as a [`PeerInfo`].
     pub(crate) fn my_info(&self) -> PeerInfo {
         PeerInfo::signed(self.0.state.me(), None)
     }
@@ -342,8 +341,7 @@ impl Discovery {
         self.update_local(|entry| entry.remove_tickets_of(class));
     }
 
-    /// Replaces all of the local peer's tickets of the same class with this one, in a single update
-    /// of the entry.
+    /// Adds `ticket` to the local peer and removes its other tickets of that class, in one update.
     pub fn replace_ticket(&self, ticket: Ticket) {
         self.update_local(|entry| entry.remove_tickets_of(ticket.class).add_ticket(ticket));
     }
@@ -363,10 +361,10 @@ impl Discovery {
         self.update_local(|entry| entry.remove_streams(stream));
     }
 
-    /// Advertises one more local consumer of a stream, so that producers that start later wait for
-    /// it. Pair each call with [`Discovery::unwant_stream`].
+    /// Advertises one more local consumer of a stream, so that new producers wait for it to
+    /// subscribe. Pair each call with [`Discovery::unwant_stream`].
     ///
-    /// Increases are published within milliseconds. Decreases are delayed to keep churn cheap.
+    /// A higher count is published within milliseconds. A lower count is delayed to batch updates.
     pub(crate) fn want_stream(&self, stream: StreamId) {
         self.0.state.consumer_opened(stream);
     }
@@ -394,7 +392,7 @@ impl Discovery {
         } = &self.0.introducer;
         settling.settled().await;
         if settling.needs_first_sync() {
-            // Peers that connected to this node may not have sent their catalogs yet.
+            // Request the catalogs of a few connected peers, which may not have sent them yet.
             let linked = self.0.introducer.transport.links().connected();
             let asked = linked.iter().take(INITIAL_SYNC_PEERS);
             let synced = asked.map(|peer| state.sync_with(peer));
@@ -480,7 +478,7 @@ impl Discovery {
             if let Some(rtt) = links.rtt(&peer) {
                 return Ok(rtt);
             }
-            // The first exchange may have included connection setup.
+            // Time a second exchange, because the first may have included connection setup.
             let sent = Instant::now();
             exchange().await?;
             Ok::<_, LinkError>(sent.elapsed())

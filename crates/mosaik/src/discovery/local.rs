@@ -50,7 +50,7 @@ impl LocalEntry {
         changed
     }
 
-    /// Advances the version past `version`, which was signed with this node's key.
+    /// Raises the entry's version above `version`, which another process signed with the same key.
     pub(super) fn supersede(&mut self, version: PeerEntryVersion) {
         let entry = self
             .entry

@@ -1,12 +1,12 @@
 //! Discovery: which peers are in the network, what they offer, and how to reach them.
 //!
 //! Each peer publishes one signed [`PeerEntry`], and each node keeps the entries of all peers in
-//! its [`Catalog`]; in a network of more than `Limits::crowd_above` nodes, those of the peers that share
-//! a stream, function, group or tag with it, and of a few others. Changes spread by gossip. Nodes find missed changes by comparing catalogs, and
-//! silent peers by probing them. The protocol itself is the pure state machine
-//! `mosaik_protocol::catalog`. This module adds the keys (`authority`), the storage (`state`), the
-//! I/O (`driver`, `io`), the ways to find the first peers (`bootstrap`) and the detection of
-//! processes that share a key (`duplicate`).
+//! its [`Catalog`]. Above `Limits::crowd_above` nodes, a node keeps only a partial view: the peers
+//! that share a stream, function, group or tag with it, and a few others. Changes spread by gossip.
+//! Nodes find missed changes by comparing catalogs, and silent peers by probing them. The protocol
+//! itself is the pure state machine `mosaik_protocol::catalog`. This module adds the keys
+//! (`authority`), the storage (`state`), the I/O (`driver`, `io`), the ways to find the first peers
+//! (`bootstrap`) and the detection of processes that share a key (`duplicate`).
 //!
 //! Any node that knows the network's name can take part, unless a ticket is required (`gate`).
 //! Discovery authorizes nothing else: each subsystem validates tickets itself. Two nodes are not
@@ -34,7 +34,7 @@ mod state;
 mod tests;
 pub(crate) mod waiting;
 
-// Part of `peer`, declared here to keep the released type names.
+// These belong to `peer`, but declaring them there would change their released `type_name`s.
 #[path = "../peer/entry.rs"]
 pub(crate) mod entry;
 #[path = "../peer/signed.rs"]

@@ -18,7 +18,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Returns whether the result of `wanted` depends on the peer's RTT.
 ///
-/// The predicate is opaque, so it is sampled from 16 us to 18 minutes in factors of four.
+/// Finds out by calling `wanted` with trial RTTs from 16 us to 18 minutes, in factors of four.
 pub(crate) fn decides<T: PartialEq>(peer: &PeerInfo, wanted: impl Fn(&PeerInfo) -> T) -> bool {
     let now = wanted(peer);
     (2..16)

@@ -49,7 +49,7 @@ const PUBLISH_DELAY: Duration = Duration::from_millis(5);
 /// A wall clock jump of this many milliseconds republishes the local entry with a new timestamp.
 /// Well below the drift at which peers reject an entry.
 const CLOCK_JUMP_MS: i64 = 5_000;
-/// Delay before publishing that a consumer closed. Not urgent, and another may replace it.
+/// Delay before publishing that a consumer closed, since a new consumer may soon take its place.
 const CONSUMER_LINGER: Duration = Duration::from_millis(250);
 
 /// I/O or a timer that the state requests from the driver.
@@ -97,8 +97,8 @@ impl Drop for SeekGuard {
 
 struct Core {
     machine: catalog::Catalog<Keys>,
-    /// Unix time in milliseconds at the machine's `Instant::ZERO`; negative if before 1970. The
-    /// next field holds its value from when the local entry was last timestamped.
+    /// Unix time in milliseconds at the machine's `Instant::ZERO`; negative if before 1970.
+    /// `dated_epoch_ms` is the value that this field had when the local entry was last timestamped.
     epoch_ms: i64,
     dated_epoch_ms: i64,
     outputs: Outputs,
@@ -323,7 +323,7 @@ impl State {
         }
     }
 
-    /// Republishes the local entry after yielding to a duplicate, which may have exited by now.
+    /// Republishes the local entry after pausing for an earlier duplicate, which may have exited.
     pub(super) fn return_after_yielding(&self) {
         let mut core = self.core.lock();
         if !core.left {
@@ -340,7 +340,7 @@ impl State {
             if known.as_ref() == Some(&shared) {
                 return false;
             }
-            // The duplicate that suspended this node has already been logged.
+            // Skip the warning if it was already logged when this duplicate suspended the node.
             if *self.start_order.borrow() != StartOrder::After(shared.clone()) {
                 shared.warn();
             }
@@ -397,7 +397,7 @@ impl State {
         self.comes_first();
     }
 
-    /// Handles the case that no queried peer reported its entry for this node's key.
+    /// Assumes that this node started first if no peer answered the duplicate check in time.
     pub(super) fn duplicate_check_timed_out(&self) {
         if *self.start_order.borrow() == StartOrder::Unknown {
             self.comes_first();
@@ -470,12 +470,13 @@ impl State {
     /// Sends the leave message and freezes the entry, since peers treat a newer one as a rejoin.
     pub(super) fn leave(&self) {
         let mut core = self.core.lock();
-        // Peers can fetch unpublished changes, so the leave message must cover that version.
+        // Publish pending changes first, so that the leave message carries the newest entry version
+        // that a peer may have fetched.
         if core.publishing {
             self.publish_now(&mut core);
         }
         core.left = true;
-        // Peers would attribute a suspended node's leave message to the earlier duplicate.
+        // Send nothing while suspended, or peers would remove the other process with this key.
         if !core.suspended {
             self.feed_machine(&mut core, Input::Leave);
         }
@@ -866,7 +867,7 @@ impl State {
     fn finish(&self, mut core: MutexGuard<'_, Core>) {
         core.verified.clear();
         if std::mem::take(&mut core.view_changed) {
-            // The size counts this node.
+            // The reported size includes this node.
             self.metrics
                 .catalog_size
                 .set(core.view.iter().count() as f64);
@@ -892,7 +893,7 @@ impl Core {
         }
     }
 
-    /// Flags a notification if a peer's RTT is new, was dropped or changed significantly.
+    /// Sets `rtts_changed` if a peer's RTT is new, was dropped or changed significantly.
     fn check_rtt(&mut self, peer: &PeerId) {
         if self.view.get(peer).is_none() {
             return;
@@ -959,7 +960,7 @@ fn with_peer(key: &NodeKey, then: impl FnOnce(PeerId)) {
     }
 }
 
-/// Entropy for the machine's jitter and choices.
+/// Returns a random seed for the catalog machine.
 fn seed() -> u64 {
     let random = Digest::random();
     let (seed, _) = random

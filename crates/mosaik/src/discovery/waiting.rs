@@ -52,7 +52,7 @@ struct Waits {
 }
 
 impl Waiting {
-    /// `online` reports whether the producer has enough consumers.
+    /// Prepares the warning for a producer. `online` reports whether it has enough consumers.
     pub(crate) fn for_consumers(
         discovery: &Discovery,
         stream: StreamId,
@@ -117,8 +117,7 @@ pub(crate) fn for_handlers(
     explain(discovery, need, EXPLAIN_AFTER, online, |online| *online);
 }
 
-/// Warns if a group has not formed soon after the `usual` time, unless `is_forming` returns
-/// `false`.
+/// Warns if a group is still forming shortly after `usual`, the time that forming normally takes.
 ///
 /// Also publishes the group's description, so that peers can diagnose mismatches.
 pub(crate) fn for_members<T: Send + Sync + 'static>(
@@ -144,7 +143,7 @@ fn explain<T: Send + Sync + 'static>(
     explain_if(discovery, move || Some(need), delay, state, is_met);
 }
 
-/// Calls `need` after the timeout, and logs nothing if it returns `None`.
+/// Warns unless `state` satisfies `is_met` within `delay`, or `need` then returns `None`.
 fn explain_if<T: Send + Sync + 'static>(
     discovery: &Discovery,
     need: impl FnOnce() -> Option<Need> + Send + 'static,
@@ -159,7 +158,7 @@ fn explain_if<T: Send + Sync + 'static>(
     let catalog = discovery.catalog_watch();
     let (tasks, discovery) = (discovery.tasks().clone(), discovery.clone());
     tasks.spawn(async move {
-        // An error means that the waiter was dropped.
+        // The wait also ends, without a warning, if the sender of `state` is dropped.
         let met = state.wait_for(is_met);
         if tokio::time::timeout(delay, met).await.is_err()
             && let Some(need) = need()

@@ -9,7 +9,7 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// Longest sleep before rechecking the wall clock, which keeps running during suspend.
+/// Longest sleep between checks of the wall clock, since timers stop while the system is suspended.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 /// Backoff bounds for failed renewals.
 const RETRY_MIN: Duration = Duration::from_secs(1);

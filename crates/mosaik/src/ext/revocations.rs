@@ -16,7 +16,6 @@ use {
 
 /// File poll interval. Two consecutive reads must agree, since the file may be half written.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum file size in bytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Debounce interval for changes to the set.
 const DEBOUNCE: Duration = Duration::from_millis(100);

@@ -75,7 +75,7 @@ impl MapKeys {
             // Subscribe before reading, so that no update is missed.
             let updated = self.map.when().updated();
             match self.map.get(&key) {
-                // An earlier write with an unknown outcome did succeed.
+                // The claim is this call's own, so an earlier write succeeded after all.
                 Some(existing) if existing.id == claim.id => break,
                 Some(existing) if existing.request != claim.request => return Claiming::Reused,
                 Some(ClaimedCall {

@@ -15,7 +15,7 @@ pub(super) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 /// Ticket validators, each of which must accept at least one of a peer's tickets.
 pub(super) type Validators = Vec<Arc<dyn TicketValidator>>;
 
-/// Returns the admission policy, and the combined predicate for the public configuration.
+/// Returns the admission policy, and all `require` predicates combined into one.
 pub(super) fn policy(
     functions: &Functions,
     owner: &'static str,

@@ -1,4 +1,4 @@
-//! [`CallContext`]: what a handler knows of a call besides the request.
+//! [`CallContext`]: the metadata of a call, as its handler sees it.
 
 use {
     super::trace::TraceContext,

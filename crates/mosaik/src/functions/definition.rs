@@ -66,7 +66,7 @@ pub struct FunctionDef<Req: Datum, Res: Datum, E: Datum = ()> {
 }
 
 impl<Req: Datum, Res: Datum, E: Datum> FunctionDef<Req, Res, E> {
-    /// The function whose id is derived from the types of request and answer.
+    /// Defines a function whose id is derived from the request and response types.
     pub const fn new() -> Self {
         Self {
             function_id: None,
@@ -74,7 +74,7 @@ impl<Req: Datum, Res: Datum, E: Datum> FunctionDef<Req, Res, E> {
         }
     }
 
-    /// The function with this id.
+    /// Defines a function with the given id.
     pub const fn with_function_id(function_id: FunctionId) -> Self {
         Self {
             function_id: Some(function_id),

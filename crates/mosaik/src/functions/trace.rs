@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_traceparent_is_read_and_written_as_the_standard_says() {
-        // The example of the standard.
+        // The example from the W3C Trace Context specification.
         let text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let context: TraceContext = text.parse().unwrap();
         assert_eq!(context.to_string(), text);

@@ -96,7 +96,8 @@ impl Types {
         reading(self.request.as_ref(), &caller.request)
     }
 
-    /// Returns how to decode the handler's responses. A mismatched error type fails only when used.
+    /// Returns how to decode the handler's responses. Incompatible error types are tolerated until
+    /// the handler returns an error.
     pub(super) fn readings(&self, handler: &[u8]) -> Result<Readings, Mismatch> {
         let Ok(handler) = Described::from_versioned(handler, usize::MAX) else {
             return Ok(Readings::default());

@@ -54,7 +54,7 @@ impl Admission {
     /// Waits until the peer's tickets have been validated.
     pub(crate) async fn asked(&self, peer: &PeerInfo) {
         let (members, writers) = (self.members.admit(peer), self.writers.admit(peer));
-        // The results are cached.
+        // Discard the results: the policies cache them, and `Admission::of` reads them from there.
         drop(tokio::join!(members, writers));
     }
 

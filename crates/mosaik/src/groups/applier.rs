@@ -142,7 +142,7 @@ impl<M: StateMachine> Applier<M> {
     fn push(&self, work: Work<M>) {
         let mut queue = self.queue.lock();
         if queue.closed {
-            // Drop the work outside the lock. This wakes its caller.
+            // Unlock before `work` is dropped, because dropping it wakes the waiting caller.
             drop(queue);
             return;
         }

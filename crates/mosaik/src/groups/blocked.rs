@@ -24,9 +24,9 @@ thread_local! {
 
 /// Displays the stall behind this thread's latest `Offline` error, if there was one.
 ///
-/// Programs construct and match `Offline(item)`, so the variant cannot carry its cause. Like
-/// `errno`, the cause is kept beside it. The text names the group, so it stays true if it ends up
-/// on an earlier error of another group.
+/// Applications construct and match `Offline(item)`, so no field can be added for the cause. It is
+/// kept in a thread-local instead, like `errno`. The text names the stalled group, because it may
+/// also be displayed with an earlier error from another group.
 pub(crate) struct Hint;
 
 impl Hint {

@@ -148,7 +148,7 @@ impl<M: StateMachine> Bond<M> {
                 Ok(reason) => reason.clone(),
                 Err(_) => None,
             };
-            // The sender lives in the state, which this future holds.
+            // Hold `state` until here, because it owns the sender of the `closed` channel.
             drop(state);
             reason.expect("the sender is alive until the bond closes")
         }
@@ -257,7 +257,7 @@ impl BondsSender {
 
 /// A live view of this node's bonds in a group.
 pub struct Bonds<M: StateMachine> {
-    /// Tracks the last version that was read.
+    /// The current bonds. Behind a mutex, because reading them marks them as seen.
     bonds: Mutex<watch::Receiver<Arc<Map>>>,
     machine: PhantomData<fn() -> M>,
 }

@@ -17,17 +17,18 @@ pub(crate) struct Handover {
     pub(crate) uncommitted: Vec<Entry>,
     /// Bytes by which the commands may grow.
     pub(crate) room: usize,
-    /// Whether a connected peer runs a version that does not merge by effect.
+    /// Whether a connected peer runs an older mosaik version, which merges commands unchanged.
     pub(crate) has_legacy_peer: bool,
 }
 
-/// Rewrites commands as their effects for a merge. Without a carrier, they are sent unchanged.
+/// Replaces the losing side's commands in a merge with commands that reproduce their effects. A
+/// group without a carrier sends its commands unchanged.
 pub(crate) trait Carrier: Any + Send + Sync {
     /// Returns a replacement for each command, or `None` if the state has not caught up with the
     /// commands yet. May block.
     fn rewrite(&self, handover: &Handover) -> Option<Vec<Bytes>>;
 
-    /// Logs, counts and returns the number of writes that were displaced since the last call.
+    /// Logs and counts the writes lost to merge conflicts since the last call. Returns the count.
     fn report_displaced(&self) -> u64;
 
     /// Discards the merge data of commands up to `upto`, which have been compacted.

@@ -73,7 +73,8 @@ pub enum Event {
     },
     /// The members or their roles have changed.
     Membership,
-    /// This member has entered a lineage: a history that starts with a bootstrap or continuation.
+    /// This member now follows the given lineage: a history of the group that begins when the group
+    /// is bootstrapped or [continued](Event::Continued).
     Lineage(Digest),
     /// Two forks of the group merged and this side lost. Its state is rebuilt from the winner's.
     Merged {

@@ -43,7 +43,7 @@ pub(super) struct Inner<M: StateMachine> {
     pub(super) applier: Arc<Applier<M>>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) when: When,
-    /// The machine's state that is accessible outside its task.
+    /// State that a collection's machine shares with its handles.
     pub(super) view: Option<View>,
 }
 
@@ -109,7 +109,7 @@ impl<M: StateMachine> Group<M> {
         &self.0.config
     }
 
-    /// Returns the view that this node first joined the group with.
+    /// Returns the value passed to `GroupBuilder::with_view` when this node first joined.
     pub(crate) fn view<V: Send + Sync + 'static>(&self) -> Option<Arc<V>> {
         let view: Arc<dyn core::any::Any + Send + Sync> = self.0.view.clone()?;
         view.downcast().ok()
@@ -124,7 +124,7 @@ impl<M: StateMachine> Group<M> {
             .get_or_init(|| Box::new(can_discard));
     }
 
-    /// Returns the name of a different state machine that a peer runs with the same key.
+    /// If a peer uses the same key with a different state machine, returns that machine's name.
     pub(crate) fn other_machine(&self) -> Option<String> {
         self.0.shared.other_machine.lock().clone()
     }
@@ -179,9 +179,8 @@ impl<M: StateMachine> Group<M> {
         self.propose(commands.into_iter().collect(), WaitFor::Applied)
     }
 
-    /// Sends a command to the leader without waiting for the commit. Resolves once the command is
-    /// in the leader's log, with the index that it will have if this leader still leads when it is
-    /// committed.
+    /// Sends a command to the leader without waiting for the commit. Resolves with the command's
+    /// index once it is in the leader's log. The index is final only if the same leader commits it.
     pub fn feed(
         &self,
         command: M::Command,
@@ -412,7 +411,7 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
             tracing::warn!(why = %command.why_refused(), "a command cannot be encoded");
             NotSent::Encoding(error)
         })?;
-        // User code may panic here. No partial result is used afterwards.
+        // `AssertUnwindSafe` is fine here, because nothing is reused if user code panics.
         let read = || M::Command::reads_back(&buffer[start..]);
         match catch_unwind(AssertUnwindSafe(read)) {
             Ok(read) => read.map_err(|error| NotSent::Unreadable(error.to_string()))?,

@@ -68,7 +68,7 @@ impl GroupKey {
     }
 }
 
-/// Compares in constant time, as the hash's own comparison does.
+/// Compares two digests in constant time, using the `==` of the underlying hash type.
 fn same(a: &Digest, b: &Digest) -> bool {
     **a == **b
 }

@@ -42,7 +42,6 @@ const ATTEMPTS: u32 = 2;
 const ATTEMPTS_AFTER_REPLY: u32 = 3;
 /// Interval for checking that the earlier process is still running.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time limit for closing the temporary endpoint.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// TLS exporter label for the secret that binds a proof to its connection (RFC 5705, §4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik discovery";
@@ -138,7 +137,7 @@ impl Caller {
                     tracing::debug!(%error, "cannot bind an endpoint to contact a duplicate");
                 }
             }
-            // A queued suspect may still turn out to have started first.
+            // Declare this node first only after all suspected duplicates have been checked.
             if self.wanted.is_empty() {
                 self.state.comes_first();
             }
@@ -171,7 +170,7 @@ impl Caller {
 struct TempEndpoint {
     links: Links,
     tasks: Tasks,
-    /// The network's tasks.
+    /// The network's task set, which runs the cleanup after this endpoint is dropped.
     main: Tasks,
 }
 
@@ -217,10 +216,10 @@ impl Drop for TempEndpoint {
     fn drop(&mut self) {
         let endpoint = self.links.close();
         self.tasks.cancel();
-        // Runs to completion even during network shutdown.
+        // Close the endpoint in a task that network shutdown does not cancel.
         self.main.spawn_to_end(async move {
             if let Some(endpoint) = endpoint {
-                // The peer may be gone, and then nobody acknowledges that the connection is closed.
+                // Ignore a timeout: a peer that has exited never acknowledges the close.
                 let _ = tokio::time::timeout(CLOSE_TIMEOUT, endpoint.close()).await;
             }
         });
@@ -256,8 +255,8 @@ async fn bind(main: &Endpoint, to: &EndpointAddr, known: &RelayMap) -> Result<En
 
 /// Returns whether a duplicate could be running at `address`, given the local address `own`.
 ///
-/// On Linux, the store prevents two copies from running on one machine. A local address with
-/// another port is then only left over from before a restart.
+/// On Linux, the store prevents two copies from running on one machine. An address with a local IP
+/// but another port must therefore be this node's own, from before a restart.
 pub(in crate::discovery) fn may_be_duplicate(address: &EndpointAddr, own: &EndpointAddr) -> bool {
     let is_here = |socket: &SocketAddr| {
         own.ip_addrs().any(|here| {

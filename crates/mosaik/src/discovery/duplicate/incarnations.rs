@@ -54,14 +54,14 @@ pub(in crate::discovery) struct Incarnations {
     /// Whether a local entry that names `other` has been published.
     named: bool,
     yields_until: Option<Instant>,
-    /// An incarnation and whether it started first, as agreed by comparing uptimes.
+    /// Another incarnation, and whether a comparison of uptimes showed that it started first.
     decided: Option<(Life, bool)>,
 }
 
 /// The actions to take after seeing an entry signed by another incarnation.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::discovery) struct Reaction {
-    /// The incarnation that the local entry must name.
+    /// The other incarnation, to be recorded in the local entry so that it can detect this node.
     pub(in crate::discovery) name: Option<Life>,
     /// Whether to pause publishing the local entry.
     pub(in crate::discovery) yields: bool,
@@ -70,7 +70,7 @@ pub(in crate::discovery) struct Reaction {
 }
 
 impl SharedKey {
-    /// Logs the duplicate. Call once for each.
+    /// Logs a warning. Call it only once per duplicate.
     pub(in crate::discovery) fn warn(&self) {
         let addresses: Vec<_> = self.address.ip_addrs().collect();
         let peer = self.address.id.fmt_short();
@@ -155,7 +155,7 @@ impl Incarnations {
             self.latest = entry.update_version();
             let is_known = self.yields_until.is_some();
             reaction.yields = self.is_after(life);
-            // Set even if this node does not yield: it also marks the duplicate as detected.
+            // Set this even if publishing continues, because `is_known` above relies on it.
             self.yields_until = Some(now + YIELD_PERIOD);
             reaction.shared = (!is_known).then(|| SharedKey {
                 address: entry.address().clone(),

@@ -13,7 +13,7 @@ use {
 const QUOTA_KIB: u32 = 8 << 10;
 /// Total capacity, as a multiple of the per-peer quota.
 const TOTAL_QUOTAS: u32 = 4;
-/// Fixed cost per item, chosen so that one peer can fill only half of the inbox.
+/// Overhead charged per message, chosen so that one peer can fill only half of the driver's queue.
 const ITEM_KIB: u32 = 16;
 
 /// Tracks the memory used by queued messages. Cheap to clone.
@@ -23,7 +23,7 @@ pub(in crate::discovery) struct Buffer(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     quota_kib: u32,
-    /// Enforces the total, so that [`Buffer::emptied`] can wait for it.
+    /// Enforces the total capacity. [`Buffer::emptied`] waits by acquiring all of its permits.
     total: Arc<Semaphore>,
     /// Enforces each peer's share, in KiB.
     shares: Arc<Quota<1>>,

@@ -44,7 +44,7 @@ enum Command {
     Broadcast(Bytes),
     Join(Vec<PeerId>),
     Acknowledge(oneshot::Sender<()>),
-    /// A peer lost its admission.
+    /// Restarts the gossip layer to disconnect a peer that is no longer admitted.
     Evict,
     /// Simulates a lagged subscription.
     #[cfg(test)]
@@ -66,7 +66,7 @@ enum End {
 /// The handle to the gossip layer.
 #[derive(Clone)]
 pub(in crate::discovery) struct Gossip {
-    /// Replaced when the layer restarts.
+    /// The running iroh-gossip instance, replaced on each restart.
     layer: Arc<Mutex<Layer>>,
     commands: mpsc::Sender<Command>,
     state: Arc<State>,
@@ -175,13 +175,13 @@ impl Gossip {
         }
     }
 
-    /// Makes the overlay forget a peer that has lost its admission. This is needed even if the peer
-    /// is no neighbour: the overlay also keeps spare peers, and dials them without asking the gate.
+    /// Restarts gossip so that it forgets peers that are no longer admitted. Call it for
+    /// non-neighbours too: iroh-gossip keeps spare peers and dials them without an admission check.
     pub(in crate::discovery) fn part(&self) {
         self.command(Command::Evict);
     }
 
-    /// Simulates a lag during which the neighbour `unnoticed` left.
+    /// Simulates a subscription that lags and misses the departure of the neighbour `unnoticed`.
     #[cfg(test)]
     pub(in crate::discovery) fn lag(&self, unnoticed: PeerId) {
         self.active_view.lock().insert(unnoticed);
@@ -215,8 +215,8 @@ impl Gossip {
 impl Task {
     async fn run(mut self) {
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
-        // iroh-gossip leaves a topic that has no subscription, so keep a lagged subscription
-        // until it is replaced.
+        // Keep a lagged subscription alive until its replacement exists, because iroh-gossip leaves
+        // a topic when its last subscription is dropped.
         let mut lagged: Option<GossipSender> = None;
         loop {
             let subscribed = self.layer.subscribe(self.topic, self.bootstrap.clone());
@@ -262,7 +262,7 @@ impl Task {
         true
     }
 
-    /// Clears the neighbours. A new subscription reports current ones, but not missed departures.
+    /// Reports all neighbours as down. The new subscription reports those that are still connected.
     async fn forget_neighbors(&self) {
         let before = std::mem::take(&mut *self.active_view.lock());
         for peer in before {

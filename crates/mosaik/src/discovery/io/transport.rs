@@ -85,7 +85,7 @@ struct Inner {
     inbox: mpsc::Sender<Arrived>,
     incoming: Buffer,
     outgoing: Buffer,
-    /// Links to peers that are probed; without these they would be closed as unused.
+    /// Keeps the links to probed peers open, which would otherwise be closed as idle.
     held: Mutex<HashMap<PeerId, (LinkUse, Instant)>>,
 }
 
@@ -186,7 +186,7 @@ impl Transport {
                 // Here and below, replying fails only if the requester is gone.
                 let _ = incoming.accept(Bytes::new()).await;
             }
-            // A node that has left must not be rediscovered.
+            // Withhold the entry after leaving, so that peers do not rediscover this node.
             Some(Greeting::WhoAreYou) if self.0.state.has_left() => {
                 incoming.refuse(GracefulShutdown).await;
             }
@@ -245,7 +245,7 @@ impl Transport {
             return;
         };
         let Some(bytes) = self.read_exactly(&mut recv, len, &mut reservation).await else {
-            // Reset, or the sender would assume delivery. Fails if the sender is gone.
+            // Reset so that the sender does not assume delivery. Fails only if the sender is gone.
             let _ = send.reset(REJECTED);
             return;
         };
@@ -361,7 +361,7 @@ impl Transport {
         let body = async {
             opened.send.write_chunk(message).await.ok()?;
             opened.send.finish().ok()?;
-            // Ends when the peer has read it all and finished its side.
+            // Wait for the peer to finish its side, which acknowledges the whole message.
             opened.recv.read_to_end(0).await.ok()
         };
         match tokio::time::timeout(EXCHANGE_TIMEOUT, body).await {

@@ -19,7 +19,7 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// What a sub-stream carries, decoded from its greeting.
+/// The request on a sub-stream, decoded from its handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::discovery) enum Greeting {
     Message(Bytes),

@@ -76,7 +76,7 @@ async fn a_full_catalog_takes_no_more() {
     for _ in 0..4 {
         others.push(node_with_peer(id, &limited).await);
     }
-    // The others are not limited, and still find each other through the limited one's links.
+    // Four peers have joined, but the limited node's catalog may hold only three entries.
     until(limited.discovery(), long_timeout(), "as many as fit", |c| {
         c.peers_count() >= 2
     })
@@ -117,7 +117,7 @@ async fn assert_accepts_others(victim: &Network) {
     let peer = other.local().id();
     until(
         victim.discovery(),
-        // The attacker's messages time out after 10 s, which would free the budget anyway.
+        // Stay below 10 s, after which the attacker's messages time out and free the budget.
         seconds(5),
         "the large entry",
         |catalog| {

@@ -7,8 +7,8 @@ use {
     tokio::time::Instant,
 };
 
-/// Monitoring of a new peer starts within 10 s. The probe interval (0.5 s), the suspicion (1 s) and
-/// the wait for a refutation (2.75 s) follow. Connections would time out only after 30 s.
+/// Time limit for detecting a crash: up to 10 s until a new peer is monitored, 0.5 s to probe it, 1
+/// s to suspect it and 2.75 s to await a refutation. Connections time out only after 30 s.
 const DETECTION_SECONDS: u32 = 15;
 
 /// Starts a node in its own runtime. Shutting the runtime down simulates a crash.
@@ -60,7 +60,7 @@ async fn timed_a_node_that_ends_without_a_word_is_reported_by_all() {
             "the living are still there"
         );
     }
-    // The node cannot close without its runtime.
+    // Leak the node, because it cannot close without its runtime.
     std::mem::forget(victim);
     close(nodes).await;
 }

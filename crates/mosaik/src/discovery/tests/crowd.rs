@@ -46,7 +46,7 @@ async fn in_a_large_network_nodes_know_few_others_and_find_whom_they_need() {
         .await;
     }
 
-    // The two nodes have shared no topic so far.
+    // Call a function between two nodes that have no stream, function, group or tag in common yet.
     let double = UniqueId::from("double");
     let (asks, answers) = (&nodes[5], &nodes[18]);
     let caller: Caller<u32, u32> = asks.functions().caller().with_function_id(double).build();

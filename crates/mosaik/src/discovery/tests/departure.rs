@@ -29,7 +29,7 @@ async fn timed_a_farewell_that_is_cut_short_leaves_no_task() {
         .sign(&secret)
         .unwrap();
     assert!(node.discovery().feed(entry));
-    // Sends a message to the peer, which waits for the dial.
+    // Start a sync, whose message stays pending because the peer never answers the dial.
     drop(node.discovery().state().sync_with(&secret.public()));
     node.close().await;
     let gone = async {
@@ -93,7 +93,7 @@ async fn timed_everyone_hears_a_farewell_before_its_node_is_gone() {
     let leaving = others.pop().unwrap();
     let peer = leaving.local().id();
     leaving.close().await;
-    // Sooner than failure detection would notice.
+    // The time limit is too short for failure detection, so the leave message must arrive.
     for node in others.iter().chain([&first]) {
         until(node.discovery(), seconds(1.0), "it has left", |catalog| {
             catalog.get(&peer).is_none()

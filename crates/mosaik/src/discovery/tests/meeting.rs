@@ -144,7 +144,7 @@ async fn timed_a_departure_is_announced() {
     let started = tokio::time::Instant::now();
     third.close().await;
     for node in &nodes {
-        // Sooner than failure detection would notice.
+        // The time limit is too short for failure detection, so the leave message must arrive.
         until(node.discovery(), seconds(1.0), "the departure", |catalog| {
             catalog.get(&leaver).is_none()
         })

@@ -87,7 +87,7 @@ impl Process {
     }
 }
 
-/// The child's entry point: reports events until standard input closes. Does nothing as a test.
+/// Runs a child process's node until standard input closes. Does nothing in a normal test run.
 #[test]
 fn node() {
     let Ok(network) = std::env::var(NETWORK) else {
@@ -143,7 +143,7 @@ fn node() {
         loop {
             tokio::select! {
                 _ = &mut input => break,
-                // The duplicate may have been detected before the subscription.
+                // Use `wait_for`, which also sees a duplicate detected before subscribing.
                 was_first = async {
                     let shared = shared_key.wait_for(Option::is_some).await.unwrap();
                     shared.as_ref().is_some_and(|other| !other.was_first)

@@ -218,7 +218,7 @@ async fn bytes_that_are_no_message_disturb_nothing() {
                 greeting,
             )
             .await;
-        // Refused or accepted and then ignored; either way the link stays usable.
+        // The victim may refuse the request or ignore it. The link must stay usable either way.
         drop(opened);
     }
     let third = node_with_peer(id, &victim).await;

@@ -25,7 +25,7 @@ use {
     tokio::time::Instant,
 };
 
-/// Connection timeout while other handlers may be available.
+/// Time limit for connecting to a handler. It is short, so that another handler can be tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The outcome of an attempt.
@@ -45,7 +45,7 @@ pub(super) enum Refusal {
 }
 
 impl Pool {
-    /// Sends a request to a handler. `is_sent` is set as soon as the handler may have all of it.
+    /// Sends a request to a handler. Sets `is_sent` once the whole request may have arrived.
     pub(super) async fn attempt(
         &self,
         to: &CandidateInfo,
@@ -121,7 +121,7 @@ impl Pool {
         settings.functions.0.meter.attempts.increment(1);
         let answering = match slot.record.line() {
             Some(line) => match links.ask_again(line, &request).await {
-                // The handler closed the sub-stream.
+                // The handler closed the pooled sub-stream, so open a new one below.
                 Err(Unanswered::NotSent(_)) => None,
                 other => Some(other),
             },

@@ -14,7 +14,7 @@ impl Budget {
         Self(Mutex::new(MAX_TOKENS))
     }
 
-    /// Credits one call.
+    /// Adds the retry tokens that one call earns.
     pub(super) fn deposit(&self) {
         let mut left = self.0.lock();
         *left = (*left + TOKENS_PER_CALL).min(MAX_TOKENS);

@@ -28,9 +28,9 @@ use {
 /// The settings of a caller.
 #[non_exhaustive]
 pub struct Config {
-    /// The function.
+    /// The function's id.
     pub function_id: FunctionId,
-    /// Which handlers are called.
+    /// The predicate that handlers must meet.
     pub require: Require,
     /// Validators of the handlers' tickets. Each must accept at least one ticket of a handler.
     pub handler_auth: Validators,
@@ -40,7 +40,7 @@ pub struct Config {
     pub call_timeout: Duration,
     /// The condition under which the caller is online.
     pub online_when: OnlineWhen,
-    /// Which handler gets a call.
+    /// The strategy for choosing a handler.
     pub preference: Preference,
     /// Whether a request may be executed more than once.
     pub idempotent: bool,
@@ -150,8 +150,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Sets the condition under which [`When::online`] resolves. Default: there is a handler. Calls do
-    /// not wait for it, only for a handler.
+    /// Sets the condition under which [`When::online`] resolves. Default: at least one handler is
+    /// available. Calls ignore this condition and proceed as soon as there is a handler.
     pub fn online_when<F>(mut self, f: F) -> Self
     where
         F: Fn(HandlerConditions) -> HandlerConditions + Send + Sync + 'static,
@@ -160,7 +160,7 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Which handler gets a call. Default: the nearest.
+    /// Sets the strategy for choosing a handler. Default: the nearest handler.
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.config.preference = preference;
         self

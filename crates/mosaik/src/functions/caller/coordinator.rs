@@ -70,7 +70,7 @@ async fn watch(pool: &Pool) {
 async fn throttled_change(rtts: &mut watch::Receiver<()>) {
     tokio::time::sleep_until(Instant::now() + RTT_DEBOUNCE).await;
     if rtts.changed().await.is_err() {
-        // The catalog has closed too, and its watcher handles shutdown.
+        // Discovery has stopped. Never resolve, and let the catalog watcher end the task.
         pending::<()>().await;
     }
 }
@@ -86,7 +86,7 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         if !peer.functions().contains(&settings.id) {
             continue;
         }
-        // Measure every handler, or the nearest one could not be chosen.
+        // Measure a handler if its RTT is unknown, or if its eligibility depends on the RTT.
         if peer.rtt().is_none() || nearness::decides(&peer, |peer| discovery.is_eligible(peer)) {
             unmeasured.push(peer.clone());
         }

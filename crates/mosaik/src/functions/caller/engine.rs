@@ -42,10 +42,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const TICKET_PROPAGATION: Duration = Duration::from_secs(2);
 /// Maximum concurrent attempts per call.
 const MAX_ATTEMPTS: usize = 3;
-/// After a refusal, retry a handler only if there is time for this many more refusals. Timing out
-/// mid-attempt would turn a definite refusal into an unknown outcome.
+/// A handler that refused is retried only if the time left is this multiple of the refusal's
+/// latency. Timing out mid-attempt would turn a definite refusal into an unknown outcome.
 const MARGIN: u32 = 4;
-/// Bounds on that margin, as divisors of the call's timeout.
+/// The time reserved by [`MARGIN`] is clamped to between 1/16 and 1/4 of the call's timeout.
 const LAST_PART_MIN: u32 = 16;
 const LAST_PART_MAX: u32 = 4;
 
@@ -353,7 +353,7 @@ impl Pool {
             RequestTooLarge::REASON,
         ];
         if *reason == NoCapacity::REASON {
-            // The handler's `Record` applies the backoff.
+            // Add no delay here, because `Record` already backs off from a full handler.
             return Some(now);
         }
         if *reason == NotAllowed::REASON {

@@ -19,8 +19,8 @@ pub enum CallError<E> {
     /// No eligible handler was found in time. The request was not executed.
     #[error("no eligible handler available")]
     Unavailable,
-    /// The handlers refused, for this reason, and the request was not executed. With
-    /// `HandlerFailure`, the function panicked.
+    /// The handlers refused the request for this reason, and did not execute it. The exception is
+    /// `HandlerFailure`, which means that the function ran and panicked.
     #[error("call rejected by handler: {0}")]
     Rejected(ApplicationClose),
     /// No handler could be reached. The request was not executed.
@@ -33,7 +33,7 @@ pub enum CallError<E> {
     /// [`AnswerTooLarge`].
     #[error("response decoding failed: {0}")]
     Decode(#[source] Box<dyn Error + Send + Sync + 'static>),
-    /// The handler was lost after it had the request. Whether it was executed is not known.
+    /// Contact with the handler was lost after sending the request, which may have been executed.
     ///
     /// [Idempotent](crate::functions::Function::IDEMPOTENT) calls fail over to another handler
     /// first.
@@ -47,10 +47,9 @@ pub enum CallError<E> {
 pub struct AnswerTooLarge;
 
 impl<E> CallError<E> {
-    /// Whether the request was executed. `None` if that is not known: it was executed once, in
-    /// part, or not at all.
+    /// Returns whether the request was executed, or `None` if it may have run fully or in part.
     ///
-    /// If it is `Some(false)`, the call can be made again.
+    /// After `Some(false)`, it is safe to repeat the call.
     pub fn has_run(&self) -> Option<bool> {
         match self {
             Self::Application(_) | Self::Decode(_) => Some(true),

@@ -1,4 +1,4 @@
-//! [`Caller`]: the handle that calls.
+//! [`Caller`]: the handle for calling a remote function.
 
 use {
     super::{
@@ -41,8 +41,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
-    /// The id under which the caller finds handlers. It depends on the tickets that the function asks
-    /// for.
+    /// Returns the id used to find handlers, which also depends on the required tickets.
     pub fn function_id(&self) -> &FunctionId {
         &self.pool.settings.id
     }
@@ -141,7 +140,7 @@ pub struct Call<'c, Req: Datum, Res: Datum, E: Datum = ()> {
 }
 
 impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
-    /// How long the call may take, finding a handler included. Default: the caller's.
+    /// Sets the timeout, including the time to find a handler. Default: the caller's timeout.
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
@@ -157,7 +156,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Call<'_, Req, Res, E> {
         self
     }
 
-    /// Which handler gets the call. Default: the caller's preference.
+    /// Sets the strategy for choosing a handler. Default: the caller's preference.
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.preference = Some(preference);
         self

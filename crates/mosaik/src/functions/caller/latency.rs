@@ -3,7 +3,7 @@
 use {core::time::Duration, parking_lot::Mutex};
 
 const MAX_SAMPLES: usize = 256;
-/// Samples between recomputations of the percentile, and before the first.
+/// Percentiles are recomputed each time that this many new samples have been recorded.
 const SORT_INTERVAL: usize = 32;
 
 /// A ring buffer of one caller's latency samples.

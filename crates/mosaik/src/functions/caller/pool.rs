@@ -35,7 +35,7 @@ pub(super) struct Settings {
     pub(super) config: Config,
 }
 
-/// What a caller's handles, coordinator and calls share.
+/// State shared by a caller's handles, coordinator and calls.
 pub(super) struct Pool {
     pub(super) settings: Settings,
     pub(super) candidates: watch::Sender<Arc<CandidatesMap>>,
@@ -50,7 +50,7 @@ pub(super) struct Pool {
     turns: AtomicU64,
 }
 
-/// Handlers already tried, with their retry times. `None` means not until the entry changes.
+/// Handlers already tried, each with its retry time, or `None` to wait for a discovery update.
 #[derive(Default)]
 pub(super) struct Tried(Vec<(PeerId, Option<Instant>)>);
 
@@ -84,7 +84,6 @@ pub(super) enum Choice {
     Later(Instant),
     /// All handlers were tried.
     Exhausted,
-    /// There are no handlers.
     NoHandlers,
 }
 
@@ -159,7 +158,7 @@ impl Pool {
         }
     }
 
-    /// Whether there is a handler that a call has not asked yet, or may ask again.
+    /// Returns whether any handler is untried or due for a retry.
     pub(super) fn has_others(&self, tried: &Tried) -> bool {
         let now = Instant::now();
         let may_be_asked = |peer| match tried.find(peer) {

@@ -68,7 +68,7 @@ impl Preference {
     }
 }
 
-/// Rendezvous hashing: every caller comes to the same order of handlers for a key.
+/// Hashes the key with the handler's id, so all callers rank handlers alike (rendezvous hashing).
 fn weight(key: &UniqueId, candidate: &CandidateInfo) -> u64 {
     let weight: Digest = key.derive(candidate.entry().id().as_bytes());
     let (first, _) = weight.as_bytes().split_first_chunk().expect("32 bytes");

@@ -32,9 +32,9 @@ struct State {
     open: usize,
     /// The estimated concurrency limit, set after a refusal.
     window: Option<usize>,
-    /// Responses received with a full window since the window last grew.
+    /// Responses received while `open` was at the `window` limit. Enough of them raise the limit.
     answered: usize,
-    /// When to next probe a handler whose window is full.
+    /// When one call may next exceed `window`, to test whether the handler has more capacity.
     next_probe: Instant,
     pause: Backoff,
     /// The last reported load from other callers, with its timestamp.
@@ -93,7 +93,7 @@ impl Record {
         state.open + others.map_or(0, |(_, others)| others)
     }
 
-    /// Returns whether the handler is demoted and its last turn, or when to retry if it is full.
+    /// Returns `(is_failing, last_turn)` for ranking the handler, or its retry time if it is full.
     pub(super) fn standing(&self, now: Instant) -> Result<(bool, u64), FullUntil> {
         let state = self.0.lock();
         let is_full = state.window.is_some_and(|window| state.open >= window);
@@ -111,7 +111,7 @@ impl Record {
     ) -> Slot {
         let mut state = self.0.lock();
         if state.window.is_some_and(|window| state.open >= window) {
-            // Let one call probe for more capacity.
+            // This call exceeds the window to test for more capacity. Delay the next such call.
             state.next_probe = now + state.pause.delay();
         }
         state.open += 1;
@@ -140,7 +140,7 @@ impl Record {
         state.failures = 0;
         state.broken_until = Instant::now();
         state.pause.reset();
-        // The reported load excludes the call just answered.
+        // Subtract our own calls, except the one just answered, which `load` already excludes.
         let others = load.saturating_sub(state.open - 1);
         state.others = Some((Instant::now(), others));
         let Some(window) = state.window else {

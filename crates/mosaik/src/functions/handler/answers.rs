@@ -17,7 +17,7 @@ const MAX_REQUESTS: usize = 4_096;
 /// Maximum total size of cached responses. The newest is kept even if it is larger.
 const MAX_BYTES: usize = 8 << 20;
 
-/// Keys are scoped to their caller.
+/// A caller and its idempotency key, so that the keys of different callers cannot collide.
 type Key = (PeerId, Digest);
 
 /// One handler's cached outcomes. The oldest is evicted first.
@@ -42,7 +42,7 @@ struct Request {
 pub(super) enum Known {
     /// The request is new and should be executed.
     New(Claim),
-    /// A duplicate. Receives the original's outcome, or stays `None` if that is never known.
+    /// The request is a duplicate. The receiver yields the original's outcome, if it produces one.
     Repeated(watch::Receiver<Option<Outcome>>),
     /// The key was used for another request.
     Reused,

@@ -28,7 +28,7 @@ use {
 /// The settings of a handler.
 #[non_exhaustive]
 pub struct HandlerConfig {
-    /// The function. With `None`, the id is derived from the types.
+    /// The function's id. With `None`, the id is derived from the types.
     pub function_id: Option<FunctionId>,
     /// The predicate that callers must meet.
     pub require: Require,
@@ -99,8 +99,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         }
     }
 
-    /// The function's id. Default: the one derived from the types of request and answer, or from that
-    /// of the [`Function`].
+    /// Sets the function's id. Default: derived from the request and response types, or from the
+    /// type that implements [`Function`].
     pub fn with_function_id(mut self, function_id: impl Into<FunctionId>) -> Self {
         self.config.function_id = Some(function_id.into());
         self
@@ -148,8 +148,8 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
 
     /// Sets whether cancelled calls keep running. Default: `false`, which drops their futures.
     ///
-    /// With `true`, [`CallContext::cancelled`] tells the function. Dropping the handler or closing the
-    /// network ends all calls in any case.
+    /// With `true`, the function can detect cancellation with [`CallContext::cancelled`]. Dropping
+    /// the handler or closing the network always ends all calls.
     pub const fn run_to_completion(mut self, value: bool) -> Self {
         self.config.run_to_completion = value;
         self

@@ -30,8 +30,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
         }
     }
 
-    /// The id under which others find the handler. It depends on the tickets that the function asks
-    /// for.
+    /// Returns the id by which callers find the handler. It also depends on the required tickets.
     pub fn function_id(&self) -> &FunctionId {
         &self.serving.id
     }

@@ -11,11 +11,11 @@ const TOTAL_CALLS_FACTOR: usize = 16;
 /// The total byte limit, as a multiple of the per-peer limit.
 const TOTAL_BYTES_FACTOR: usize = 4;
 
-/// Smaller size changes are ignored; the call limit bounds the error.
+/// A permit is not resized by less than this. The call limit keeps the uncounted total small.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// Limits each peer to half of its sub-streams and twice `Limits::frame_bytes` for calls. Responses
-/// count until they are written, so a peer that does not read them exhausts its quota.
+/// Limits a peer's calls to half of its sub-streams, and their size to twice `Limits::frame_bytes`.
+/// Responses count until they are written, so a peer that does not read them exhausts its quota.
 pub(in crate::functions) struct CallQuota(Arc<Quota<2>>);
 
 /// A call's permit, held from reading the request until the response is delivered.

@@ -213,7 +213,7 @@ async fn execute(
             return Err((begun, ProtocolViolation::REASON));
         }
     };
-    // Admission may have relied on current connections, so this one must still be open.
+    // Refuse if the connection has closed, since admission may depend on how a peer is connected.
     if !begun.is_connected() {
         return Err((begun, NotAllowed::REASON));
     }
@@ -520,7 +520,7 @@ impl<'f> Responder<'f> {
         }
     }
 
-    /// Returns the bytes that must precede the next frame.
+    /// Returns the response header on the first call, and an empty buffer afterwards.
     fn front(&mut self) -> BytesMut {
         if std::mem::replace(&mut self.has_begun, true) {
             return BytesMut::new();
@@ -586,7 +586,7 @@ impl<'f> Responder<'f> {
         let abandoned = self.abandoned(deadline);
         let known = async {
             let known = outcome.wait_for(Option::is_some).await;
-            // Never re-execute a request whose outcome is unknown.
+            // If the original ends without an outcome, report `Cancelled` instead of rerunning it.
             known.map_or(None, |known| known.clone())
         };
         tokio::select! {

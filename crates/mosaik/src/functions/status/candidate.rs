@@ -31,13 +31,12 @@ impl CandidateInfo {
         self.peer.rtt()
     }
 
-    /// Calls of this caller that the handler has not answered yet.
+    /// Returns the number of this caller's calls that the handler has not answered yet.
     pub fn open_calls(&self) -> usize {
         self.record.open()
     }
 
-    /// Estimates the handler's calls in flight: this caller's, plus recently reported ones of
-    /// others.
+    /// Estimates the handler's running calls, from this caller's calls and the last load report.
     pub fn load(&self) -> usize {
         self.record.load()
     }

@@ -8,8 +8,8 @@ use {
 conditions! {
     /// A condition on the handlers that a caller can call.
     ///
-    /// It is met when there are at least as many as set with `minimum_of` that have all the tags and
-    /// meet all the predicates. You can await it, or compare it with a `bool`.
+    /// The condition is met when enough handlers (see `minimum_of`) have all the tags and meet all
+    /// the predicates. You can await it, or compare it with a `bool`.
     pub struct HandlerConditions on CandidatesMap, peer: CandidateInfo::entry;
     /// Requires at least `min` handlers. Default: 1.
     minimum_of;
@@ -17,7 +17,6 @@ conditions! {
     with_tags;
     /// Counts only handlers that meet this predicate, and all that were added before.
     with_predicate;
-    /// Resolves when the condition is met. If it is not met when the caller is gone, it never
-    /// resolves.
+    /// Resolves when the condition is met. Stays pending if the caller is dropped before that.
     Future;
 }

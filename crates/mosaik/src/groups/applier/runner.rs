@@ -136,7 +136,7 @@ impl<M: StateMachine> Runner<M> {
                 asked.fail(QueryError::Overloaded);
             }
             Work::Query(asked) if is_torn => asked.fail(QueryError::Offline),
-            // Only committed outcomes depend on the state.
+            // Report other outcomes at once: only `Committed` must wait for the state.
             Work::Resolve(reply, outcome) if !matches!(outcome, Outcome::Committed { .. }) => {
                 return Some(Work::Resolve(reply, outcome));
             }
@@ -153,7 +153,7 @@ impl<M: StateMachine> Runner<M> {
         None
     }
 
-    /// Discards deferred entries of an abandoned lineage.
+    /// Discards the deferred work before the state is reset, and replies to the waiting callers.
     fn discard_deferred(&mut self) {
         for work in std::mem::take(&mut self.deferred) {
             match work {
@@ -175,7 +175,7 @@ impl<M: StateMachine> Runner<M> {
                 ReadOutcome::Overloaded => QueryError::Overloaded(query),
                 _ => QueryError::Offline(query),
             }),
-            // Dropping a save request notifies the requester.
+            // Drop all other work once halted. A dropped save request notifies its requester.
             _ if self.halted.is_some() => {}
             Work::Receive(peer, message) => {
                 let received = self.replica().receive(peer, &message);
@@ -268,7 +268,7 @@ impl<M: StateMachine> Runner<M> {
     }
 
     async fn save(&mut self, mut request: SaveRequest) {
-        // The staging area has one user at a time.
+        // Wait for the previous save, because both would write to the store's staging area.
         self.saved().await;
         let Some(mut store) = request.take_store() else {
             return;

@@ -414,7 +414,7 @@ async fn a_session_that_replaces_another_has_to_end_what_that_one_has_begun() {
     let node = node();
     node.apply(1..=2);
     node.tear().await;
-    // The log passes this session's target before the session changes anything.
+    // Start a second session, then commit past its target before it has received any state.
     node.synchronise(6);
     node.is_torn().await;
     node.apply(3..=8);

@@ -78,7 +78,7 @@ enum HelloDecision {
     NeedsValidation(PeerInfo),
 }
 
-/// Backs the application's handle to a bond.
+/// Lets the application's `Bond` handle close the bond and read its RTT.
 struct Control {
     slot: Slot,
     peer: PeerId,
@@ -304,7 +304,7 @@ impl Member {
     pub(super) fn on_validated(&mut self, peer: PeerId, io: &mut Io) {
         let key = peer_key(&peer);
         match self.asked.remove(&key).flatten() {
-            // If the lane has changed, the peer sends a new hello.
+            // Recheck the proof, which is invalid if the lane changed. The peer then resends it.
             Some(hello) if self.has_proven(peer, &hello, io) => self.on_hello(peer, &hello, io),
             _ => self.check_ticket(key, io),
         }
@@ -337,7 +337,7 @@ impl Member {
             return;
         };
         let lane = Arc::clone(lane);
-        // Derive the bond id from the lane that the lower peer id writes, so both sides agree.
+        // Derive the bond id from the outgoing lane of the node with the lower id, so both agree.
         let named = if io.local() < peer {
             Some(link)
         } else {
@@ -527,7 +527,7 @@ impl Member {
             return;
         };
         let Some(up) = &bond.up else {
-            // A peer that we refused may have a ticket now, and need not wait out the backoff.
+            // Retry a refused peer without waiting for the backoff, as it may have a ticket now.
             if bond.evidence.answered != 0 {
                 self.send_hello(key, io);
             }

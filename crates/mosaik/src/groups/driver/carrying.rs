@@ -1,8 +1,8 @@
-//! Merging by effect, as far as the driver is concerned (ADR 13).
+//! Rewrites a collection's commands as their effects when two forks of a group merge (ADR 13).
 //!
-//! The core hands a losing side's commands over in batches, and repeats a batch until the winner has
-//! it. For a collection, the first copy of a batch starts a rewrite in another thread, and a later
-//! copy is sent with the result. Operation ids stay the same, so each write still arrives once.
+//! The core sends the losing side's commands in batches, and resends each until the winner has it.
+//! The driver drops the first send and starts a rewrite on another thread. A later resend then
+//! carries the rewritten commands. Operation ids stay the same, so each write still arrives once.
 
 use {
     super::{io::Io, member::Member},
@@ -18,15 +18,15 @@ use {
     std::sync::{Arc, OnceLock},
 };
 
-/// Bytes of a batch that a leader accepts.
+/// Maximum size of a batch that a leader accepts.
 const BATCH_BYTES: usize = limits::ENTRY_BYTES / 2;
-/// What each command counts for besides its own bytes.
+/// Bytes added to each command's length when computing a batch's size.
 const COMMAND_OVERHEAD: usize = 8;
 
-/// The result of a rewrite, once it has ended. `None` means that it has to be repeated.
+/// Set when a rewrite ends: the new commands, or `None` if the rewrite must be retried.
 type Rewritten = Arc<OnceLock<Option<Vec<Bytes>>>>;
 
-/// What a rewrite is valid for.
+/// Identifies the input of a rewrite, so that the result is used only for the same batch.
 #[derive(PartialEq, Eq)]
 struct Batch {
     lineage: Lineage,
@@ -34,11 +34,11 @@ struct Batch {
     has_legacy_peer: bool,
 }
 
-/// What a member keeps for merging by effect.
+/// A member's current rewrite, and its records of legacy peers (older mosaik versions).
 #[derive(Default)]
 pub(super) struct Carrying {
     current: Option<(Batch, Rewritten)>,
-    /// The losing lineage of the last merge that was logged as involving a legacy peer.
+    /// The losing lineage in the last legacy peer warning, kept to warn only once per merge.
     warned_of: Option<Lineage>,
     /// Legacy peers from which entries are withheld. Only peers with a bond stay listed.
     withheld: Vec<PeerKey>,
@@ -122,7 +122,7 @@ impl Member {
             room: BATCH_BYTES.saturating_sub(bytes),
             has_legacy_peer,
         };
-        // Leaders bound what is uncommitted, see `limits::BACKLOG_BYTES`.
+        // The uncommitted tail can be read whole, because `limits::BACKLOG_BYTES` bounds its size.
         let tail = (status.commit.next(), status.last.index);
         let mut stored = None;
         match (&self.store, &io.disk) {
@@ -157,7 +157,8 @@ impl Member {
         }
     }
 
-    /// Whether a legacy member may have these entries. It must fall behind rather than diverge.
+    /// Returns whether a peer with an older mosaik version would apply `entries` identically. If
+    /// not, they are withheld, so that the peer falls behind instead of diverging.
     fn may_replicate(&mut self, peer: PeerKey, entries: &[Entry]) -> bool {
         let Some(carrier) = self.machine.carrier() else {
             return true;
@@ -195,7 +196,7 @@ impl Member {
             .collect()
     }
 
-    /// Logs the end of a hand-over, and frees what was kept for it.
+    /// Logs that this side's commands were handed to a merge's winner, and frees the rewrite state.
     pub(super) fn finish_handover(
         &mut self,
         (from, into): (Lineage, Lineage),

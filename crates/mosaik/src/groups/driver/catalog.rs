@@ -36,8 +36,8 @@ impl Listed {
         }
     }
 
-    /// Returns the peers to bond with. An observer picks all non-observers and its successors in
-    /// the ring of observers. Other members pick everyone.
+    /// Returns the peers to bond with. An observer picks all non-observers and the next few
+    /// observers in key order, wrapping around. Other members pick everyone.
     fn wanted(&self, me: PeerKey, observes: bool) -> BTreeSet<PeerKey> {
         if !observes {
             return self.peers.clone();

@@ -30,7 +30,7 @@ const MAX_RETAINED_ENTRIES: u64 = 262_144;
 const MAX_RETAINED_BYTES: u64 = 64 << 20;
 /// Size at which a log that cannot be compacted is reported.
 const GROWTH_WARNING_BYTES: u64 = 64 << 20;
-/// Maximum number of messages deferred while the core is frozen. Further ones are dropped.
+/// Maximum number of messages deferred during a snapshot installation. Further ones are dropped.
 const DEFERRED_MESSAGES: usize = 1_024;
 /// Maximum total size of deferred messages.
 const DEFERRED_BYTES: usize = 64 << 20;
@@ -84,7 +84,7 @@ pub(super) struct Compaction {
     wanted: Option<Box<SnapshotMeta>>,
     /// A received snapshot to store once the staging area is free.
     reached: Option<Box<SnapshotMeta>>,
-    /// Inputs deferred while the core is frozen. `None` if it is not frozen.
+    /// The core's inputs, deferred while a received snapshot is installed. `None` at other times.
     deferred: Option<VecDeque<Input>>,
     deferred_bytes: usize,
 }
@@ -180,7 +180,7 @@ impl Member {
     pub(super) fn maybe_compact(&mut self, io: &mut Io) {
         match self.compaction.stage {
             Stage::Idle if self.compaction.marks.is_due(self.compaction.stored_bytes) => {
-                // A leader repeats its snapshot offer after four election timeouts.
+                // Allow six election timeouts, since a leader repeats a snapshot offer after four.
                 let timeout = self.config.consensus().election_timeout * 6;
                 let waited_for = self
                     .compaction
@@ -228,12 +228,12 @@ impl Member {
 
     fn take_snapshot(&mut self, safe: Index, io: &mut Io) {
         if self.compaction.wanted.is_some() {
-            // The state is being replaced and may be incomplete.
+            // Skip the snapshot, because a state sync may have partly replaced the state.
             return;
         }
         let Some(meta) = self.core.snapshot_meta(self.applied) else {
-            // The core forgets positions far behind the entries sent to the applier. Those entries
-            // will have been applied when the applier replies.
+            // The applier is so far behind that the core no longer caches its position. Ask again:
+            // the applier replies only after it has applied the queued entries.
             if self.applied < self.dispatched {
                 self.compaction.stage = Stage::Asked;
                 self.machine.check_compaction(self.epoch);
@@ -251,7 +251,7 @@ impl Member {
         if !self.is_on_disk() {
             self.snapshot_taken(*meta, cut.index, io);
         } else if self.compaction.cannot_save {
-            // The log must stay, but recovery does not need the application's command store.
+            // Without a snapshot, a restart needs the whole log. Compact only the command store.
             self.machine.compact(cut.commands.into());
             self.note_growth();
         } else {
@@ -336,8 +336,8 @@ impl Member {
         }
     }
 
-    /// Installs the staged snapshot. A core that will resume from it is frozen meanwhile, because
-    /// its writes would extend a log that no longer exists.
+    /// Installs the staged snapshot. For a received snapshot, the core's inputs are deferred
+    /// meanwhile, so that the core does not append to the log that is being replaced.
     fn install(&mut self, snapshot: Stored, saved: Saved, io: &mut Io) {
         let meta = match &snapshot {
             Stored::Received { meta } if !self.core.wants_snapshot(meta.last) => {

@@ -58,7 +58,7 @@ impl Handshake {
         };
     }
 
-    /// Returns `nonce` and `heard` for the next hello. A new attempt uses `fresh` as its nonce.
+    /// Returns our nonce and the peer's (or 0) for the next hello. A new attempt uses `fresh`.
     pub(super) fn next_hello(&mut self, fresh: u64) -> (u64, u64) {
         if self.nonce == 0 {
             self.nonce = fresh.max(1);

@@ -53,7 +53,7 @@ pub(crate) struct Settled {
     pub(crate) accepted: Option<(Term, Index)>,
 }
 
-/// What a proposal's caller waits for.
+/// The reply channel of a proposal, and when to reply on it.
 #[derive(Debug)]
 pub(crate) enum Reply {
     /// Reply once the commands are committed and applied locally.
@@ -118,7 +118,7 @@ pub(crate) enum LaneEvent {
         link: Link,
         /// The reader stops when this is dropped.
         alive: oneshot::Sender<()>,
-        /// Set once the peer has proven a key.
+        /// Set once the peer has proven that it holds a group key.
         proven: Arc<AtomicBool>,
     },
     Frames {

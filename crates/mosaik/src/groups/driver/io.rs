@@ -37,7 +37,7 @@ pub(super) struct Io {
     pub(super) disk: Option<Disk>,
     /// Scratch space for a core's outputs.
     pub(super) outputs: Outputs,
-    /// Set when the first in-memory member starts.
+    /// The record that shows local peers that this process runs. Created on first use.
     presence: Option<(ProcessId, Presence)>,
 }
 
@@ -69,7 +69,7 @@ impl Io {
 
     /// Returns the id that peers on this machine use to check whether this node is running.
     pub(super) fn process(&mut self) -> ProcessId {
-        /// One in this many nodes removes the stale presence records of others.
+        /// A node cleans up other nodes' stale presence records with a chance of one in this many.
         const SWEEP_EVERY: u64 = 32;
         if let Some((process, _)) = &self.presence {
             return *process;

@@ -32,8 +32,8 @@ use {
 
 /// Quota of unprocessed KiB per peer and lane kind. A larger frame takes the whole quota.
 const QUOTA_KIB: usize = 4 << 10;
-/// Idle timeout of an unproven peer's lane, in handshake timeouts. By default it exceeds the retry
-/// delay of refused members. Closing too early only costs a new lane.
+/// Multiple of the handshake timeout after which an idle lane closes if its peer has not proven a
+/// group key. With the default timeout, the lane outlasts the retry delay of a refused member.
 const IDLE_TIMEOUT_FACTOR: u32 = 8;
 /// Maximum size of a lane's first message.
 const MAX_HEADER_BYTES: usize = 64;
@@ -125,7 +125,7 @@ struct IncomingLane {
     reader: Reader,
     quota: Arc<Semaphore>,
     proven: Arc<AtomicBool>,
-    /// Idle timeout until the peer has proven a key.
+    /// Idle timeout that applies until the peer proves that it holds a group key.
     idle_timeout: Duration,
 }
 
@@ -171,7 +171,7 @@ impl IncomingLane {
             let inbound = self.reader.read(frames, false);
             match tokio::time::timeout(self.idle_timeout, inbound).await {
                 Ok(read) => return Some(read),
-                // The peer may have proven a key on another lane.
+                // Keep reading if the peer has meanwhile proven a group key on another lane.
                 Err(_) if self.is_proven() => {}
                 Err(_) => return None,
             }

@@ -12,7 +12,7 @@ const FULL_BATCH: usize = 64;
 const MAX_LINGER: Duration = Duration::from_millis(1);
 /// Maximum linger when the group is disk-bound.
 const MAX_DISK_LINGER: Duration = Duration::from_millis(20);
-/// Write latency from which the store is the bottleneck, so that separate writes gain nothing.
+/// A group counts as disk-bound if its writes take at least this long.
 const SLOW_STORE_LATENCY: Duration = Duration::from_micros(500);
 
 /// A batch that could be proposed.
@@ -60,7 +60,7 @@ impl Linger {
         self.callers = self.callers.max(callers);
         self.until = self.deadline(batch, since).filter(|until| *until > now);
         if self.until.is_none() {
-            // Decay the estimate when callers do not return.
+            // Lower the estimated number of callers by a quarter, but not below the actual count.
             self.callers = callers.max(self.callers - self.callers.div_ceil(4));
             self.since = None;
         }
@@ -77,7 +77,7 @@ impl Linger {
             return (batch.calls < batch.in_flight).then(|| since + MAX_LINGER);
         }
         if batch.in_flight > 0 {
-            // The batch would only wait in the store's queue.
+            // Linger during the earlier write, since this batch would have to queue behind it.
             return Some(since + (self.store_time * 2).min(MAX_DISK_LINGER));
         }
         let missing = batch.calls < self.callers;
@@ -177,7 +177,7 @@ mod tests {
     fn halves_that_would_take_turns_at_a_slow_store_come_together() {
         for callers in [2, 7, 63, 64] {
             let (entries, answered) = run(callers, Duration::from_millis(4), at(300).since(at(0)));
-            // A call takes 4.3 ms plus simulation steps. Alternating batches would halve the rate.
+            // At 4.3 ms per call, this rate is reached only if all callers share each batch.
             assert!(answered >= callers * 215, "{callers}: {answered}");
             assert!(entries * callers <= answered + 4 * callers, "{entries}");
         }

@@ -41,7 +41,7 @@ pub(super) struct Marks {
     last: Mark,
     /// The position at the last compaction attempt.
     asked: Mark,
-    /// Whether to retry compaction as soon as a tail has accumulated.
+    /// Whether the next compaction is due early. See [`Marks::ask_soon`].
     soon: bool,
 }
 
@@ -92,7 +92,7 @@ impl Marks {
         let bytes = self.last.bytes - self.asked.bytes;
         let entries = self.last.index.0.saturating_sub(self.asked.index.0);
         let is_due = if self.soon {
-            // By then, the snapshot's end precedes the retained tail.
+            // Wait for twice the retained tail, so that the log can be cut at the last snapshot.
             entries >= 2 * TAIL_ENTRIES || bytes >= 2 * TAIL_BYTES
         } else {
             entries >= COMPACT_ENTRIES || bytes >= COMPACT_BYTES
@@ -106,8 +106,8 @@ impl Marks {
         self.soon = false;
     }
 
-    /// Schedules an early retry because the core had not cached the compaction point, as happens
-    /// when it is idle. The core does remember the end of the new snapshot.
+    /// Schedules an early retry after the core could not compact at a position that it had not
+    /// cached. The retry can use the end of the new snapshot, which the core always knows.
     pub(super) const fn ask_soon(&mut self) {
         self.soon = true;
     }
@@ -121,7 +121,7 @@ impl Marks {
         let fits =
             |mark: &&Mark| mark.index <= snapshot.0 && mark.commands <= safe && leaves_tail(mark);
         let mark = self.samples.iter().rev().find(fits).copied()?;
-        // The snapshot's end is also a valid point, and needs no cached entry.
+        // Prefer the snapshot's end, where the core can compact without having the entry cached.
         let after = self.samples.iter().find(|after| after.index >= snapshot.0);
         let whole = snapshot.1 <= safe && after.is_some_and(leaves_tail);
         Some(if whole {

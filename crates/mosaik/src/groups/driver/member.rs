@@ -46,7 +46,7 @@ use {
 /// How often an active core is given the wall-clock time.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Multiplies the departure timeout of the last two voters, because the others depend on them.
+/// Multiplies the departure timeout for one of the last two voters, whose loss would stall a group.
 pub(crate) const HAND_OVER_WINDOWS: u32 = 4;
 
 /// A proposal that awaits its outcome.
@@ -116,7 +116,7 @@ pub(super) struct Member {
     pub(super) pacing: Pacing,
     /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
-    /// The incarnation in which this member's role was settled.
+    /// The incarnation for which [`is_role_settled`] last held. Required for going online.
     settled: Option<u64>,
     /// The membership that pacing was last computed for.
     paced_as: Option<(Lineage, LogIndex)>,
@@ -139,8 +139,7 @@ impl Member {
     ) -> Result<Self, NotStarted> {
         let commands = restored.snapshot.as_ref().map(|meta| meta.commands);
         if let Store::Disk(log) = &store {
-            // Incarnations are timestamps. Never go below the stored one, in case the clock was
-            // ahead.
+            // Never go below the stored incarnation: it is a timestamp, and clocks can be set back.
             join.core.incarnation = join.core.incarnation.max(log.incarnation());
         } else {
             join.core.process = Some(io.process());
@@ -228,7 +227,7 @@ impl Member {
     /// Adds a proposal to this round's batch.
     pub(super) fn propose(&mut self, propose: Propose, now: Instant) {
         if self.stateless {
-            // This member could not report the outcome.
+            // Reject the proposal, because reporting its outcome needs a running state machine.
             propose.reply.send(Outcome::NotDone(NotDone::Stopped));
             return;
         }
@@ -350,7 +349,7 @@ impl Member {
         if self.core.is_leader() {
             return self.handle(Input::Tick, io);
         }
-        // Every input is also a tick.
+        // Send `Connecting` instead of `Tick`, since any input advances the core's timers.
         let mut bonds = self.bonds.values();
         let connecting = bonds.any(|bond| {
             !bond.evidence.is_rejected
@@ -485,7 +484,7 @@ impl Member {
         // Update the status first, so that woken tasks see it.
         self.publish_status(&status, leader);
         self.shared.leadership.send_if_modified(|shown| {
-            // A brief lag does not take the member offline.
+            // Stay online while the leader is unchanged, even if this member lags briefly.
             let stays = !self.stateless
                 && shown.online
                 && leadership.leader == shown.leader

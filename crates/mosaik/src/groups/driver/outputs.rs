@@ -296,7 +296,7 @@ impl Member {
             return;
         };
         self.report_violation(peer, what.to_owned());
-        // Deferred, because closing a bond feeds input to the core.
+        // Queue the close, because the core must get no input while its outputs are executed.
         io.close_bond(self.slot, peer, ProtocolViolation::REASON.code);
     }
 
@@ -320,7 +320,7 @@ impl Member {
         let key = peer_key(&peer);
         let bonded = self.bonds.get(&key).is_some_and(|bond| bond.up.is_some());
         if !bonded {
-            // The message was in flight when the bond closed.
+            // Ignore the message, which may have been sent before the bond closed.
             return Ok(());
         }
         let metrics = &self.shared.metrics;

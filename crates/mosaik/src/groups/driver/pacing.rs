@@ -25,7 +25,7 @@ const ACTIVE_WINDOW: Duration = Duration::from_millis(100);
 /// Maximum number of delayed messages per member. The core keeps fewer appends in flight, so a
 /// member that exceeds this is misbehaving and is not paced.
 const MAX_DELAYED: usize = 256;
-/// Maximum delayed bytes per member. Forwarded commands can be large and await no ack.
+/// Maximum delayed bytes per member. Bounds forwarded commands, which can be large and numerous.
 const MAX_DELAYED_BYTES: usize = 16 << 20;
 /// Maximum number of in-flight appends whose size is tracked.
 const MAX_TRACKED_APPENDS: usize = 256;

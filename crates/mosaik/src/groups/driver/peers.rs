@@ -165,7 +165,6 @@ impl Peers {
         self.flushes.flush();
     }
 
-    /// Returns the counter that assigns ids to incoming lanes.
     pub(super) fn lane_ids(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.lanes)
     }

@@ -88,7 +88,7 @@ impl Member {
         .filter_map(|(differs, what)| differs.then_some(what))
         .collect();
         if differs.is_empty() {
-            // Same group. The peer's discovery entry has not arrived yet.
+            // The peer is in the same group, but its discovery entry does not show that yet.
             return;
         }
         if differs.contains(&Mismatch::StateMachine)
@@ -123,7 +123,7 @@ impl Driver {
                 .take(PEERS_PER_ROUND)
             {
                 self.io.peers.probe(*info.id(), slot);
-                // The lane may already be open for another group.
+                // Send right away if another group has already opened a lane to the peer.
                 self.send_probes(*info.id());
             }
         }

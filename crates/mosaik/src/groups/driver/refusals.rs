@@ -46,12 +46,13 @@ impl Member {
                 );
             }
         }
-        // One member with outdated keys must not stop a node that the others admit.
+        // Report the refusal only if no member admits this node: the refuser may have stale keys.
         let is_shut_out = self.bonds.values().all(|bond| bond.up.is_none());
         self.shared.set_refused(refuser.filter(|_| is_shut_out));
     }
 
-    /// Returns whether the peer's refusal counts. Readers can only prevent a bootstrap.
+    /// Returns whether to act on the peer's refusal. A refusal by an observer or read-only peer
+    /// counts only until this node has joined or bootstrapped a group.
     fn refusal_counts(&self, peer: &PeerId, io: &Io) -> bool {
         let Some(info) = io.discovery.entry(peer) else {
             return false;

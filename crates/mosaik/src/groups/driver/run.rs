@@ -57,9 +57,9 @@ pub(crate) struct Driver {
     pub(super) members: HashMap<Slot, Member>,
     /// The current slot of each group id.
     pub(super) by_id: HashMap<Digest, Slot>,
-    /// Joins that wait for the previous member of the same group to leave.
+    /// Joins that wait for this node to finish leaving the same group.
     waiting: HashMap<Digest, Box<Join>>,
-    /// Joins that wait for the previous member's last writes.
+    /// Joins that wait for pending disk writes from this node's earlier membership of the group.
     settling: HashMap<Slot, Box<Join>>,
     opening: HashMap<Slot, Opening>,
     /// Groups that received input in this round.
@@ -150,7 +150,7 @@ impl Driver {
             let mut stored = Vec::new();
             let catalog_changed = tokio::select! {
                 biased;
-                // Ordered so that no branch can starve the later ones.
+                // The inbox comes last, so that constant requests cannot starve the other branches.
                 done = stored_by(self.io.disk.as_mut(), clock) => {
                     stored = done;
                     false
@@ -284,7 +284,7 @@ impl Driver {
         }
     }
 
-    /// Starts a group, or queues the join until the previous member of that group has left.
+    /// Starts a group, or queues the join if this node is still leaving that group.
     fn join(&mut self, join: Box<Join>) {
         let id = *join.config.group_id();
         if !matches!(self.closing, Closing::No) {
@@ -326,7 +326,8 @@ impl Driver {
                 let mut opened = store::open(&mut reader, id, fresh)?;
                 opened.restored.place = place;
                 opened.restored.backup = reader.copy_id();
-                // In a backup, data without a recorded location was written elsewhere.
+                // `place` identifies where the store was written, and 0 means unrecorded. In a
+                // backup, replace 0 with a value other than `place`, so the core detects the copy.
                 if reader.is_copy()
                     && let Some(hard) = &mut opened.restored.hard_state
                     && hard.place == 0
@@ -387,7 +388,7 @@ impl Driver {
         }
     }
 
-    /// Retries the joins that wait for a previous member's last writes.
+    /// Retries the joins that were waiting for pending disk writes.
     fn settle(&mut self) {
         for (_, join) in std::mem::take(&mut self.settling) {
             self.open(join);
@@ -442,7 +443,6 @@ impl Driver {
         self.duplicate_identity = by;
     }
 
-    /// Leaves every group.
     fn close(&mut self, done: oneshot::Sender<()>) {
         for (_, join) in self.waiting.drain() {
             self.opening.remove(&join.slot);
