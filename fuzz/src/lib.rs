@@ -101,7 +101,7 @@ fn round_trip<T: PartialEq + Debug, E: Debug>(
     true
 }
 
-/// A type with every shape that postcard treats differently.
+/// A type that combines the kinds of value that postcard encodes differently.
 type Sample = Vec<(u64, Option<String>, Vec<i16>, Result<bool, [u8; 3]>)>;
 
 fn codec(bytes: &[u8]) -> bool {
@@ -162,7 +162,7 @@ fn datum_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Decodes `bytes` as a shape, and then as a value of that shape.
+/// Decodes `bytes` as a `Shape` (a type description), and then as a value of that type.
 fn shape(bytes: &[u8]) -> bool {
     let Ok(shape) = Shape::from_wire(bytes) else {
         return false;

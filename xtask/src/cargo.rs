@@ -17,12 +17,12 @@ pub(crate) fn run(root: &Path, args: &[&str]) -> Result<String, String> {
     String::from_utf8(output.stdout).map_err(|error| error.to_string())
 }
 
-/// Returns a Cargo command that builds as if a shell had started it.
+/// Returns a Cargo command that does not inherit the `xtask` package's environment variables.
 pub(crate) fn fresh() -> Command {
     without_package(Command::new("cargo"))
 }
 
-/// Removes the variables that describe the `xtask` package. Some build scripts would rerun for them.
+/// Unsets Cargo's environment variables for `xtask`, which would make some build scripts rerun.
 pub(crate) fn without_package(mut command: Command) -> Command {
     let describes_package = |name: &str| {
         let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_"];

@@ -12,7 +12,7 @@ pub(crate) fn list(root: &Path) -> Result<Vec<String>, String> {
     Ok(in_metadata(&metadata))
 }
 
-/// The programs of all packages below `examples/`.
+/// Returns the program names of all packages under `examples/`, given `cargo metadata` output.
 fn in_metadata(metadata: &Value) -> Vec<String> {
     let root = Path::new(text(&metadata["workspace_root"])).join("examples");
     let mut examples: Vec<_> = array(&metadata["packages"])

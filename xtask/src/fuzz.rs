@@ -1,7 +1,7 @@
-//! `cargo xtask fuzz`: every fuzz target for a while, under libFuzzer and the address sanitizer.
+//! `cargo xtask fuzz`: runs each fuzz target under libFuzzer and the address sanitizer.
 //!
-//! Needs a nightly toolchain, for the sanitizer alone. Inputs found are kept in `fuzz/corpus`, and
-//! those that fail in `fuzz/artifacts`, so that a later run starts with both.
+//! The sanitizer needs a nightly toolchain. Discovered inputs are kept in `fuzz/corpus` to seed
+//! later runs. Failing inputs are saved in `fuzz/artifacts`.
 
 use std::{
     io::{Error, Result},
@@ -9,21 +9,21 @@ use std::{
     process::Command,
 };
 
-/// What makes a build of libFuzzer's: coverage of every edge, and comparisons as hints.
+/// Compiler flags for the sanitizer, and for the coverage and comparison tracing of libFuzzer.
 const FLAGS: &str = "--cfg fuzzing -Zsanitizer=address -Cpasses=sancov-module \
      -Cllvm-args=-sanitizer-coverage-level=4 \
      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
      -Cllvm-args=-sanitizer-coverage-pc-table \
      -Cllvm-args=-sanitizer-coverage-trace-compares \
      -Ccodegen-units=1";
-/// Given explicitly, so that build scripts are built without these flags.
+/// Passed as `--target`, which keeps Cargo from applying `FLAGS` to build scripts.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
-/// Mebibytes that a target may hold: a decoder that needs more allocates what no input justifies.
+/// The memory limit per fuzz target. Exceeding it indicates an unbounded allocation in a decoder.
 const RSS_LIMIT_MIB: u32 = 2_048;
-/// Bytes of an input at most; limits that are larger are passed by lengths, not by content.
+/// The maximum input size, in bytes. Inputs can still test larger limits through length fields.
 const MAX_LEN: u32 = 65_536;
 
-/// Runs the targets, or those whose names contain `filter`, each for so many seconds.
+/// Runs each fuzz target whose name contains `filter` for `seconds` seconds.
 pub(crate) fn run(root: &Path, seconds: u32, filter: &str) -> Result<()> {
     let fuzz = root.join("fuzz");
     let mut names = Vec::new();

@@ -18,7 +18,7 @@ use {
     },
 };
 
-/// Generous, because emulation is slow.
+/// How long the guest may take to boot. This is generous because emulation is slow.
 const BOOT_TIMEOUT: Duration = Duration::from_mins(3);
 /// The required programs and their Debian packages.
 const TOOLS: &[(&str, &str)] = &[

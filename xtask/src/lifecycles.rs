@@ -10,9 +10,9 @@ use {
     },
 };
 
-/// Runs each case `runs` times on one machine and on several, and as many random `histories`.
+/// Runs each case `runs` times, on one machine and on several, plus `histories` random scenarios.
 pub(crate) fn run(root: &Path, runs: u32, histories: u32) -> Result<()> {
-    // Unoptimised nodes would make processor time the limit.
+    // Use the release profile, because unoptimised nodes would be CPU-bound.
     check(
         tests(root, "release")
             .args(["keep_one_history", "--test-threads=3"])
@@ -21,9 +21,9 @@ pub(crate) fn run(root: &Path, runs: u32, histories: u32) -> Result<()> {
     )
 }
 
-/// Upgrades groups of three from the command-line tool at `old` to the current one.
+/// Tests upgrading three-member groups from the `mosaik` binary at `old` to the current build.
 pub(crate) fn upgrade(root: &Path, old: &Path) -> Result<()> {
-    // The test runs in another directory.
+    // Make the path absolute, because the test runs in another directory.
     let old = old
         .canonicalize()
         .map_err(|error| Error::other(format!("{}: {error}", old.display())))?;
@@ -36,7 +36,8 @@ pub(crate) fn upgrade(root: &Path, old: &Path) -> Result<()> {
 
 fn tests(root: &Path, profile: &str) -> Command {
     let mut command = cargo::fresh();
-    // Selecting one package would rebuild the dependencies with other features.
+    // Use `--workspace`, because selecting one package would rebuild dependencies with other
+    // features.
     command
         .args(["test", "--workspace", "--test", "tool", "--locked"])
         .args(["--profile", profile, "--", "--nocapture"])

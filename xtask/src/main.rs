@@ -30,7 +30,7 @@ const FAULTS_MINUTES: f64 = 30.0;
 const LIFECYCLE_RUNS: u32 = 20;
 const LIFECYCLE_HISTORIES: u32 = 200;
 const FUZZ_SECONDS: u32 = 60;
-/// How often `image` starts the guest.
+/// How many times `cargo xtask image` boots the guest by default.
 const STARTS: u32 = 1;
 
 fn main() -> ExitCode {
@@ -118,7 +118,6 @@ fn run_tidy(root: &Path) -> ExitCode {
     }
 }
 
-/// Prints the names of the example programs, a line each.
 fn list_examples(root: &Path) -> ExitCode {
     match examples::list(root) {
         Ok(examples) => {

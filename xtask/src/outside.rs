@@ -131,7 +131,7 @@ fn unpack(root: &Path, outside: &Path, package: &str) -> Result<PathBuf, String>
     }
 }
 
-/// The Rust blocks of a page that are whole programs.
+/// Returns the Rust code blocks of a Markdown page that are complete programs.
 fn programs(page: &str) -> Vec<&str> {
     page.split("```rust\n")
         .skip(1)

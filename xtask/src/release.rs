@@ -16,7 +16,7 @@ use {
 
 /// The oldest supported version of Rust.
 const MSRV: &str = env!("CARGO_PKG_RUST_VERSION");
-/// The environment variable that names a toolchain of that version to use instead of rustup's.
+/// The environment variable that points to an [`MSRV`] toolchain to use instead of rustup's.
 const SYSROOT: &str = "MOSAIK_MSRV_SYSROOT";
 const TARGETS: [&str; 3] = [
     "aarch64-apple-darwin",
@@ -86,7 +86,7 @@ fn targets(root: &Path) -> Result<()> {
         .env("RUSTC", sysroot.join("bin/rustc"))
         .args(["check", "--locked", "--keep-going", "--all-features"])
         .args(["--package", "mosaik", "--package", "mosaik-cli"])
-        // Keeps the empty C libraries away from real builds.
+        // Build separately, so that real builds never link the empty libraries from `no-cc.sh`.
         .args(["--target-dir", "target/type-check"]);
     let no_cc = root.join("xtask/no-cc.sh");
     for target in TARGETS {

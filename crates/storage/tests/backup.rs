@@ -135,8 +135,8 @@ fn a_backup_that_is_written_over_its_original_is_in_another_place() {
     }
 }
 
-/// Starts a writer process and kills it during a backup. Returns each group's last acknowledged
-/// batch before each backup and at the end.
+/// Starts a writer process and kills it during a backup. Returns the last acknowledged batch per
+/// group, both as of the start of each backup and as of the kill.
 fn kill_during_a_backup(
     directory: &Path,
     backups: &Path,

@@ -20,11 +20,10 @@ use {
 
 const TEST: &str =
     "a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_room";
-/// Environment variable that selects a child process's role: owner of the mount, or writer of the
-/// load with the given index. It is unset in the parent.
+/// Environment variable that tells a child process either to mount the small file system, or to
+/// write the entry of `LOADS` with the given index. It is unset in the parent.
 const ROLE: &str = "MOSAIK_FULL_DISK";
 
-/// The parameters of a write workload.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     groups: u64,

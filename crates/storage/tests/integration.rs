@@ -1,7 +1,7 @@
-//! Tests of the stores that start no process.
+//! Store tests that spawn no child processes.
 //!
-//! Tests that do are separate binaries, because a starting child briefly inherits the file locks
-//! of every store that is open in its parent.
+//! Tests that spawn processes have their own binaries, because a new child briefly inherits the
+//! file locks of every store that is open in its parent.
 
 mod common;
 

@@ -16,7 +16,7 @@ use {
 
 const SEED: u64 = 20;
 const GROUPS: u64 = 4;
-/// Batches that a group has in flight in the writing process.
+/// The number of batches that the writer process keeps in flight per group.
 const IN_FLIGHT: u64 = 8;
 
 /// Kills the writer after `acknowledgements` batches. Returns each group's last acknowledged batch.
@@ -40,7 +40,7 @@ fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as us
             continue;
         };
         let last: &mut u64 = &mut acknowledged[group];
-        // A truncated number is too small, so `max` is safe.
+        // Keep the maximum, because the kill may have cut digits off the last number.
         *last = (*last).max(number);
         count += 1;
         if count == acknowledgements {

@@ -20,14 +20,14 @@ pub fn seconds(count: impl Into<f64>) -> Duration {
     Duration::from_secs_f64(count.into() * factor.unwrap_or(1.0).max(0.1))
 }
 
-/// Returns the number of other runnable threads per processor, if the system shows it.
+/// Returns the runnable threads per processor, excluding the caller. Requires `/proc/loadavg`.
 pub fn load() -> Option<f64> {
     let text = std::fs::read_to_string("/proc/loadavg").ok()?;
     let runnable: f64 = text.split([' ', '/']).nth(3)?.parse().ok()?;
     Some((runnable - 1.0) / thread::available_parallelism().ok()?.get() as f64)
 }
 
-/// Returns the result of a set-up that needs `requirement`, or reports a skip if it failed.
+/// Returns the value of `setup`. On error, reports the test as skipped for lack of `requirement`.
 ///
 /// Panics instead of skipping if `MOSAIK_TEST_NO_SKIP` is set, as it is in CI.
 pub fn or_skip<T>(requirement: &str, setup: Result<T, impl Display>) -> Option<T> {
@@ -39,7 +39,7 @@ pub fn or_skip<T>(requirement: &str, setup: Result<T, impl Display>) -> Option<T
             env::var_os(NO_SKIP).is_none(),
             "{NO_SKIP} is set, but {reason}"
         );
-        // The test harness hides the output of `eprintln!` when a test passes.
+        // Write to stderr directly, because the harness hides `eprintln!` output of passing tests.
         let written = writeln!(io::stderr(), "SKIPPED: {reason}");
         written.expect("standard error is writable");
     }

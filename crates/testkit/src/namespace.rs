@@ -22,7 +22,7 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Creates a namespace inside a new user namespace, or else with the caller's own privileges.
+    /// Creates a network namespace in a new user namespace, falling back to the caller's own.
     pub fn hub() -> Result<Self, String> {
         let mut own = Command::new("unshare");
         own.args(["--user", "--map-root-user", "--net"]);
@@ -73,7 +73,7 @@ impl Namespace {
         Err(format!("{command:?}: {}", stderr.trim()))
     }
 
-    /// Returns a command that runs its further arguments inside the namespace.
+    /// Returns a command prefix. Append a program and its arguments to run it in the namespace.
     pub fn enter(&self) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.holder.id().to_string(), "--net"]);

@@ -13,7 +13,7 @@ use {
     },
 };
 
-/// The port that every member binds: each has an address of its own.
+/// The port that every member binds. Members have distinct IP addresses, so they do not conflict.
 const PORT: u16 = 4_000;
 
 /// Returns the address that a member binds.
@@ -27,7 +27,7 @@ pub type Way = (usize, usize);
 /// Two or more network namespaces, and one that routes between them.
 #[derive(Debug)]
 pub struct Router {
-    /// Dropped before the hub. A link disappears with either of its ends.
+    /// The members' namespaces. Dropping one also removes its link to `hub`.
     hosts: Vec<Namespace>,
     hub: Namespace,
     cut: BTreeSet<Way>,
@@ -62,7 +62,7 @@ impl Router {
         Ok(Self { hosts, hub, cut })
     }
 
-    /// Returns a command that runs its further arguments in a member's namespace.
+    /// Returns a command prefix that runs the appended program in a member's namespace.
     pub fn enter(&self, member: usize) -> Command {
         self.hosts[member].enter()
     }

@@ -70,7 +70,6 @@ struct Auctioneer {
     updates: ProducerOf<Updates>,
 }
 
-/// Whether a signed message is an intent to publish or a quote.
 enum Purpose {
     Publish(Terms),
     /// A quote for the intent or request with this hash.
@@ -95,7 +94,7 @@ pub(crate) async fn run(node: &Node) -> Result<(), Failure> {
     tokio::spawn(meter::watch(node.group.clone()));
     tokio::spawn(node.clone().commit_ticks());
     tokio::spawn(node.clone().forward_notices(notices));
-    // Spawn a task per message, so a query that waits for earlier commands blocks no other message.
+    // Spawn a task per message, so that one slow query does not delay the other messages.
     let mut messages = JoinSet::new();
     let mut failures = FailureLog::default();
     loop {

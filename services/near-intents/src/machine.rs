@@ -137,12 +137,12 @@ impl Machine {
     }
 
     fn notify(&self, event: &Event) {
-        // Sending fails on nodes that do not consume notices, such as relayers.
+        // Ignore send errors, because some nodes, such as relayers, have no receiver for notices.
         let notify = |notice| drop(self.notices.send(notice));
         let update = |hash: Hash| notify(Notice::Update(hash, self.auction.status(&hash)));
         match event {
             Event::Published(hash) => {
-                // The intent is no longer pending if the same command matched it.
+                // Announce the intent only if it is still pending; it may have matched immediately.
                 if let Some(intent) = self.auction.intent(hash) {
                     notify(Notice::Open(intent.clone()));
                 }

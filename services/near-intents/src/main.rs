@@ -138,8 +138,7 @@ async fn main() -> ExitCode {
             Role::Traders { node, plan } => load::trade(&node, &plan).await,
         }
     };
-    // Install signal handlers only for nodes. They would keep signals from stopping `demo` and
-    // `load`.
+    // Handle signals only in nodes, so that a signal still terminates `demo` and `load` at once.
     let shutdown = OptionFuture::from(is_node.then(mosaik::shutdown_signal));
     // Dropping `node` closes its network and waits for the shutdown to finish.
     let done = tokio::select! {

@@ -113,7 +113,7 @@ fn improvement(settlement: &Settlement) -> Option<f64> {
     Some(gifts.get(token) as f64 / asked as f64 * 100.0)
 }
 
-/// Counts a message received by this node, and also a duplicate if `is_known`.
+/// Counts a message received by this node. If `is_known`, also counts it as a duplicate.
 pub(crate) fn received(is_known: bool) {
     counter!("near_intents_received_total").increment(1);
     if is_known {
@@ -136,8 +136,7 @@ pub(crate) fn failed(code: i32) {
     counter!("near_intents_gateway_errors_total", "code" => code.to_string()).increment(1);
 }
 
-/// Measures how long the group is without a leader, and counts members whose state differs, until
-/// the group ends.
+/// Records metrics for leaderless periods and diverged replicas until the group stops.
 pub(crate) async fn watch(group: Group<Machine>) {
     // Register the counters at zero, so that alerts can distinguish zero from missing data.
     counter!("near_intents_invariant_violations_total").increment(0);

@@ -28,7 +28,7 @@ pub(crate) struct Node {
 
 /// The minimum length of the group secret, to prevent guessing.
 const MIN_SECRET_BYTES: usize = 16;
-/// How often, in commands, members compare their states.
+/// The number of commands between comparisons of the members' state digests.
 const DIGEST_INTERVAL: NonZero<u64> = NonZero::new(10_000).expect("not zero");
 
 impl Node {

@@ -66,7 +66,7 @@ impl Nodes {
                 .map_while(Result::ok)
                 .map(Some);
             for line in lines.chain([None]) {
-                // The receiver is dropped when the run ends.
+                // Stop forwarding once the run has ended and dropped the receiver.
                 if sender.send((node, line)).is_err() {
                     return;
                 }

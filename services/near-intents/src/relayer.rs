@@ -83,8 +83,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Funds `accounts` in a new verifier ledger, which it returns, and reports the deposits to the
-/// auction.
+/// Funds `accounts` in the auction and in a new verifier ledger, and returns that ledger.
 async fn deposit(accounts: &[AccountId], group: &Group<Machine>) -> Result<Ledger, Failure> {
     let rules = market::rules();
     let mut chain = Ledger::new(rules.contract, rules.collector, rules.fee, Salt::default());
@@ -114,7 +113,7 @@ async fn may_submit(group: &Group<Machine>, me: Hash) -> Result<bool, Failure> {
     }
 }
 
-/// Replays a settlement that another relayer executed on this relayer's verifier ledger.
+/// Updates the local verifier ledger with a settlement that another relayer executed.
 fn replay(chain: &mut Ledger, settlement: &Settlement) -> Result<(), Failure> {
     let Progress::Settled(_) = settlement.progress else {
         return Ok(());

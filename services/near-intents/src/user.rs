@@ -68,7 +68,7 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
         loop {
             let update = tokio::time::timeout(RESEND_DELAY, updates.next()).await;
             match update {
-                // The auctioneer that had the order may have crashed. Resending is idempotent.
+                // Resend on timeout, in case the auctioneer crashed. Duplicates are harmless.
                 Err(_) => orders.send(order.clone()).await?,
                 Ok(None) => return Err("the network is closed".into()),
                 Ok(Some(update)) if update.intent != hash => {}
@@ -85,7 +85,7 @@ pub(crate) async fn run(node: &Node, again: bool) -> Result<(), Failure> {
                         progress: Progress::Failed(why),
                         ..
                     } => return Err(why.into()),
-                    // The relayer has not reported the deposit yet.
+                    // Wait and retry, because the relayer has not reported the deposit yet.
                     Status::Refused(Refusal::Balance) => tokio::time::sleep(RESEND_DELAY / 4).await,
                     Status::Refused(why) => return Err(why.into()),
                     _ => {}

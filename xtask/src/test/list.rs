@@ -26,7 +26,7 @@ impl Test {
 
     pub(super) fn command(&self) -> Command {
         let mut command = cargo::without_package(Command::new(&self.binary));
-        // Captured output would be lost at a timeout.
+        // Pass `--nocapture`, because captured output is lost if the test is killed on timeout.
         command
             .args(["--exact", &self.name, "--nocapture"])
             .env("CARGO_MANIFEST_DIR", &self.package)
@@ -42,7 +42,7 @@ impl fmt::Display for Test {
     }
 }
 
-/// Selects the whole workspace, because a part would rebuild dependencies with other features.
+/// Returns `cargo test` for the whole workspace. A subset would change features and force rebuilds.
 pub(crate) fn cargo_test(root: &Path) -> Command {
     let mut command = cargo::fresh();
     command

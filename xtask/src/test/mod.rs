@@ -1,8 +1,8 @@
 //! `cargo xtask test`: runs every test in its own process, with a timeout.
 //!
-//! Most tests wait for other nodes, so several run per processor, but a new one starts only while
-//! the processors keep up. Tests whose name begins with `timed_` check a promised time. They run
-//! last, at most one per processor. cargo-nextest could do most of this, but needs to be installed.
+//! Most tests mainly wait for other nodes, so several run per processor as long as there is spare
+//! CPU capacity. Tests named `timed_*` assert time limits, so they run last, at most one per
+//! processor. cargo-nextest could do most of this, but needs to be installed.
 
 mod list;
 
@@ -25,7 +25,7 @@ use {
 const TIMEOUT_SECONDS: u32 = 600;
 const MAX_TESTS_PER_PROCESSOR: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Samples of the run queue that must show spare capacity before an additional test starts.
+/// An extra test starts once idle CPU load samples outnumber busy ones by this count.
 const IDLE_SAMPLES: usize = 8;
 
 struct Outcome {
@@ -121,7 +121,7 @@ fn run_one(test: &Test) -> Outcome {
 }
 
 fn execute(command: &mut Command, timeout: Duration) -> Result<Outcome> {
-    // A pipe would stay open for as long as any process that the test has left behind.
+    // Send output to a file, because a process leaked by the test would keep a pipe open.
     let directory = TempDir::new("test");
     let path = directory.file("output");
     let file = File::create(&path)?;

@@ -10,7 +10,7 @@ pub(crate) const PURE: &[&str] = &[
     "near-intents-core",
 ];
 
-/// Runtimes, sockets, clocks and entropy. Without them a state machine can be simulated.
+/// Crates that provide runtimes, sockets, clocks or entropy, which break deterministic simulation.
 const IMPURE: &[&str] = &[
     "tokio",
     "iroh",
@@ -66,12 +66,11 @@ fn text<'v>(value: &'v Value, key: &str) -> &'v str {
     value[key].as_str().unwrap_or_default()
 }
 
-/// Cargo's metadata has no `source` for workspace members.
+/// Returns whether `package` is a workspace member, for which Cargo reports no `source`.
 fn is_ours(package: &Value) -> bool {
     package["source"].is_null()
 }
 
-/// Whether the workspace has a package of this name.
 pub(crate) fn is_member(metadata: &Value, name: &str) -> bool {
     let members = packages(metadata).unwrap_or_default();
     members
@@ -91,7 +90,7 @@ pub(crate) fn check_packages(metadata: &Value, tree: &str) -> Result<Vec<Violati
     let built: BTreeSet<_> = tree.lines().filter_map(name_and_version).collect();
     for package in packages(metadata)? {
         let name = text(package, "name");
-        // The metadata also lists the dependencies of disabled features.
+        // Skip packages that are not built: the metadata also lists disabled optional dependencies.
         if !built.contains(&(name, text(package, "version"))) {
             continue;
         }

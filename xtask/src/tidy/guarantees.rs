@@ -7,7 +7,7 @@ use {super::Violation, std::collections::BTreeSet};
 
 pub(crate) const FILE: &str = "docs/guarantees.md";
 
-/// `sources` holds the name and the text of every Rust file.
+/// Checks the promises in `document` against `sources`, the name and text of every Rust file.
 pub(crate) fn check(document: &str, sources: &[(String, String)]) -> Vec<Violation> {
     let headings = document.lines().filter_map(|line| line.strip_prefix("## "));
     let promises: BTreeSet<_> = headings.filter_map(|text| text.split(':').next()).collect();

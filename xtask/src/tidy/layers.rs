@@ -1,5 +1,5 @@
-//! A folder of the library uses only folders in the layers below it, so that each can be understood
-//! without those above.
+//! Checks that each folder of the library imports only from lower layers, so that it can be
+//! understood without the layers above it.
 //!
 //! Tests may use anything. A `mod.rs` may re-export an item of `ext` to give it a public path, but
 //! the item still counts as part of `ext`.
@@ -8,7 +8,7 @@ use super::{Violation, lexer};
 
 const ROOT: &str = "crates/mosaik/src/";
 
-/// From the bottom up. Folders in the same layer do not use each other.
+/// The library's folders by layer, lowest first. Folders in one layer must not use each other.
 const LAYERS: &[&[&str]] = &[
     &["util"],
     &["primitives"],
@@ -80,7 +80,7 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<Violation> {
             folder_of(&path)
         };
         let problem = match layer(to) {
-            // Exported macros exist only at the crate root.
+            // Let `declare` import from the crate root, the only path to exported macros.
             None if from == "declare" => continue,
             None => "import it from its own module, not from the crate root".to_owned(),
             target if to == from || target < layer(&from) => continue,
@@ -174,7 +174,7 @@ fn references(module: &[String], text: &str) -> Vec<Reference> {
     }
 }
 
-/// Reports each leaf of the path or `use` tree at the start of `tokens`, and returns what follows.
+/// Expands the path or `use` tree that starts `tokens` into full paths. Returns the unread tokens.
 fn expand<'t>(
     tokens: &'t [Token<'t>],
     mut path: Vec<String>,

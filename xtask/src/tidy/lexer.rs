@@ -1,12 +1,12 @@
 //! Separates Rust source into code and comments, preserving line numbers.
 //!
 //! The lexer recognises only strings, characters, lifetimes and comments. That is enough to keep
-//! rules for code from matching text.
+//! code checks from matching inside strings and comments.
 
 /// Two views of a source file. Each replaces the text that it omits with spaces.
 #[derive(Debug)]
 pub(crate) struct Views {
-    /// Code; string contents are blank.
+    /// The code, with comments and string contents blanked out.
     pub(crate) code: String,
     /// Comments, documentation included.
     pub(crate) comments: String,
@@ -83,7 +83,7 @@ fn quoted(rest: &[char], quote: char) -> usize {
     rest.len()
 }
 
-/// Lexes a raw string after `prefix` characters, or else one character of code.
+/// Lexes a raw string with a `prefix`-character prefix. If there is none, lexes one code character.
 fn raw(rest: &[char], prefix: usize) -> (In, usize) {
     let hashes = rest[prefix..].iter().take_while(|c| **c == '#').count();
     if rest.get(prefix + hashes) != Some(&'"') {

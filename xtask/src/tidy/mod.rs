@@ -17,7 +17,7 @@ use {
 /// One broken rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Violation {
-    /// File and line, or the package.
+    /// The location of the violation: a file and line, or a package name.
     at: String,
     what: String,
 }
@@ -98,7 +98,7 @@ fn relative(root: &Path, file: &Path) -> String {
     relative.to_string_lossy().replace('\\', "/")
 }
 
-/// Every `.rs` file that is not hidden and not a build product, in a stable order.
+/// Collects the `.rs` files under `dir` in a stable order, skipping hidden files and build output.
 fn rust_files(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     let mut entries = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
     entries.sort_by_key(fs::DirEntry::file_name);

@@ -19,8 +19,8 @@ use {
     },
 };
 
-/// The node record, group records and garbage, distinguished by the prefix of their keys. They
-/// share a table so that a commit touches few pages.
+/// Holds the node record, the group records and the lists of records to delete, each under its own
+/// key prefix. They share one table so that a commit touches few pages.
 pub(super) const META: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("meta");
 /// Log entries and snapshot chunks.
 pub(super) const RECORDS: TableDefinition<'_, RecordKey, &[u8]> = TableDefinition::new("records");
@@ -293,8 +293,8 @@ impl Database {
         )
     }
 
-    /// Begins a transaction. If it is not `durable`, it becomes durable together with the next one
-    /// that is.
+    /// Begins a write transaction. If `durable` is `false`, its changes become durable only when a
+    /// later durable transaction commits.
     pub(super) fn begin_write(&self, durable: bool) -> Result<redb::WriteTransaction, StoreError> {
         let mut txn = self
             .db()
@@ -310,7 +310,7 @@ impl Database {
         Ok(txn)
     }
 
-    /// A snapshot of the tables after the last commit.
+    /// Returns a snapshot of the tables as of the last commit.
     pub(super) fn read(&self) -> Result<Reader, StoreError> {
         let txn = self
             .db()
@@ -336,8 +336,8 @@ impl Database {
 impl Drop for Database {
     fn drop(&mut self) {
         let db = self.db.take();
-        // Closing a file with a damaged free list panics. The file then counts as not closed,
-        // and all of it is checked when it is opened next.
+        // redb panics when it closes a file with a damaged free list. Ignore the panic: the file
+        // stays marked as not cleanly closed, so the next open checks all of it.
         let _ = catch_unwind(AssertUnwindSafe(|| drop(db)));
     }
 }
@@ -348,7 +348,7 @@ pub(super) struct Reader {
     pub(super) records: redb::ReadOnlyTable<RecordKey, &'static [u8]>,
 }
 
-/// Reads the record of a group from a reader's or a writer's table.
+/// Reads a group's record from `meta`, in either a read or a write transaction.
 pub(super) fn group_record(
     database: &Database,
     meta: &impl ReadableTable<&'static [u8], &'static [u8]>,

@@ -75,7 +75,6 @@ pub(super) struct Found<'f> {
     pub(super) body: &'f [u8],
 }
 
-/// Finds all intact frames of a file.
 pub(super) fn find_all<'f>(id: &StoreId, file: &'f [u8]) -> Vec<Found<'f>> {
     let mut found = Vec::new();
     let mut offset = 0;

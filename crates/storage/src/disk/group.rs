@@ -105,8 +105,8 @@ impl<'t> Tables<'t> {
             if deleted < budget {
                 let key = record::garbage_key(space);
                 self.meta.remove(key.as_slice()).map_err(&error)?;
-                // Charge the garbage record to the budget too, so that many empty spaces cannot
-                // cause unbounded work.
+                // Count the removed `Garbage` entry against the budget too, so that the loop stays
+                // bounded even if many entries cover no records.
                 deleted += 1;
             }
         }
@@ -167,8 +167,7 @@ impl Attempt {
         tables.put_garbage(garbage)
     }
 
-    /// Applies a batch from the journal. If its group turns out to be damaged, only that group
-    /// stops.
+    /// Applies a batch from the journal. Damage to the batch's group stops only that group.
     pub(super) fn apply_checked(
         &mut self,
         tables: &mut Tables<'_>,
@@ -187,7 +186,7 @@ impl Attempt {
         }
     }
 
-    /// Applies one batch. The inner error concerns only its group, the outer one the whole file.
+    /// Applies one batch. An inner error affects only the batch's group, an outer error the file.
     fn apply(
         &mut self,
         tables: &mut Tables<'_>,
@@ -244,8 +243,7 @@ impl Attempt {
             .try_for_each(|space| self.retire(tables, space))
     }
 
-    /// The record that the batch changes: the existing one, or a new one if the batch creates the
-    /// group.
+    /// Returns the group record to update: `before`, or a new one if the batch creates the group.
     fn surviving(
         &mut self,
         tables: &mut Tables<'_>,

@@ -1,5 +1,4 @@
-//! The journal: two files of fixed size, used alternately, in which every commit first becomes
-//! durable.
+//! The write-ahead journal: two files of fixed size that are used alternately.
 //!
 //! Overwriting part of a file whose size does not change is the cheapest write to make durable. A
 //! file is reused only after the tables hold all its commits durably.
@@ -27,8 +26,8 @@ struct JournalFile {
 impl JournalFile {
     fn error(&self, operation: &'static str, error: &io::Error) -> StoreError {
         let (file, kind) = (self.name.clone(), error.kind());
-        // A failed fsync is fatal even on a full disk, because it is unknown which data was
-        // written.
+        // Never report a failed fsync as the recoverable `NoSpace`, because it is unknown which
+        // data reached the disk.
         if is_full(kind) && operation != "fsync" {
             return StoreError::NoSpace { file };
         }
@@ -71,7 +70,7 @@ impl JournalFile {
     }
 }
 
-/// A commit that the journal holds and the tables lack.
+/// A journaled commit that has not been applied to the tables.
 #[derive(Debug)]
 pub(super) struct Replay {
     pub(super) sequence: u64,
@@ -102,16 +101,14 @@ impl Journal {
                 len: 0,
                 last: 0,
             };
-            // Write real zeros instead of creating a sparse file, so that later writes need no new
-            // space.
+            // Fill the file with zeros to allocate its disk space before any commit needs it.
             let zeros = vec![0; capacity as usize];
             file.write(0, &zeros)?;
         }
         Ok(())
     }
 
-    /// Opens the journal and returns its commits after `applied`, the last one that the tables
-    /// hold.
+    /// Opens the journal and returns the commits to replay: those numbered above `applied`.
     pub(super) fn open(
         media: [(Arc<dyn Medium>, String); 2],
         id: StoreId,
@@ -173,8 +170,8 @@ impl Journal {
         ))
     }
 
-    /// The sequence number up to which the tables must be durable before a frame of `len` bytes can
-    /// be written; 0 if there is room already.
+    /// Returns the last sequence number in the file that a frame of `len` bytes would reuse, or 0
+    /// if the frame fits in the active file. The tables must first be durable up to that number.
     pub(super) fn must_be_applied(&self, len: u64) -> u64 {
         match self.next_place(len) {
             (number, _) if number == self.active => 0,
@@ -182,14 +179,14 @@ impl Journal {
         }
     }
 
-    /// The size of both files, once a frame of `len` bytes is written.
+    /// Returns the combined size that the two files would have after writing `len` more bytes.
     pub(super) fn size_with(&self, len: u64) -> u64 {
         let (number, position) = self.next_place(len);
         let other = self.files[1 - number].len;
         other + self.files[number].len.max(position + len)
     }
 
-    /// The file and position for a frame of `len` bytes.
+    /// Returns the file number and offset at which to write a frame of `len` bytes.
     fn next_place(&self, len: u64) -> (usize, u64) {
         if self.position == 0 || self.position + len <= self.capacity {
             (self.active, self.position)

@@ -18,9 +18,8 @@ use {
     thiserror::Error,
 };
 
-/// Name of the tables while a store is being created. They are renamed once they and the journal
-/// are durable. A store whose tables have their final name is therefore complete, and any missing
-/// file means damage.
+/// Temporary name of a new store's tables file, used until the tables and the journal are durable.
+/// Once the file has its final name, the store is complete, so any missing file means damage.
 const UNFINISHED: &str = "groups.redb.new";
 pub(super) const LOCK: &str = "LOCK";
 /// How long opening a store waits for read-only users to release the lock, so that a monitoring
@@ -60,7 +59,7 @@ pub enum OpenError {
         /// The directory.
         directory: PathBuf,
     },
-    /// The directory opened read-only contains no store, or does not exist.
+    /// A read-only open found no store in the directory, or no such directory.
     #[error("there is no store in {}", directory.display())]
     Missing {
         /// The directory.
@@ -114,7 +113,7 @@ pub fn create_private(directory: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct DirectoryLock {
     directory: PathBuf,
-    /// `None` if a read-only open found no lock file, which it must not create.
+    /// `None` if the store was opened read-only and the directory has no lock file.
     file: Option<File>,
 }
 
@@ -129,7 +128,7 @@ impl DirectoryLock {
         let locked = loop {
             let locked = file.try_lock();
             let is_held = matches!(locked, Err(TryLockError::WouldBlock));
-            // Keep waiting only if all holders are read-only, in which case a shared lock succeeds.
+            // Wait only for read-only stores. If a shared lock fails too, a writer holds the lock.
             if !is_held || file.try_lock_shared().is_err() || Instant::now() >= deadline {
                 break locked;
             }
@@ -257,7 +256,7 @@ fn refuse_remains(directory: &Path, tables: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Moves the files of a store that is not open into a subdirectory, unchanged.
+/// Moves the files of a closed store, unchanged, into a new subdirectory and returns its path.
 pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
     let _lock = DirectoryLock::take(directory)?;
     let mut number = 1_u32;
@@ -283,7 +282,6 @@ pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
     Ok(kept)
 }
 
-/// How the files of a store are opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     /// Creates the files, truncating existing ones.
@@ -325,7 +323,7 @@ pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
     // Sync the ancestors too, because the directory and its parents may have just been created.
     for (above, directory) in directory.canonicalize()?.ancestors().enumerate() {
         match File::open(directory).and_then(|directory| super::sync_file(&directory)) {
-            // We did not create anything in an ancestor that we cannot open.
+            // Stop at an inaccessible ancestor, because we did not create anything in it.
             Err(error) if above > 0 && error.kind() == io::ErrorKind::PermissionDenied => break,
             // An ancestor may be on a file system that does not support syncing directories.
             Err(error) if above > 0 && error.kind() == io::ErrorKind::InvalidInput => break,

@@ -46,7 +46,6 @@ pub struct Media {
 /// for it.
 pub type SyncObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 
-/// A medium that reports its syncs to an observer.
 struct Observed {
     medium: Arc<dyn Medium>,
     observer: SyncObserver,
@@ -270,7 +269,7 @@ impl Watched {
         })
     }
 
-    /// Converts redb's error for this medium to a typed one.
+    /// Converts a redb error to a [`StoreError`], using the recorded I/O failure if there is one.
     pub(super) fn error(&self, file: &str, error: redb::Error) -> StoreError {
         let file = file.to_owned();
         match (error, self.fault()) {
@@ -295,8 +294,8 @@ impl Watched {
                     what,
                 }
             }
-            // A failed fsync is fatal even on a full disk, because it is unknown which data was
-            // written.
+            // Never report a failed fsync as the recoverable `NoSpace`, because it is unknown which
+            // data reached the disk.
             (_, Some(fault)) if fault.operation != "fsync" && is_full(fault.kind) => {
                 StoreError::NoSpace { file }
             }

@@ -1,4 +1,4 @@
-//! The queue of commits from the journal to the tables, and the progress of both.
+//! Passes journaled commits to the applier thread, which writes them to the tables.
 
 use {
     super::queue::lock,
@@ -50,7 +50,6 @@ struct State {
     closed: bool,
 }
 
-/// The next work for the applier.
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) frames: Vec<Frame>,
@@ -86,8 +85,8 @@ impl Pipeline {
         }
     }
 
-    /// Hands a durable frame to the applier. Waits if the tables lag too far behind, unless they
-    /// are blocked: then the journal accepts as much as its fixed size allows.
+    /// Queues a journaled frame for the applier, and waits if the backlog is too large. Does not
+    /// wait while an error blocks the applier; the journal's size then limits the backlog.
     pub(super) fn push(&self, frame: Frame) {
         let mut state = lock(&self.state);
         state.journaled = frame.sequence;
@@ -102,7 +101,7 @@ impl Pipeline {
         }
     }
 
-    /// Asks for durable tables up to `sequence`, without waiting.
+    /// Asks the applier to make the tables durable up to `sequence`. Does not wait.
     pub(super) fn want_checkpoint(&self, sequence: u64) {
         let mut state = lock(&self.state);
         if sequence > state.wanted_checkpoint {
@@ -185,8 +184,7 @@ impl Pipeline {
         }
     }
 
-    /// Records that the tables have reached `sequence`, and whether durably. `bytes` is the size of
-    /// the frames that were applied.
+    /// Records that the frames up to `sequence` are applied, and removes `bytes` from the backlog.
     pub(super) fn set_applied(&self, sequence: u64, bytes: usize, durable: bool) {
         let mut state = lock(&self.state);
         state.applied = sequence;
@@ -204,7 +202,7 @@ impl Pipeline {
         state.applied = state.checkpointed;
     }
 
-    /// Records that the tables cannot catch up for now.
+    /// Records the error that prevents the applier from updating the tables.
     pub(super) fn set_blocked(&self, error: StoreError) {
         lock(&self.state).blocked = Some(error);
         self.changed.notify_all();

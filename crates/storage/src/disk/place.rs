@@ -127,7 +127,7 @@ fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let number = lines.next()?.strip_prefix("place ")?;
     let number = u64::from_str_radix(number, 16).ok()?;
     let mut found = births(directory, PLACE).ok()?.into_iter();
-    // Finder preserves creation times, but Apple's own file systems have stable inode numbers.
+    // Finder copies keep their creation times, so also compare inodes where those are stable.
     #[cfg(target_os = "macos")]
     let check_inode = {
         let kind = rustix::fs::statfs(directory)

@@ -16,7 +16,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Where the result of a batch goes.
+/// The destination for a batch's result.
 #[derive(Debug)]
 pub(super) enum Reply {
     Later { handle: Arc<Mailbox>, token: Token },
@@ -83,7 +83,7 @@ pub(super) struct Mailbox(Mutex<MailboxState>);
 
 #[derive(Debug, Default)]
 struct MailboxState {
-    /// Batches that were submitted and whose completions were not taken yet.
+    /// The number of submitted batches whose completions have not been collected yet.
     outstanding: usize,
     completions: Vec<Completion>,
     waker: Option<Waker>,
@@ -169,7 +169,6 @@ struct QueueState {
     closed: bool,
 }
 
-/// The result of [`Queue::take`].
 pub(super) enum Taken {
     Batches(Vec<Pending>),
     /// The queue is empty and closed.
@@ -262,7 +261,6 @@ impl Queue {
         Taken::Batches(mem::take(&mut state.waiting).into())
     }
 
-    /// The number of queued batches.
     pub(super) fn waiting(&self) -> usize {
         lock(&self.state).waiting.len()
     }
@@ -299,7 +297,7 @@ impl Queue {
         }
     }
 
-    /// Accepts no more batches. The writer handles those that are queued, and then ends.
+    /// Closes the queue to new batches. The writer exits after writing the queued batches.
     pub(super) fn close(&self) {
         lock(&self.state).closed = true;
         self.arrived.notify_all();

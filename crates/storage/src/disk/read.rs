@@ -29,7 +29,7 @@ pub(super) fn groups(database: &Database) -> Result<Vec<GroupId>, StoreError> {
     Ok(groups)
 }
 
-/// Reads the record of a group. With `verify`, also checks everything that it refers to.
+/// Reads a group's record. With `verify`, also checks the group's log entries and snapshot chunks.
 pub(super) fn load(
     database: &Database,
     group: GroupId,
@@ -82,8 +82,8 @@ impl Scan<'_> {
             .corrupt_record(self.group, (space.0, number), what)
     }
 
-    /// Calls `each` for every entry in `range`, with its payload and its stored form, until it
-    /// returns false. Fails if an entry is missing. Returns the index after the last entry read.
+    /// Passes the payload and encoded record of every entry in `range` to `each`, until `each`
+    /// returns `false`. Fails if an entry is missing. Returns the index after the last entry read.
     fn entries(
         &self,
         log: Space,
@@ -167,7 +167,6 @@ impl Scan<'_> {
     }
 }
 
-/// The record of a group, as it is in the tables.
 pub(super) fn record(
     database: &Database,
     group: GroupId,
@@ -175,7 +174,6 @@ pub(super) fn record(
     group_record(database, &database.read()?.meta, group)
 }
 
-/// The term of an entry in the tables.
 pub(super) fn term_at(database: &Database, group: GroupId, index: u64) -> Result<u64, StoreError> {
     let reader = database.read()?;
     let record = known(database, &reader, group)?;

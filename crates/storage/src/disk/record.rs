@@ -13,7 +13,7 @@ use {
 pub(super) const FORMAT: u16 = 1;
 const CHECKSUM_LEN: usize = 8;
 
-/// Identifies the records of one log or of one set of chunks. A value is never reused.
+/// The key prefix shared by the records of one log or one snapshot. Prefixes are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(super) struct Space(pub(super) u64);
 
@@ -52,7 +52,7 @@ pub(super) struct Origin {
     pub(super) copy: u64,
 }
 
-/// Records that no group uses any more and that still have to be deleted.
+/// A range of obsolete records that are waiting to be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Garbage {
     pub(super) space: Space,
@@ -80,8 +80,8 @@ pub(super) fn group_of_key(key: &[u8]) -> Option<GroupId> {
     Some(GroupId::from_bytes(id.try_into().ok()?))
 }
 
-/// Key of a space's garbage. The garbage is one range that starts at 0, so compacting the same log
-/// again extends it.
+/// Returns the key of the [`Garbage`] entry for `space`. One entry per space is enough, because its
+/// range always starts at 0 and later compactions only extend the range.
 pub(super) fn garbage_key(space: Space) -> [u8; 9] {
     let mut key = [GARBAGE_PREFIX; 9];
     key[1..].copy_from_slice(&space.0.to_be_bytes());
@@ -103,7 +103,7 @@ fn key_bytes((space, number): RecordKey) -> [u8; 16] {
     bytes
 }
 
-/// Joins `parts` with their checksum in front, in the reusable buffer `out`.
+/// Replaces the contents of `out` with a checksum followed by `parts`.
 fn seal<'o>(key: &[u8], parts: &[&[u8]], out: &'o mut Vec<u8>) -> &'o [u8] {
     out.clear();
     out.extend_from_slice(&[0; CHECKSUM_LEN]);

@@ -23,8 +23,7 @@ const TABLES_PER_JOURNAL: u64 = 2;
 /// Extra space for copy-on-write. A transaction replaces at least one page per changed group, and
 /// the old pages are freed only after it commits.
 const REPLACED_BYTES: u64 = 4 << 20;
-/// The reserve file grows in steps of this size, so that a nearly full disk allows a partial
-/// refill.
+/// The reserve file grows in steps of this size, so it can be partly refilled if space is short.
 const STEP_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
@@ -40,8 +39,7 @@ struct State {
 }
 
 impl Reserve {
-    /// Loads the state of the reserve file in `directory`. A missing or sparse file counts as
-    /// empty.
+    /// Reads the size of the reserve file in `directory`. A missing or sparse file counts as empty.
     pub(super) fn find(directory: &Path) -> Result<Self, StoreError> {
         let path = directory.join(RESERVE);
         let held = match std::fs::metadata(&path) {

@@ -27,8 +27,7 @@ const REOPEN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) struct Shared {
-    /// `None` after the disk was full, until the file is open again, and after the store has
-    /// stopped.
+    /// `None` while the file awaits reopening after a full disk, and once the store has stopped.
     database: Mutex<Option<Arc<Database>>>,
     status: Mutex<Status>,
     pub(super) queue: Queue,
@@ -36,7 +35,7 @@ pub(super) struct Shared {
     pub(super) file: String,
     medium: Arc<dyn Medium>,
     cache_bytes: usize,
-    /// The last field, so that the lock is released after the file is closed.
+    /// Declared last, so that the directory lock is released only after the file is closed.
     pub(super) home: Home,
 }
 
@@ -78,7 +77,6 @@ impl Shared {
         }
     }
 
-    /// The open file, for a read or a commit.
     pub(super) fn database(&self) -> Result<Arc<Database>, StoreError> {
         if let Some(error) = &lock(&self.status).store {
             return Err(error.clone());
@@ -89,7 +87,7 @@ impl Shared {
         })
     }
 
-    /// Reads from the tables as they are, which may be behind the journal.
+    /// Reads from the tables without waiting for them to catch up with the journal.
     pub(super) fn read<T>(
         &self,
         run: impl Fn(&Database) -> Result<T, StoreError>,
@@ -103,8 +101,7 @@ impl Shared {
                 }
                 Err(error) => (Err(error), true),
             };
-            // After a write fails on a full disk, reads fail too until the applier reopens the
-            // file.
+            // Retry for a while: after a full disk, reads fail until the applier reopens the file.
             if matches!(result, Err(StoreError::NoSpace { .. }))
                 && since.get_or_insert_with(Instant::now).elapsed() < REOPEN_TIMEOUT
             {
@@ -194,7 +191,7 @@ impl Shared {
             .or_insert_with(|| error.stopped());
     }
 
-    /// The error for every operation on this group, if the group or the store has stopped.
+    /// Returns the error that stopped the store or this group, if either has stopped.
     pub(super) fn stopped(&self, group: GroupId) -> Option<StoreError> {
         let status = lock(&self.status);
         status

@@ -89,7 +89,7 @@ pub struct DiskStore {
     thread: Arc<Thread>,
 }
 
-/// Does not print queued data.
+/// Omits the queued data from the output.
 impl fmt::Debug for DiskStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DiskStore")
@@ -298,8 +298,8 @@ impl DiskStore {
     /// Returns `true` if the store was created by [`back_up`](Self::back_up) or
     /// [`restore`](Self::restore).
     ///
-    /// In such a store, group state that records no [place id](Self::place) was written by the
-    /// original.
+    /// If a group in a copy has not saved a [place id](Self::place), callers should assume that its
+    /// state came from the original store and may be out of date.
     pub fn is_copy(&self) -> bool {
         self.place.origin.copy != 0
     }
@@ -434,7 +434,7 @@ impl DiskStore {
             Ok(())
         };
         spawn("mosaik-journal", Box::new(|| writer.run()))?;
-        // Should this fail, dropping `thread` ends the writer.
+        // If this spawn fails, dropping `thread` stops the writer thread started above.
         spawn("mosaik-tables", Box::new(|| applier.run()))?;
         Ok(Self {
             shared,
@@ -489,7 +489,6 @@ fn refused(from: &Path, to: &Path, reason: BackUpFailure) -> BackUpError {
     BackUpError { from, to, reason }
 }
 
-/// The error for a store that cannot be opened because its disk is full.
 fn no_space(directory: &Path, options: DiskOptions) -> OpenError {
     let needed = space_to_open(directory).unwrap_or_else(|_| {
         // Assume a new store, which needs space for its journal and its reserve.

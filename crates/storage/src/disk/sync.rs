@@ -20,7 +20,7 @@ fn fsync_if_unsupported(file: &File, error: io::Error) -> io::Result<()> {
     let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
     match Errno::from_io_error(&error) {
         Some(code) if unsupported.contains(&code) => Ok(rustix::fs::fsync(file)?),
-        // After a real failure, a second sync could succeed although data was lost.
+        // Do not retry other errors, because a second sync could succeed although data was lost.
         _ => Err(error),
     }
 }

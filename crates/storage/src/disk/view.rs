@@ -45,8 +45,7 @@ impl View {
         })
     }
 
-    /// Returns the total size of the modified pages, an upper bound on the disk space they would
-    /// need.
+    /// Returns the total size of the modified pages, an upper bound on the disk space they need.
     pub(super) fn written_bytes(&self) -> u64 {
         lock(&self.state).written.len() as u64 * PAGE_BYTES
     }

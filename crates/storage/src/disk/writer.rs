@@ -23,7 +23,7 @@ use {
 
 /// Maximum time that the writer waits for more batches before it commits.
 const MAX_LINGER: Duration = Duration::from_millis(2);
-/// The linger time is the duration of the previous commit divided by this value.
+/// The writer waits for more batches for the previous commit's duration divided by this value.
 const LINGER_DIVISOR: u32 = 8;
 
 type Results = Vec<Result<(), StoreError>>;
@@ -110,7 +110,7 @@ impl Writer {
         let pipeline = &self.shared.pipeline;
         let bytes = accepted.iter().map(|(_, bytes)| bytes).sum();
         if let Some(reserve) = &self.shared.home.reserve {
-            // Accept writes only if the reserve allows applying them even on a full disk.
+            // Reject writes until enough disk space is reserved to apply them to the tables.
             if !reserve.is_whole() {
                 let file = self.shared.file.clone();
                 return Err(StoreError::NoSpace { file });

@@ -189,7 +189,7 @@ impl SimulatedDisk {
     }
 }
 
-/// Writes into an image. The write can lie beyond its end if the preceding resize was lost.
+/// Copies `data` into `image`, extending the image in case a power failure undid an earlier resize.
 fn overlay(image: &mut Vec<u8>, offset: usize, data: &[u8]) {
     let end = offset + data.len();
     if image.len() < end {

@@ -26,8 +26,7 @@ impl SplitMix {
 
     /// True with a probability of `permille` in 1,000.
     pub const fn chance(&mut self, permille: u32) -> bool {
-        // Always advance the generator, so that changing one probability does not shift later
-        // values.
+        // Draw a number even if `permille` is 0, so that later draws do not depend on it.
         self.below(1_000) < permille as u64
     }
 }

@@ -62,8 +62,7 @@ pub struct Crash {
     pub damaged: Vec<GroupId>,
 }
 
-/// Wraps a store. Submitted batches are at risk until they are synced, and the store crashes on
-/// request.
+/// A store wrapper that injects faults and simulates crashes, which can lose unsynced batches.
 ///
 /// Behaviour depends only on the seed and the sequence of calls; there is no thread or clock. The
 /// caller schedules syncs by calling [`Self::sync`]. The wrapped store contains exactly the durable
@@ -77,7 +76,7 @@ pub struct FaultyStore<S = MemoryStore> {
     next_token: u64,
     unsynced: VecDeque<(Option<Token>, WriteBatch)>,
     unsynced_bytes: usize,
-    /// Batches of a failed sync. The next crash decides whether they are stored.
+    /// Batches whose sync failed. The next crash randomly decides which of them were stored.
     doubtful: VecDeque<(Option<Token>, WriteBatch)>,
     next_fault: Option<Fault>,
     stopped: Option<StoreError>,
@@ -123,7 +122,7 @@ impl<S: LogStore> FaultyStore<S> {
         self.unsynced.len()
     }
 
-    /// The wrapped store, to inspect it without any faults.
+    /// Returns the wrapped store, which can be inspected without triggering faults.
     pub const fn durable(&mut self) -> &mut S {
         &mut self.durable
     }
@@ -255,7 +254,7 @@ impl<S: LogStore> FaultyStore<S> {
 }
 
 impl<S: LogStore + Default> FaultyStore<S> {
-    /// Replaces the disk by an empty one. This includes a crash of the node.
+    /// Simulates a crash in which the disk is replaced by an empty one.
     pub fn wipe(&mut self) {
         self.crash();
         self.durable = S::default();

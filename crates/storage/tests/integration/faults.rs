@@ -183,7 +183,7 @@ fn a_flipped_bit_is_found_or_harmless() {
             let disk = Arc::new(SimulatedDisk::with_image(1, &damaged));
             found += u64::from(read_damaged(&disk, count).is_err());
         }
-        // Other flips go undetected, because they hit obsolete pages or the free-page map.
+        // The threshold is low because flips in obsolete pages or the free-page map go undetected.
         assert!(found > 15, "many of the used bytes matter: {found}");
     }
 }
@@ -211,7 +211,7 @@ fn image_of(count: u64, crashed: bool) -> Vec<Vec<u8>> {
     let disk = written(count);
     if crashed {
         let mut store = open(&disk);
-        // Corruption in the last commit looks like a torn write, so make that commit redundant.
+        // Write the same state twice, because recovery silently discards a damaged last commit.
         for _ in 0..2 {
             store.write(batch().hard_state("vote")).expect("writes");
         }
@@ -463,7 +463,7 @@ fn what_a_faulty_store_does_follows_from_its_seed() {
         store.set_plan(plan);
         let mut trace = Vec::new();
         for index in 1..=300 {
-            // Batches after a failed one would leave a gap. Their refusal is part of the trace.
+            // Keep submitting after a failure. The trace also records the resulting rejections.
             store
                 .submit(batch().append([entry(index)]))
                 .expect("there is room");

@@ -1,4 +1,4 @@
-//! Measures what one core does per second: checking signatures, and deciding.
+//! Measures the single-core throughput of signature verification and of the auction.
 //!
 //! ```text
 //! cargo run --release -p near-intents-core --example throughput
@@ -17,7 +17,7 @@ use {
 const START_MS: u64 = 1_767_225_600_000;
 const INTENTS: u32 = 20_000;
 
-/// Prints how often something was done per second.
+/// Times `run`, which performs `times` operations, and prints the operations per second.
 fn measure(what: &str, times: u32, run: impl FnOnce()) {
     let start = Instant::now();
     run();
@@ -112,7 +112,7 @@ fn main() {
         );
         [intent, quote].map(|signed| Verified::new(signed).expect("just signed"))
     });
-    // As a member of a group gets them.
+    // Encode the commands, so that the measurement includes the decoding that group members do.
     let mut commands: Vec<_> = pairs
         .flat_map(|[intent, quote]| {
             let subject = intent.hash();

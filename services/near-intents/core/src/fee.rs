@@ -56,7 +56,7 @@ impl Fee {
     /// Returns the smallest amount that leaves `net` after the fee, if there is one.
     pub fn gross(self, token: &TokenId, net: u128) -> Option<u128> {
         let (whole, rest) = (u128::from(Self::WHOLE), u128::from(Self::WHOLE - self.0));
-        // Split, so that the multiplication does not overflow before the result does.
+        // Scale the quotient and the remainder separately, because `net * whole` could overflow.
         let part = (net % rest * whole).div_ceil(rest);
         let gross = (net / rest).checked_mul(whole)?.checked_add(part)?;
         [net, gross]

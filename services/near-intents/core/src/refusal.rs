@@ -40,7 +40,7 @@ pub enum Refusal {
     /// The deadline in the nonce has passed.
     #[error("nonce was already expired")]
     NonceExpired,
-    /// The intent outlives its nonce.
+    /// The intent's deadline is later than the deadline in its nonce.
     #[error("deadline is greater than nonce deadline")]
     DeadlineAfterNonce,
     /// The nonce has an unknown version.

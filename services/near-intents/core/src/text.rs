@@ -64,7 +64,7 @@ macro_rules! serde_as_text_or_bytes {
 
 pub(crate) use {serde_as_text, serde_as_text_or_bytes};
 
-/// Decodes exactly `N` bytes.
+/// Decodes base58 text into exactly `N` bytes.
 ///
 /// Decoding base58 takes quadratic time, so overlong input is rejected up front.
 pub(crate) fn base58<const N: usize>(text: &str) -> Option<[u8; N]> {

@@ -64,7 +64,7 @@ impl Desk {
     }
 
     async fn follow(self, mut notices: broadcast::Receiver<Notice>) {
-        // Sending fails only if no solver is connected.
+        // Ignore send errors, which only mean that no solver is connected.
         let emit = |event| drop(self.0.events.send(Arc::new(event)));
         loop {
             match notices.recv().await {
@@ -91,7 +91,7 @@ impl Desk {
     }
 
     fn waiting(&self) -> MutexGuard<'_, HashMap<Hash, Arc<Notify>>> {
-        // Nothing can panic while the lock is held.
+        // Ignore poisoning, because nothing can panic while the lock is held.
         let waiting = self.0.waiting.lock();
         waiting.unwrap_or_else(PoisonError::into_inner)
     }
@@ -135,7 +135,7 @@ impl Desk {
             } else {
                 now + POLL_INTERVAL
             };
-            // After a notification or a timeout alike, the loop reads the offers again.
+            // A timeout is not an error: the loop rereads the offers either way.
             let _ = tokio::time::timeout_at(next_poll, waiter.notify.notified()).await;
         }
     }
@@ -167,7 +167,7 @@ impl Desk {
     ) -> Result<Option<Refusal>, Problem> {
         for intent in intents {
             let hash = intent.hash();
-            // The intent was already accepted; the client is retrying after a lost response.
+            // Skip an intent that is already accepted, so that clients can safely retry.
             if let Status::Pending | Status::Matched { .. } = self.status(hash).await? {
                 continue;
             }
@@ -204,8 +204,7 @@ impl Desk {
         }
         match self.ask(Question::Knows(hash)).await? {
             Reply::Knows(true) => Ok(Ok(())),
-            // The quote passed the local check, so assume that the window closed before it
-            // committed.
+            // The quote passed the local check but was not stored. Assume that it arrived too late.
             _ => Ok(Err(Refusal::WindowClosed)),
         }
     }

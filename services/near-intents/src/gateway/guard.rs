@@ -13,8 +13,7 @@ use {
 
 /// Authenticates and rate-limits requests. Without API keys, all clients share one rate limit.
 pub(super) struct Guard {
-    /// Each client's rate limiter, by the hash of its API key. Comparing hashes keeps timing from
-    /// revealing how much of a guessed key is correct.
+    /// Each client's rate limiter, keyed by the hash of its API key to prevent timing attacks.
     keys: Option<HashMap<[u8; 32], TokenBucket>>,
     anybody: TokenBucket,
     origins: Vec<String>,
@@ -63,7 +62,7 @@ struct TokenBucket(Mutex<Option<(Instant, f64)>>);
 
 impl TokenBucket {
     fn take(&self, now: Instant, rate: f64) -> bool {
-        // Nothing can panic while the lock is held.
+        // Ignore poisoning, because nothing can panic while the lock is held.
         let mut bucket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let most = (rate * BURST_SECONDS).max(1.0);
         let left = bucket.map_or(most, |(then, left)| {

@@ -171,7 +171,7 @@ fn open_json(open: &Open) -> Value {
             Subject::Intent(intent) => Some(intent.payload()),
             Subject::Request(_) => None,
         };
-        // What the solver gives is what the user gets.
+        // Show only the amounts that the solver pays, including any bonus for the user.
         let (gives, _) = sides(quote, user);
         json!({ "who": quote.payload().signer_id, "gives": gives })
     });

@@ -104,7 +104,7 @@ async fn hang_up<S: AsyncRead + AsyncWrite + Unpin>(mut socket: WebSocketStream<
         let mut unread = socket.into_inner().take(MAX_UNREAD);
         tokio::io::copy(&mut unread, &mut tokio::io::sink()).await
     };
-    // On an error or a timeout, dropping the connection is all that is left to do.
+    // Ignore errors and timeouts, because the connection is dropped either way.
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
 }
 

@@ -174,7 +174,7 @@ impl Cluster {
         }
     }
 
-    /// Fails if the exited `node` is a current auctioneer, as opposed to one killed on purpose.
+    /// Handles the exit of `node`. Fails if it was an auctioneer that the test did not kill.
     fn check_end(&self, node: usize) -> Result<(), Failure> {
         if self.auctioneers.contains(&node) {
             Err(format!("{} exited unexpectedly", self.nodes.title(node)).into())

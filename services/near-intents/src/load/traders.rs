@@ -69,7 +69,7 @@ pub(crate) async fn trade(node: &Node, plan: &Plan) -> Result<(), Failure> {
     let mut open: HashMap<Hash, Open> = HashMap::new();
     let mut times = Vec::new();
     let mut looked = begun;
-    // Quoted intents match only when their window closes, so wait that much longer to resend.
+    // With `--quoted`, an intent matches only after the quote window, so add that to the delay.
     let resend =
         RESEND_DELAY + Duration::from_millis(u64::from(plan.quoted) * market::rules().window_ms);
     while times.len() < published.len() {
@@ -146,7 +146,7 @@ async fn matched(
     }
 }
 
-/// Funds `accounts` in the auction and in a new verifier ledger, which it returns.
+/// Funds `accounts` in the auction and in a new verifier ledger, and returns that ledger.
 async fn deposit<'a>(
     group: &Group<Machine>,
     accounts: impl Iterator<Item = &'a AccountId>,

@@ -111,10 +111,10 @@ impl Trade {
             "defuse_asset_identifier_in": USDC,
             "defuse_asset_identifier_out": NEAR,
             "exact_amount_in": "5000000",
-            // One quote is enough.
+            // Respond as soon as the first quote arrives.
             "min_wait_ms": 0,
         }]);
-        // The first requests may come before the solver has subscribed.
+        // Retry until there is a quote, because the solver may not have subscribed yet.
         let quote = until(|| {
             let mut quotes = service.call("quote", &asked);
             quotes.is_array().then(|| quotes[0].take())

@@ -80,8 +80,8 @@ impl Service {
         self.nodes[node].kill().unwrap();
     }
 
-    /// Starts a node and returns its first output line that starts with `ready`, unless that is
-    /// empty.
+    /// Starts a node, waits for an output line that starts with `ready`, and returns that line.
+    /// Does not wait if `ready` is empty.
     fn node(&mut self, role: &[&str], ready: &str) -> String {
         let mut node = ChildGuard::spawn(
             Command::new(env!("CARGO_BIN_EXE_near-intents"))
@@ -102,7 +102,7 @@ impl Service {
         said.expect("the node has ended")
     }
 
-    /// Calls a method of the relay as its first client, and returns the result.
+    /// Calls a JSON-RPC method on the gateway with the first API key, and returns the result.
     pub(crate) fn call(&self, method: &str, params: &Value) -> Value {
         let body = json!({ "jsonrpc": "2.0", "id": "test", "method": method, "params": params });
         let headers = format!(

@@ -59,7 +59,8 @@ impl Auction {
         if payload.deadline <= self.soonest_deadline() {
             return self.give_up(hash, Refusal::Expired);
         }
-        // The account may have spent what it offers, or removed its key.
+        // Recheck the intent, because its account may since have spent the funds or removed the
+        // key.
         let alone = core::slice::from_ref(&pending.signed);
         if let Err(why) = self.state.ledger.simulate(alone, self.state.now_ms) {
             return self.give_up(hash, why);
@@ -85,8 +86,8 @@ impl Auction {
 
     /// Tries to match a pending intent, and returns whether that succeeded.
     ///
-    /// An intent without an imbalance settles alone. Any other is tried against a complementary
-    /// intent, then a ring of three intents, then its quotes from best to worst.
+    /// An intent whose balance changes sum to zero needs no counterparty. Otherwise this tries a
+    /// complementary intent, then a ring of three intents, then the quotes from best to worst.
     pub(super) fn match_now(&mut self, hash: Hash) -> bool {
         let pending = &self.state.pending[&hash];
         if pending.terms.not_before_ms > self.state.now_ms {

@@ -247,14 +247,14 @@ impl Index {
         }
     }
 
-    /// Cancels the scheduled eviction of a decision that was replaced or removed.
+    /// Cancels the scheduled eviction of a message's status after it was replaced or removed.
     pub(super) fn forget_decision(&mut self, decided: Option<Decided>, hash: Hash) {
         if let Some(forget_ms) = decided.and_then(|decided| decided.forget_ms) {
             self.decisions.remove(&(forget_ms, hash));
         }
     }
 
-    /// Removes and returns the oldest decision if it has expired or there are more than `max`.
+    /// Evicts the oldest final status and returns its hash, if it expired or more than `max` exist.
     pub(super) fn pop_decision(&mut self, now_ms: u64, max: usize) -> Option<Hash> {
         let (forget_ms, hash) = *self.decisions.first()?;
         if forget_ms > now_ms && self.decisions.len() <= max {

@@ -217,8 +217,8 @@ pub struct Settlement {
     pub progress: Progress,
     /// The messages in execution order: a user's intent, then its counterparties.
     pub members: Vec<Verified>,
-    /// The ledger changes whose debits are applied and whose credits are outstanding. `None` once
-    /// the settlement is final.
+    /// The ledger changes in progress: the payers are debited, but the recipients are not credited
+    /// yet. `None` once the settlement is final.
     pub(super) held: Option<Effects>,
 }
 

@@ -53,7 +53,7 @@ pub struct Auction {
     events: Vec<Event>,
 }
 
-/// A longer gap between commands counts as a leader outage, during which no quotes could arrive.
+/// A gap between commands longer than this counts as a leader outage and extends the quote windows.
 const MAX_SILENCE_MS: u64 = 1000;
 /// The maximum extension of a quote window after an outage.
 const MAX_GRACE_MS: u64 = 5000;
@@ -122,8 +122,7 @@ impl Auction {
         }
     }
 
-    /// Extends the open quote windows to make up for an outage. Each window is extended at most
-    /// once.
+    /// Extends the open quote windows to make up for an outage, at most once per window.
     fn prolong_windows(&mut self, by_ms: u64) {
         let asked = self
             .state
@@ -264,7 +263,7 @@ impl Auction {
         }
         let imbalance = match self.check_intent(&signed, &terms) {
             Ok(imbalance) => imbalance,
-            // An intent consumes its nonce when it is abandoned, so keep the original refusal.
+            // Keep the recorded status: this intent was already decided and used the nonce itself.
             Err(Refusal::NonceUsed) if before.is_some() => return,
             Err(why) => return self.decide(hash, Status::Refused(why)),
         };
@@ -404,8 +403,7 @@ impl Auction {
         }
     }
 
-    /// Returns the cutoff for deadlines: a message that expires by then cannot be submitted in
-    /// time.
+    /// Returns the time that a message's deadline must exceed to leave room for settlement.
     fn soonest_deadline(&self) -> Deadline {
         Deadline::from_millis(self.state.now_ms.saturating_add(self.config.margin_ms))
     }

@@ -30,12 +30,11 @@ pub enum Subject {
 }
 
 impl Auction {
-    /// Returns up to `max` requests and intents that are waiting for quotes, ordered by closing
-    /// time.
+    /// Returns up to `max` requests and intents that await quotes, ordered by closing time.
     pub fn open(&self, max: usize) -> Vec<Open> {
         let mut open = Vec::new();
-        // The index also holds closed requests whose user is still choosing. They count towards
-        // `max`, which bounds the cost of this call.
+        // Apply `max` before skipping closed requests, to bound the cost of this call. A closed
+        // request stays in the index while its user chooses a quote.
         for (closes_ms, id) in self.index.windows().take(max) {
             let (subject, quotes) = if let Some(asked) = self.state.requests.get(&id) {
                 if asked.closed {

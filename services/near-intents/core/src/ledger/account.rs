@@ -9,7 +9,7 @@ use {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Account {
     pub(super) balances: Amounts,
-    /// Added keys map to `true`. The key of an implicit account maps to `false` if it was removed.
+    /// Whether each key may sign. `false` is stored only to revoke an implicit account's own key.
     pub(super) keys: BTreeMap<PublicKey, bool>,
     pub(super) nonces: Nonces,
 }

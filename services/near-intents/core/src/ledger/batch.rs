@@ -33,7 +33,7 @@ pub struct Effects {
     pub(super) credits: BTreeMap<Holding, u128>,
     pub(super) withdrawn: Amounts,
     pub(super) nonces: BTreeSet<(AccountId, Nonce)>,
-    /// Keys that may (true) or may no longer (false) sign.
+    /// The keys that the batch adds (`true`) or removes (`false`).
     pub(super) keys: BTreeMap<(AccountId, PublicKey), bool>,
 }
 

@@ -185,7 +185,7 @@ impl Ledger {
         }
         for ((account, key), allowed) in effects.keys {
             let keys = &mut self.accounts.entry(account.clone()).or_default().keys;
-            // Store only deviations from the default, which authorizes just the implicit key.
+            // Omit entries that match the default: a key may sign only for its implicit account.
             if allowed == (key.implicit_account() == account) {
                 keys.remove(&key);
             } else {

@@ -16,11 +16,11 @@ use {
 /// A method for wallets, with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// `quote`
+    /// Requests quotes: `quote`.
     Quote(Ask),
-    /// `publish_intent` and `publish_intents`
+    /// Publishes signed intents: `publish_intent` and `publish_intents`.
     Publish(Publish),
-    /// `get_status`
+    /// Queries the status of an intent: `get_status`.
     Status(Hash),
 }
 

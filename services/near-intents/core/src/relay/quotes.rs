@@ -23,7 +23,7 @@ pub struct Ask {
     pub max_wait_ms: u64,
 }
 
-/// Whether a client's amounts are those that the user signs or those that the solver signs.
+/// Selects whether a client states amounts from the user's or the solver's point of view.
 ///
 /// The two differ because the verifier deducts a fee from every amount sold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -65,7 +65,7 @@ impl Event {
         Some(Self { topic, data })
     }
 
-    /// Creates the event that reports that `quote` settled with `intent` in `transaction`.
+    /// Creates an event announcing that `quote` settled with `intent` in `transaction`.
     pub fn settled(quote: Hash, intent: Hash, transaction: &str) -> Self {
         Self {
             topic: Topic::Settlements,
@@ -166,7 +166,7 @@ impl Session {
             return Err(Problem::new(Problem::LIMIT, why));
         }
         self.next += 1;
-        // Some clients parse the subscription id as a UUID.
+        // Format the counter as a UUID, because some clients parse subscription ids that way.
         let id = format!("00000000-0000-0000-0000-{:012x}", self.next);
         self.subscriptions.insert(id.clone(), topic);
         Ok(id.into())

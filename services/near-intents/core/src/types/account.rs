@@ -7,7 +7,7 @@ use {
     std::sync::Arc,
 };
 
-/// An account on NEAR: a name, or derived from a key ([`PublicKey::implicit_account`]).
+/// A NEAR account id, either a chosen name or derived from a key ([`PublicKey::implicit_account`]).
 ///
 /// [`PublicKey::implicit_account`]: super::PublicKey::implicit_account
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -88,7 +88,7 @@ impl Deadline {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        // The fields before the fraction have fixed offsets: 2025-05-21T10:34:04
+        // Require ASCII, because fields are sliced at fixed byte offsets: 2025-05-21T10:34:04
         if !text.is_ascii() {
             return None;
         }
@@ -105,7 +105,7 @@ impl Deadline {
         let (year, month, day) = (field(0, 4)?, field(5, 7)?, field(8, 10)?);
         let (hour, minute, second) = (field(11, 13)?, field(14, 16)?, field(17, 19)?);
         let days = Self::days(year, month, day);
-        // An invalid date fails the round trip through `days`. Second 60 is a leap second.
+        // Convert back to reject dates such as February 30. Allow second 60 for leap seconds.
         let exists = (1..=12).contains(&month) && Self::date(days) == (year, month, day);
         if !exists || hour > 23 || minute > 59 || second > 60 {
             return None;

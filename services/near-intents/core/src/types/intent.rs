@@ -16,8 +16,7 @@ pub struct Payload {
     pub deadline: Deadline,
     /// The nonce that prevents replay.
     pub nonce: Nonce,
-    /// The intents. An empty list just consumes the nonce, which cancels other messages that use
-    /// it.
+    /// The intents. An empty list only consumes the nonce, to cancel messages with the same nonce.
     #[serde(default)]
     pub intents: Vec<Intent>,
 }

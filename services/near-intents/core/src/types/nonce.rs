@@ -14,8 +14,7 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Nonce(pub [u8; 32]);
 
-/// Four bytes embedded in versioned nonces. Revoking a salt invalidates every nonce that contains
-/// it.
+/// Four bytes embedded in versioned nonces. Revoking a salt invalidates all its nonces.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Salt(pub [u8; 4]);
 
@@ -24,7 +23,7 @@ pub struct Salt(pub [u8; 4]);
 pub struct Versioned {
     /// The salt, which must be one that the verifier currently accepts.
     pub salt: Salt,
-    /// When the nonce expires. Messages that use it are refused afterwards, so it can be discarded.
+    /// When the nonce expires. The ledger then refuses the nonce and no longer needs to store it.
     pub deadline: Deadline,
 }
 
@@ -124,7 +123,7 @@ serde_as_text_or_bytes!(Nonce, Salt);
 mod tests {
     use super::*;
 
-    /// From the protocol's documentation.
+    /// An example nonce from the protocol's documentation.
     const EXAMPLE: &str = "Vij2xgAlKBKzADZykFdbpB8CcBXsE9wRhklzE4/mgS8=";
 
     #[test]

@@ -11,7 +11,7 @@ use {
     },
 };
 
-/// Alice (1) trades, Bob (2) and Carol (3) are solvers. Everybody has 1,000 of both tokens.
+/// A test auction with user Alice (1) and solvers Bob (2) and Carol (3), who hold 1,000 per token.
 struct Market {
     auction: Auction,
     now_ms: u64,
@@ -555,7 +555,7 @@ fn an_intent_waits_for_its_deadline_or_for_so_many_rounds() {
     assert_eq!(market.winner(&patient), *wallet(2).account());
 }
 
-/// Solvers cannot submit quotes while the group has no leader.
+/// Windows are extended because solvers cannot submit quotes while the group has no leader.
 #[test]
 fn an_outage_prolongs_windows_once() {
     let mut market = Market::new();

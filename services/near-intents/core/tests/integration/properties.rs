@@ -304,7 +304,7 @@ impl Run {
         let [user, other] = &settlement.members[..] else {
             return;
         };
-        // No better quote from a solvent solver was available.
+        // Check that no solver with sufficient funds offered a better quote than the winner.
         let quotes = self.log.iter().filter_map(|(_, command)| match command {
             Command::Quote { subject, signed } => (*subject == user.hash()
                 && self.quoted.contains(&(*subject, signed.hash())))

@@ -103,7 +103,7 @@ fn say(method: &str, params: &Value) -> Vec<u8> {
     message.to_string().into_bytes()
 }
 
-/// The `result` or `error` of an answer to the request with the id "a".
+/// Returns the `result` or the error code of a response, which must have the id "a".
 fn answered(step: Step) -> Result<Value, i64> {
     let Step::Answer(answer) = step else {
         panic!("no answer: {step:?}");
@@ -117,7 +117,7 @@ fn answered(step: Step) -> Result<Value, i64> {
     Ok(answer["result"].take())
 }
 
-/// Fails unless `value` has every field of the relay's example with this name, of the same type.
+/// Asserts that `value` has all fields of the relay's example message `name`, with the same types.
 #[track_caller]
 fn assert_shape(name: &str, value: &Value) {
     fn fits(value: &Value, example: &Value) -> bool {

@@ -2,7 +2,7 @@
 
 use near_intents_core::{Nonce, PublicKey, Refusal, Signed, Verified};
 
-/// The hashes were computed by an independent program; the standard gives the message only.
+/// NEP-413 gives only the example message, so an independent program computed the expected hashes.
 #[test]
 fn near_messages_hash_with_and_without_a_callback() {
     let nonce = Nonce(core::array::from_fn(|at| at as u8));
