@@ -36,8 +36,7 @@ pub(crate) fn upgrade(root: &Path, old: &Path) -> Result<()> {
 
 fn tests(root: &Path, profile: &str) -> Command {
     let mut command = cargo::fresh();
-    // Use `--workspace`, because selecting one package would rebuild dependencies with other
-    // features.
+    // Select the whole workspace, or Cargo would rebuild the dependencies with other features.
     command
         .args(["test", "--workspace", "--test", "tool", "--locked"])
         .args(["--profile", profile, "--", "--nocapture"])

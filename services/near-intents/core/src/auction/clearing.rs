@@ -59,8 +59,7 @@ impl Auction {
         if payload.deadline <= self.soonest_deadline() {
             return self.give_up(hash, Refusal::Expired);
         }
-        // Recheck the intent, because its account may since have spent the funds or removed the
-        // key.
+        // Recheck the intent: its account may since have spent the funds or removed the key.
         let alone = core::slice::from_ref(&pending.signed);
         if let Err(why) = self.state.ledger.simulate(alone, self.state.now_ms) {
             return self.give_up(hash, why);

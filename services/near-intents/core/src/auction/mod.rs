@@ -263,7 +263,7 @@ impl Auction {
         }
         let imbalance = match self.check_intent(&signed, &terms) {
             Ok(imbalance) => imbalance,
-            // Keep the recorded status: this intent was already decided and used the nonce itself.
+            // Keep the original refusal when an abandoned intent, whose nonce is spent, is resent.
             Err(Refusal::NonceUsed) if before.is_some() => return,
             Err(why) => return self.decide(hash, Status::Refused(why)),
         };
