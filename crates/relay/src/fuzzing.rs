@@ -22,7 +22,7 @@ const INPUT_BYTES: usize = 4 << 10;
 const UPGRADE: &str = "GET /relay HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
     sec-websocket-version: 13\r\nsec-websocket-key: x\r\nsec-websocket-protocol: iroh-relay-v2\r\n";
 
-/// Sends `bytes` at each stage before authentication, and checks that they admit no client.
+/// Sends `bytes` at each stage before authentication, and checks that the relay admits no client.
 pub fn handshake(bytes: &[u8]) {
     let bytes = &bytes[..bytes.len().min(INPUT_BYTES)];
     run(async |shared| {
@@ -84,7 +84,7 @@ pub fn frames(bytes: &[u8]) {
             received.push(message.to_vec());
         }
         assert!(received.starts_with(&expected));
-        // A session that panicked sends no disconnect notice.
+        // Expect the disconnect notice, which would be missing if the session had panicked.
         assert_eq!(received.pop(), Some([&[8], &sender[..]].concat()));
         assert!(outsider.try_next().is_none());
     });

@@ -1,8 +1,7 @@
 //! Authenticates a client, which signs a random challenge with its identity key.
 //!
-//! Since protocol version 3, the signature also covers the relay's URL. Otherwise, another relay
-//! that the client uses could forward our challenge to it and then receive the client's traffic
-//! here.
+//! Since protocol version 3, the signature also covers the relay's URL. Otherwise, a malicious
+//! relay could have its own client sign our challenge, and then impersonate that client here.
 
 use {
     crate::{

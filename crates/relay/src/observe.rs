@@ -1,4 +1,4 @@
-//! QUIC address discovery, which reports to nodes their public address.
+//! QUIC address discovery, which tells each node its public address.
 //!
 //! A node connects over QUIC and receives a frame with the source address of its packets. The
 //! endpoint serves nothing else.
@@ -12,7 +12,7 @@ use {
 };
 
 const PROTOCOL: &[u8] = b"/iroh-qad/0";
-/// Nodes stay connected to learn of address changes, and send a keep-alive every 25 s.
+/// Must exceed the 25 s keep-alive interval of nodes, which stay connected to see address changes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
 /// Once the connection count exceeds the limit divided by this value, new clients must validate
 /// their source address with a QUIC retry.

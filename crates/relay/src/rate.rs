@@ -24,7 +24,7 @@ impl TokenBucket {
     pub(crate) fn take(&mut self, amount: usize, now: Instant) -> Option<Duration> {
         let grown = now.saturating_duration_since(self.at).as_secs_f64() * self.per_second;
         self.left = (self.left + grown).min(self.per_second) - amount as f64;
-        // Another task that shares the bucket may already have passed a later `now`.
+        // Never move `at` backwards: another task may already have passed a later `now`.
         self.at = self.at.max(now);
         (self.left < 0.0).then(|| Duration::from_secs_f64(-self.left / self.per_second))
     }
@@ -47,7 +47,7 @@ mod tests {
         for _ in 0..100 {
             now += bucket.take(300, now).unwrap_or_default();
         }
-        // The bucket starts full, which saves one second.
+        // The bucket starts full, so the first second's worth of tokens needs no wait.
         let expected = Duration::from_secs(29);
         let off = now.duration_since(start).abs_diff(expected);
         assert!(off < Duration::from_millis(1), "{off:?}");

@@ -10,7 +10,7 @@ use {
     tokio::sync::mpsc,
 };
 
-/// Limits of a client's outgoing queue. Excess messages are dropped, as datagrams may be.
+/// Limits of a client's outgoing queue. Excess messages are dropped, as delivery is best effort.
 const MAX_QUEUED_MESSAGES: usize = 512;
 const MAX_QUEUED_BYTES: usize = 1 << 20;
 /// A client may reconnect before the relay notices that its previous connection is dead, so allow a

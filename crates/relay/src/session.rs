@@ -197,7 +197,7 @@ impl Session<'_> {
                 Ok(admission) if admission.network == self.client.admission.network => {
                     self.client.admission = admission;
                 }
-                // The client learns the reason when it reconnects.
+                // Disconnect the client. It learns the reason when it tries to reconnect.
                 _ => {
                     self.shared.metrics.refused_clients_total.add(1);
                     return None;
@@ -267,7 +267,7 @@ impl Session<'_> {
             Some(&kind::PING) if len == 9 => {
                 let mut answer = BytesMut::from(message);
                 answer[0] = kind::PONG;
-                // The next read detects a broken connection.
+                // Ignore write errors, because the next read detects a broken connection.
                 let _ = write(socket, answer.freeze()).await;
             }
             Some(&kind::PONG) if len == 9 => {}

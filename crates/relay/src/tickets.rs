@@ -13,7 +13,7 @@ use {
     std::collections::HashMap,
 };
 
-/// The last ticket of each client, by its key.
+/// The latest ticket of each client, indexed by the client's public key.
 #[derive(Debug)]
 pub(crate) struct Tickets {
     most: usize,
@@ -41,8 +41,8 @@ impl Tickets {
         shown.get(client).map(|ticket| ticket.text.clone())
     }
 
-    /// Stores a validated ticket. If the store is full, evicts the ticket that expires first, whose
-    /// client resubmits it after the next rejected connection.
+    /// Stores a validated ticket. If the store is full, evicts the ticket that expires first. The
+    /// affected client submits its ticket again when its next connection is rejected.
     pub(crate) fn keep(
         &self,
         client: [u8; 32],

@@ -1,4 +1,4 @@
-//! The relay's certificate, which may be replaced while it runs.
+//! The relay's TLS certificate, which can be replaced without a restart.
 
 use {
     crate::config::{Error, TlsFiles},
@@ -53,8 +53,7 @@ impl Certificate {
         Ok(builder.with_no_client_auth().with_cert_resolver(resolver))
     }
 
-    /// Reloads the files when they change. Keeps the previous certificate if the new one is
-    /// invalid.
+    /// Reloads the files when they change. Keeps the old certificate if the new one is invalid.
     pub(crate) async fn renew(self: Arc<Self>) {
         let mut refused = None;
         loop {
@@ -70,7 +69,7 @@ impl Certificate {
             };
             match parse(&self.files, &contents, &self.provider) {
                 Ok(key) => *self.current.write() = (contents, key),
-                // Possibly only one of the two files has been replaced so far.
+                // Keep the old certificate: perhaps only one of the two files is updated so far.
                 Err(error) => {
                     tracing::warn!(%error, "the new certificate cannot be used");
                     refused = Some(contents);

@@ -71,7 +71,6 @@ impl Client {
         self.socket.send(message).await.expect("it is connected");
     }
 
-    /// Sends a datagram to another client.
     async fn send_to(&mut self, to: [u8; 32], text: &[u8]) {
         self.send([&[4], &to[..], &[0], text].concat()).await;
     }
@@ -343,7 +342,7 @@ async fn a_client_that_sends_too_much_is_read_more_slowly() {
     for _ in 0..30 {
         assert_eq!(two.next().await.unwrap().len(), 10_034);
     }
-    // Of the three seconds' worth of data, the first passes as a burst.
+    // Three seconds' worth of data takes two seconds, because the initial burst covers one.
     assert!(
         started.elapsed() > Duration::from_millis(1_900),
         "{:?}",

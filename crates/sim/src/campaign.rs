@@ -15,7 +15,7 @@ thread_local! {
     static LAST_PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Keeps panics of runs off the terminal and remembers their text for [`guarded`].
+/// Installs a panic hook that saves the message for [`guarded`] instead of printing it.
 pub fn silence_panics() {
     panic::set_hook(Box::new(|info| {
         LAST_PANIC.with_borrow_mut(|text| *text = info.to_string());
@@ -33,7 +33,7 @@ pub fn guarded<T>(run: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure
 /// The results of a batch of runs.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Runs without a violation.
+    /// The number of runs without a violation.
     pub passed: u64,
     /// The failed runs, sorted by number.
     pub failed: Vec<(u64, Failure)>,

@@ -14,7 +14,7 @@ use {
 pub struct Line {
     /// Every committed entry, from index 1.
     pub entries: Vec<CommittedEntry>,
-    /// For each entry, the term of the first member that applied it: it was committed by then.
+    /// For each entry, the term in which it was first applied: an upper bound on its commit term.
     pub known_in: Vec<Term>,
     /// Every committed command with its operation, in order.
     pub commands: Vec<(Origin, u64, Command)>,
@@ -121,8 +121,8 @@ pub fn membership_of(entry: &Entry) -> Option<Membership> {
     }
 }
 
-/// Returns the latest membership on a disk. One that a snapshot covers is known to be committed, so
-/// any member replacement in it counts as settled.
+/// Returns the latest membership on a disk. If a snapshot covers that membership, it is committed,
+/// so any voter replacement in it is treated as complete.
 pub fn latest_membership(image: &Image) -> Option<Cow<'_, Membership>> {
     let snapshot = image.snapshot.as_ref().map(|snapshot| &snapshot.meta);
     match image.memberships.iter().next_back() {
@@ -138,7 +138,7 @@ pub fn latest_membership(image: &Image) -> Option<Cow<'_, Membership>> {
     }
 }
 
-/// The memberships that a log holds, the latest first, down to the one in force at `index`.
+/// Returns the log's memberships, newest first, back to the one in force at `index`.
 pub fn memberships(image: &Image, index: LogIndex) -> Vec<&Membership> {
     let mut found = Vec::new();
     for (at, membership) in image.memberships.iter().rev() {

@@ -16,11 +16,11 @@ use {
 /// A stored snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The lineage it belongs to.
+    /// The lineage in which the snapshot is valid.
     pub lineage: Lineage,
     /// The consensus metadata.
     pub meta: SnapshotMeta,
-    /// The machine after [`SnapshotMeta::last`].
+    /// The state machine after applying [`SnapshotMeta::last`].
     pub machine: Machine,
 }
 
@@ -29,7 +29,7 @@ pub struct Snapshot {
 pub struct Image {
     /// The hard state as the core encoded it.
     pub hard_state: Option<Bytes>,
-    /// The same, decoded; the default before the first is written.
+    /// The decoded `hard_state`, or the default if none has been written.
     pub hard: HardState,
     /// The position just before the first entry.
     pub base: Position,
@@ -42,7 +42,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// The entry at `index`, where the log still holds it.
+    /// Returns the entry at `index`, if the log still holds it.
     pub fn entry(&self, index: LogIndex) -> Option<&Entry> {
         let offset = index.0.checked_sub(self.base.index.0 + 1)?;
         self.entries.get(usize::try_from(offset).ok()?)
@@ -63,7 +63,7 @@ impl Image {
         self.last().index.max(covered)
     }
 
-    /// Term of the entry at `index`, the base included.
+    /// Returns the term at `index`, which may be that of an entry or of `base`.
     pub fn term(&self, index: LogIndex) -> Option<Term> {
         if index == self.base.index {
             return Some(self.base.term);
@@ -141,7 +141,7 @@ pub struct Disk {
     durable: Image,
     written: Image,
     unsynced: VecDeque<Record>,
-    /// Records written since the disk was new.
+    /// The total number of records written.
     count: u64,
 }
 

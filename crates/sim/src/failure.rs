@@ -8,7 +8,7 @@ use {
 /// A violation found during a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Virtual time.
+    /// The virtual time at which the violation was found.
     pub at: Nanos,
     /// The invariant or expectation that does not hold.
     pub what: &'static str,
@@ -17,7 +17,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure whose time the world fills in.
+    /// Creates a failure at time zero. The simulation sets the actual time later.
     pub fn new(what: &'static str, facts: impl Into<String>) -> Self {
         Self {
             at: 0,

@@ -1,6 +1,6 @@
-//! What clients saw: the input of the linearizability checker.
+//! The requests and replies of clients, recorded for the linearizability checker.
 //!
-//! One operation touches one key, so a history is linearizable when each key's part of it is.
+//! Each operation touches a single key, so the history can be checked separately for each key.
 
 use {
     crate::{linearizability::Model, queue::Nanos},
@@ -14,9 +14,9 @@ pub enum Call {
     Swap(u64),
     /// Sets the value if it equals `expected`, and returns whether it did.
     CompareAndSet {
-        /// The value that must be there.
+        /// The expected current value.
         expected: u64,
-        /// The value to put there.
+        /// The new value.
         new: u64,
     },
     /// Returns the value.
@@ -35,7 +35,7 @@ pub enum Reply {
 /// One operation as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Which key it touched.
+    /// The key that the operation accesses.
     pub key: u8,
     /// The request.
     pub call: Call,
@@ -88,7 +88,7 @@ pub struct History {
     operations: Vec<Operation>,
 }
 
-/// Names an operation of a [`History`].
+/// Identifies an operation in a [`History`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OperationId(usize);
 
@@ -112,19 +112,19 @@ impl History {
         operation.answered = Some((at, reply));
     }
 
-    /// Records how many commands had been applied where a read was answered.
+    /// Records how many commands the serving node had applied when it answered the read.
     pub fn place_read(&mut self, id: OperationId, commands: u64) {
         self.operations[id.0].place = Some((commands, true));
     }
 
     /// Marks an operation as definitely not applied.
     pub fn refuse(&mut self, id: OperationId) {
-        // A read without an answer constrains nothing.
+        // Turn the operation into an unanswered read, which the checker ignores.
         self.operations[id.0].call = Call::Read;
         self.operations[id.0].answered = None;
     }
 
-    /// All operations, in the order in which they were asked.
+    /// Returns all operations in invocation order.
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
@@ -160,7 +160,7 @@ impl History {
         Self { operations }
     }
 
-    /// The operations of each key. Unanswered reads are left out: they constrain nothing.
+    /// Groups the operations by key. Omits unanswered reads, which cannot affect linearizability.
     pub fn by_key(&self) -> BTreeMap<u8, Vec<Operation>> {
         let mut keys: BTreeMap<u8, Vec<Operation>> = BTreeMap::new();
         for operation in &self.operations {

@@ -1,9 +1,8 @@
-//! Whether clients could tell the group from one machine: a linearizability checker.
+//! A linearizability checker: tests that the group behaves like a single machine to its clients.
 //!
-//! Wing and Gong's search (1993) with Lowe's cache of configurations already visited (2017). The
-//! caller splits a history by key first (P-compositionality), which keeps the search small.
-//!
-//! Not decided: nothing. A search that passes its budget says so rather than passing the history.
+//! Uses Wing and Gong's search (1993) with Lowe's cache of visited configurations (2017). The
+//! caller splits a history by key first (P-compositionality), which keeps the search small. A
+//! search that exceeds its budget returns [`Verdict::TooHard`].
 
 use {
     crate::history::{History, Operation, Register},
@@ -15,16 +14,16 @@ use {
 pub trait Model {
     /// The state between operations.
     type State: Clone + Eq + Hash;
-    /// What is asked.
+    /// The request type.
     type Call;
-    /// What is answered.
+    /// The response type.
     type Reply;
 
     /// The state before the first operation.
     fn initial() -> Self::State;
 
-    /// The state after `call`, or `None` when it could not have been answered with `reply`.
-    /// Without a reply any answer would do.
+    /// Returns the state after `call`, or `None` if `call` cannot produce `reply` in `state`. A
+    /// missing reply matches any result.
     fn step(
         state: &Self::State,
         call: &Self::Call,
@@ -32,29 +31,28 @@ pub trait Model {
     ) -> Option<Self::State>;
 }
 
-/// What the checker found.
+/// The result of a linearizability check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Some order of the operations explains every answer.
     Linearizable,
-    /// No order does. The operations are those of the longest order that explains a prefix, by
-    /// their positions in the history that was checked.
+    /// No order of the operations is consistent with all replies.
     Violated {
-        /// Positions of the operations that could be ordered, in that order.
+        /// The longest valid sequence of operations found, as indices into the checked history.
         longest: Vec<usize>,
     },
     /// The search took more steps than allowed.
     TooHard,
 }
 
-/// An operation with the times that order it: it takes effect between `start` and `end`.
+/// An operation that takes effect at some time between `start` and `end`.
 #[derive(Clone, Debug)]
 pub struct Span<C, R> {
-    /// What was asked.
+    /// The request.
     pub call: C,
-    /// When it was asked.
+    /// The time of the request.
     pub start: u64,
-    /// When and what was answered, if anything was.
+    /// The time and content of the response, if there was one.
     pub end: Option<(u64, R)>,
 }
 
@@ -76,7 +74,7 @@ struct Timeline {
 
 impl Timeline {
     fn new<C, R>(spans: &[Span<C, R>]) -> Self {
-        // At one instant calls come before returns: such operations overlap.
+        // Sort calls before returns with the same timestamp, so that those operations overlap.
         let mut marks: Vec<(u64, u8, Mark)> = Vec::with_capacity(spans.len() * 2);
         for (index, span) in spans.iter().enumerate() {
             marks.push((span.start, 0, Mark::Call(index)));
@@ -145,7 +143,7 @@ impl Timeline {
     }
 }
 
-/// Searches an order of `spans` that `M` explains, in at most `budget` steps.
+/// Searches for a linearization of `spans` under the model `M`, in at most `budget` steps.
 pub fn check<M: Model>(spans: &[Span<M::Call, M::Reply>], budget: u64) -> Verdict {
     let mut timeline = Timeline::new(spans);
     let mut open = spans.iter().filter(|span| span.end.is_some()).count();
@@ -181,7 +179,7 @@ pub fn check<M: Model>(spans: &[Span<M::Call, M::Reply>], budget: u64) -> Verdic
             at = timeline.next[at];
             continue;
         }
-        // A return (or the end) is reached: an operation before it was ordered wrongly.
+        // No remaining call can take effect next, so backtrack by undoing the latest choice.
         let Some((index, before)) = stack.pop() else {
             return Verdict::Violated { longest };
         };
@@ -194,15 +192,14 @@ pub fn check<M: Model>(spans: &[Span<M::Call, M::Reply>], budget: u64) -> Verdic
     Verdict::Linearizable
 }
 
-/// Whether `order`, positions in `spans`, is itself an order that `M` explains and that no
-/// operation's time contradicts: a proof, found without a search.
+/// Returns whether `order`, a list of indices into `spans`, is a valid linearization under `M`.
 pub fn explains<M: Model>(spans: &[Span<M::Call, M::Reply>], order: &[usize]) -> bool {
     let mut state = M::initial();
     let mut latest_start = 0;
     let mut seen = vec![false; spans.len()];
     for at in order {
         let span = &spans[*at];
-        // An operation must not stand behind one that began after it had ended.
+        // Reject the order if this operation ended before one of its predecessors began.
         if span
             .end
             .as_ref()
@@ -224,10 +221,10 @@ pub fn explains<M: Model>(spans: &[Span<M::Call, M::Reply>], order: &[usize]) ->
         .all(|(span, seen)| seen || span.end.is_none())
 }
 
-/// Steps that the search of one key may take.
+/// The maximum number of search steps per key.
 pub const BUDGET: u64 = 3_000_000;
 
-/// Checks every key of a history; the first key that fails, with its operations and the verdict.
+/// Checks each key of a history. The error holds the first failing key, its operations and verdict.
 pub fn check_history(history: &History) -> Result<(), (u8, Vec<Operation>, Verdict)> {
     for (key, operations) in history.by_key() {
         let spans: Vec<_> = operations

@@ -18,7 +18,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// The command's bytes.
+    /// Encodes the command.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(32);
         buf.put_u64_le(self.tag);
@@ -59,7 +59,7 @@ impl Command {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Machine {
     registers: BTreeMap<u8, u64>,
-    /// Commands applied.
+    /// The number of commands applied.
     pub commands: u64,
     /// Running hash of the tags applied, in order: equal prefixes have equal hashes.
     pub digest: u64,

@@ -1,6 +1,6 @@
 //! Mutation testing: checks that the simulator detects deliberate bugs in the core.
 //!
-//! The faults themselves live in the core and exist only in builds with the feature `mutants`.
+//! These bugs, called mutants, are compiled into the core only with the `mutants` feature.
 
 use {
     crate::{
@@ -13,13 +13,13 @@ use {
     mosaik_protocol::consensus::mutants::MUTANTS,
 };
 
-/// [`hunt`] tries the seeds below the first bound, then the scenarios, then those below the second.
+/// [`hunt`] tries the seeds below `SEEDS[0]`, then the scenarios, then the seeds up to `SEEDS[1]`.
 const SEEDS: [u64; 2] = [24, 600];
 
 /// Whether this build includes mutants.
 pub const AVAILABLE: bool = cfg!(feature = "mutants");
 
-/// The names of all faults, none when the core was built without them.
+/// Returns the names of all mutants, or an empty list if this build has none.
 pub fn names() -> Vec<&'static str> {
     if AVAILABLE {
         MUTANTS.iter().map(|(name, _)| *name).collect()

@@ -4,8 +4,8 @@
 //! kinds reach states that runs with all kinds rarely do. A "hunting" profile targets a leader
 //! right after it acts, which is when subtle consensus bugs tend to show.
 //!
-//! The nemesis only proposes. The world refuses what would destroy more than the group promises
-//! to survive (such as wiping a majority of voters).
+//! The nemesis only proposes faults. The simulation skips any that exceed the group's fault
+//! tolerance, such as wiping a majority of the voters.
 
 use crate::{
     network::Weather,
@@ -13,7 +13,7 @@ use crate::{
     rng::Rng,
 };
 
-/// Which unsynced writes a crash leaves behind.
+/// Selects the unsynced writes that survive a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced {
     /// None of them.
@@ -27,11 +27,11 @@ pub enum Unsynced {
 /// The shape of a network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Division {
-    /// One node on its own.
+    /// The node is isolated from all others.
     One(usize),
-    /// A minority with the given node, which is the leader when there is one.
+    /// The given node, which is the leader if there is one, ends up on the minority side.
     MinorityWith(usize),
-    /// A majority with the given node.
+    /// The given node ends up on the majority side.
     MajorityWith(usize),
     /// Each node sees two neighbours only.
     Ring,
@@ -41,7 +41,7 @@ pub enum Division {
     Deaf(usize),
     /// Messages from the first node to the second are lost.
     OneWay(usize, usize),
-    /// Both halves see the given node and not each other.
+    /// Two halves of the network can reach the given node, but not each other.
     Bridge(usize),
 }
 
@@ -56,29 +56,29 @@ pub enum Fault {
     Weather(Weather),
     /// A node's process ends at once.
     Crash(usize, Unsynced),
-    /// A crashed node starts again with what its disk holds.
+    /// A crashed node restarts from the state on its disk.
     Restart(usize),
-    /// A node does nothing for a while and then goes on.
+    /// A node is suspended for the given time.
     Pause(usize, Nanos),
     /// A node loses its disk and starts over as a new member.
     Wipe(usize),
     /// A node's disk is backed up.
     Copy(usize),
-    /// A node crashes and its disk is replaced by a backup. The second field selects the backup,
-    /// modulo their number.
+    /// A node crashes and its disk is replaced by a backup. The second field is the backup's index,
+    /// modulo the number of backups.
     PutBack(usize, usize),
     /// A second process starts with a node's key and a copy of its disk. The second field selects
-    /// the current content or a backup, modulo their number.
+    /// the current content or a backup, and wraps around if it is out of range.
     Duplicate(usize, usize),
     /// A node's link switches between the original process and its duplicate.
     Mislead(usize),
-    /// The duplicate ends for good.
+    /// The duplicate process stops permanently.
     EndDuplicate,
     /// A node's clock rate changes, in thousandths of the true rate.
     Rate(usize, u32),
     /// A node's clock jumps forward.
     Jump(usize, Nanos),
-    /// A node drops the log that it has applied, after taking a snapshot.
+    /// A node takes a snapshot and compacts its log.
     Compact(usize),
     /// A node leaves the group gracefully.
     Leave(usize),
@@ -147,7 +147,7 @@ const KINDS: [Kind; 11] = [
 pub struct Nemesis {
     rng: Rng,
     kinds: Vec<Kind>,
-    /// Whether faults aim at the leader just after it acts.
+    /// Whether faults target the leader right after it acts.
     pub hunting: bool,
     mean_gap: Nanos,
     hunt_chance: u32,

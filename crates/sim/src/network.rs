@@ -1,8 +1,8 @@
-//! Which messages arrive, when, and how often.
+//! The simulated network, which delays, drops, duplicates and reorders messages.
 //!
-//! A pair of nodes has two directed paths. A path that is cut loses what is sent and what is in
-//! flight. The transport underneath reports a link as lost after a while when either path is cut,
-//! because it needs both; the world asks [`Network::connected`] for that.
+//! Each pair of nodes has two directed paths. Cutting a path drops both new and in-flight messages.
+//! A link needs both paths (see [`Network::connected`]), so cutting either one causes the link to
+//! be reported as lost after a delay.
 
 use crate::{
     queue::{MILLI, Nanos},
@@ -55,17 +55,17 @@ impl Weather {
     }
 }
 
-/// The paths between `len` nodes.
+/// The directed paths between all nodes.
 #[derive(Clone, Debug)]
 pub struct Network {
     cut: Vec<Vec<bool>>,
     last_arrival: Vec<Vec<Nanos>>,
-    /// How the paths that are not cut behave.
+    /// The loss, duplication and delay on working paths.
     pub weather: Weather,
 }
 
 impl Network {
-    /// A calm network without cuts.
+    /// Creates a fully connected network of `len` nodes with [`Weather::CALM`].
     pub fn new(len: usize) -> Self {
         Self {
             cut: vec![vec![false; len]; len],
@@ -97,12 +97,12 @@ impl Network {
         self.last_arrival.push(vec![0; len]);
     }
 
-    /// Cuts or mends the path from one node to another.
+    /// Cuts or restores the path from one node to another.
     pub fn set_cut(&mut self, from: usize, to: usize, cut: bool) {
         self.cut[from][to] = cut;
     }
 
-    /// Cuts both paths between nodes that `sides` puts on different sides, mends the others.
+    /// Partitions the network, so that nodes are connected only if their values in `sides` match.
     pub fn divide(&mut self, sides: &[usize]) {
         for from in 0..self.len() {
             for to in 0..self.len() {
@@ -111,7 +111,7 @@ impl Network {
         }
     }
 
-    /// Leaves each node with its two neighbours on a ring in the order given.
+    /// Arranges the nodes in a ring in the given order, connecting each only to its two neighbours.
     pub fn ring(&mut self, order: &[usize]) {
         let len = order.len();
         for row in &mut self.cut {
@@ -125,7 +125,7 @@ impl Network {
         }
     }
 
-    /// Mends every path.
+    /// Restores every path.
     pub fn heal(&mut self) {
         for row in &mut self.cut {
             row.fill(false);

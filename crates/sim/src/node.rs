@@ -25,7 +25,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A true clock whose origin is `offset` before the start of the run.
+    /// Creates a clock that runs at the true rate and reads `offset` at the start of the run.
     pub fn new(offset: Nanos) -> Self {
         Self {
             true_at: 0,
@@ -40,7 +40,7 @@ impl Clock {
         Instant::from_nanos(self.shown_at + (passed / 1_000) as Nanos)
     }
 
-    /// The first true time at which it shows at least `instant`.
+    /// Returns the earliest true time at which the clock reads at least `instant`.
     pub fn true_time(&self, instant: Instant) -> Nanos {
         let ahead = u128::from(instant.as_nanos().saturating_sub(self.shown_at)) * 1_000;
         let wait = ahead.div_ceil(u128::from(self.per_mille.max(1)));
@@ -48,20 +48,20 @@ impl Clock {
             .saturating_add(Nanos::try_from(wait).unwrap_or(Nanos::MAX))
     }
 
-    /// Changes the rate from `at` on, in thousandths of the true one.
+    /// Sets the clock's rate from `at` on. A `per_mille` of 1,000 is the true rate.
     pub fn set_rate(&mut self, at: Nanos, per_mille: u32) {
         self.shown_at = self.shown(at).as_nanos();
         self.true_at = at;
         self.per_mille = per_mille.max(1);
     }
 
-    /// Jumps forward.
+    /// Moves the clock forward.
     pub fn jump(&mut self, by: Nanos) {
         self.shown_at += by;
     }
 }
 
-/// What a node's process is doing.
+/// The state of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Process {
     /// Never started, or left for good.
@@ -77,17 +77,17 @@ pub enum Process {
 /// The status that a node's core reports.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// Its lineage.
+    /// The node's lineage.
     pub lineage: Lineage,
-    /// Its term.
+    /// The current term.
     pub term: Term,
-    /// Its commit index.
+    /// The commit index.
     pub commit: LogIndex,
-    /// Whether it considers itself leader.
+    /// Whether the node considers itself leader.
     pub leading: bool,
-    /// The leader that it follows.
+    /// The leader that the node follows.
     pub leader: Option<Member>,
-    /// Its current membership.
+    /// The current membership.
     pub membership: Membership,
 }
 
@@ -98,7 +98,7 @@ pub struct Waiting {
     pub operation: OperationId,
     /// The command's tag.
     pub tag: u64,
-    /// The answer, once the machine has applied it.
+    /// The reply, once the state machine has applied the command.
     pub reply: Option<Reply>,
     /// The client to notify, if any.
     pub client: Option<usize>,
@@ -109,7 +109,7 @@ pub struct Waiting {
 pub struct WaitingRead {
     /// The operation's id in the history.
     pub operation: OperationId,
-    /// The register read.
+    /// The key of the register to read.
     pub key: u8,
     /// The lineage and its commit index when the read began. The read must not see an older state.
     pub floor: (Lineage, LogIndex),
@@ -120,16 +120,16 @@ pub struct WaitingRead {
 /// A disk sync in progress.
 #[derive(Clone, Debug)]
 pub struct Sync {
-    /// The last record that it covers.
+    /// The number of the last disk record that the sync covers.
     pub record: u64,
     /// The notification for the core when the sync completes.
     pub confirms: Confirms,
 }
 
-/// What the end of a sync confirms.
+/// The data that a completed sync has made durable.
 #[derive(Clone, Debug)]
 pub enum Confirms {
-    /// Writes of the core.
+    /// The core's writes up to this token.
     Writes(Token),
     /// A local snapshot, and the index up to which the log may be compacted.
     Taken(Box<SnapshotMeta>, LogIndex),
@@ -140,13 +140,13 @@ pub enum Confirms {
 /// One simulated node.
 #[derive(Debug)]
 pub struct Node {
-    /// Its number.
+    /// The node's index in `World::nodes`.
     pub id: usize,
-    /// Its configuration; the incarnation is set at each start.
+    /// The core's configuration. The incarnation is set at each start.
     pub config: Config,
-    /// Whether its disk keeps anything when the process ends.
+    /// Whether the node's stored state survives the end of its process.
     pub durable: bool,
-    /// What its process is doing.
+    /// The state of the node's process.
     pub process: Process,
     /// The core's status after its last step.
     pub view: View,
@@ -154,45 +154,45 @@ pub struct Node {
     pub core: Option<Core>,
     /// The number of process starts. Events scheduled by an earlier process are ignored.
     pub life: u32,
-    /// The member it is, or was when it last ran.
+    /// The member id of the current or most recent process.
     pub member: Member,
-    /// Its clock.
+    /// The node's local clock.
     pub clock: Clock,
-    /// Its disk.
+    /// The node's disk.
     pub disk: Disk,
     /// Identifies the disk's location. Changes when the disk is replaced by a copy.
     pub place: u64,
-    /// Names the latest explicit restore of its disk, or 0.
+    /// Identifies the latest restore by an operator, or is 0 if there was none.
     pub backup: u64,
-    /// The machine that it runs on. Nodes see whether processes on their own machine have ended.
+    /// The node's host. A node can detect that another process on the same host has ended.
     pub host: usize,
-    /// Backups of its disk.
+    /// Backups of the disk.
     pub copies: Vec<Image>,
-    /// Its state machine.
+    /// The replicated state machine.
     pub machine: Machine,
     /// Index of the last entry that the machine has applied.
     pub applied: LogIndex,
     /// Lineage that the machine belongs to.
     pub lineage: Lineage,
-    /// The term it last led, if it did.
+    /// The lineage and term in which the node was last leader, if ever.
     pub led: Option<(Lineage, Term)>,
-    /// Whether it was asked to leave.
+    /// Whether the node was asked to leave the group.
     pub leaving: bool,
-    /// Whether its disk has failed, so that its core may stop.
+    /// Whether the disk has failed, in which case the core is allowed to stop.
     pub disk_failed: bool,
-    /// How long its disk takes to sync; `None` while it stalls.
+    /// The duration of a disk sync, or `None` while the disk is stalled.
     pub sync_time: Option<Nanos>,
     /// The completion times of the current sync and of the next one.
     pub sync_ends: (Nanos, Nanos),
-    /// Syncs under way, in order: they end in the order in which they began.
+    /// The syncs in progress, which complete oldest first.
     pub syncing: VecDeque<Sync>,
     /// The number of syncs delayed by a stalled disk or a paused process.
     pub overdue: usize,
-    /// True time of the wake-up that is scheduled.
+    /// The true time of the next scheduled tick.
     pub wake_at: Option<Nanos>,
-    /// Detects busy loops: a millisecond, and how many already expired deadlines were set in it.
+    /// The current millisecond and the count of expired deadlines set in it, to detect busy loops.
     pub haste: (Nanos, u32),
-    /// Inputs that came while paused.
+    /// Inputs that arrived while the process was paused.
     pub backlog: Vec<Input>,
     /// Entries applied since the last snapshot.
     pub since_snapshot: u64,
@@ -249,7 +249,7 @@ impl Node {
         PeerKey(bytes)
     }
 
-    /// The number of the node with this key.
+    /// Returns the index of the node with this key.
     pub fn of_key(key: PeerKey) -> usize {
         usize::from(key.0[0] - b'a')
     }
@@ -259,8 +259,8 @@ impl Node {
         Self::of_key(self.config.peer) != self.id
     }
 
-    /// Returns when a write made `now` becomes durable, if a sync lasts `takes`. All writes made
-    /// during one sync share the next (group commit).
+    /// Returns when a write made `now` becomes durable, given the sync duration `takes`. All writes
+    /// made during one sync share the next sync (group commit).
     pub fn next_sync(&mut self, now: Nanos, takes: Nanos) -> Nanos {
         let (running, next) = self.sync_ends;
         self.sync_ends = if now >= next {
@@ -273,7 +273,7 @@ impl Node {
         self.sync_ends.1
     }
 
-    /// Whether its process exists.
+    /// Returns whether the node's process is running or paused.
     pub fn is_up(&self) -> bool {
         matches!(self.process, Process::Running | Process::Paused)
     }

@@ -40,7 +40,7 @@ impl<E> Ord for Scheduled<E> {
     }
 }
 
-/// The events still to come.
+/// A queue of scheduled events, ordered by virtual time.
 #[derive(Clone, Debug)]
 pub struct Queue<E> {
     heap: BinaryHeap<Reverse<Scheduled<E>>>,
@@ -59,7 +59,7 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// The time of the last event taken.
+    /// Returns the current virtual time.
     pub fn now(&self) -> Nanos {
         self.now
     }
@@ -75,8 +75,8 @@ impl<E> Queue<E> {
         }));
     }
 
-    /// Takes the next event that happens at or before `until`, moving time to it; moves time to
-    /// `until` when there is none.
+    /// Removes the next event and advances the clock to its time. If no event is due by `until`,
+    /// advances the clock to `until` and returns `None`.
     pub fn next(&mut self, until: Nanos) -> Option<E> {
         if self
             .heap
@@ -91,12 +91,12 @@ impl<E> Queue<E> {
         None
     }
 
-    /// Number of events still to come.
+    /// Returns the number of scheduled events.
     pub fn len(&self) -> usize {
         self.heap.len()
     }
 
-    /// Whether nothing is to come.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.heap.is_empty()
     }

@@ -1,7 +1,7 @@
-//! Randomness of a run: xoshiro256** seeded through splitmix64, so that a seed names a run.
+//! The simulator's random number generator: xoshiro256**, seeded through splitmix64.
 //!
-//! Not for secrets. Streams are split by label rather than shared, so that drawing one number
-//! more in one place does not change what another place draws.
+//! It is not cryptographically secure. Each component gets its own labelled stream, so that an
+//! extra draw in one component does not change the numbers that the others get.
 
 use mosaik_primitives::prng::Prng;
 
@@ -11,20 +11,20 @@ pub struct Rng {
     state: [u64; 4],
 }
 
-/// One step of splitmix64: the next output for a state.
+/// Returns the next splitmix64 output for `state`.
 pub const fn splitmix64(state: u64) -> u64 {
     Prng::new(state).next()
 }
 
 impl Rng {
-    /// The generator of `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         let mut seeds = Prng::new(seed);
         let state = core::array::from_fn(|_| seeds.next());
         Self { state }
     }
 
-    /// An independent generator for the part of a run that `label` names.
+    /// Derives an independent generator from `seed` and `label`.
     pub fn split(seed: u64, label: &str) -> Self {
         let mixed = label.bytes().fold(splitmix64(seed), |hash, byte| {
             splitmix64(hash ^ u64::from(byte))
@@ -61,12 +61,12 @@ impl Rng {
         low + self.below(high - low + 1)
     }
 
-    /// True `per_mille` times in a thousand.
+    /// Returns `true` with a probability of `per_mille` / 1000.
     pub fn chance(&mut self, per_mille: u32) -> bool {
         per_mille > 0 && self.below(1000) < u64::from(per_mille)
     }
 
-    /// One of `items`, or `None` when there is none.
+    /// Returns a random element of `items`, or `None` if the slice is empty.
     pub fn pick<'i, T>(&mut self, items: &'i [T]) -> Option<&'i T> {
         if items.is_empty() {
             return None;

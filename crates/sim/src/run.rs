@@ -21,11 +21,11 @@ use {
 /// The parameters of a run, other than its seed.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Nodes that are there from the start.
+    /// The number of initial nodes.
     pub members: usize,
-    /// Virtual seconds under faults.
+    /// How long faults are injected, in virtual seconds.
     pub seconds: u64,
-    /// The fault planted into the core, if any.
+    /// The name of the bug to inject into the core, if any.
     pub mutant: Option<&'static str>,
 }
 
@@ -46,15 +46,15 @@ pub struct Report {
     pub trace: Trace,
     /// Whether the group converged at the end, which is not required if it lost a majority.
     pub together: bool,
-    /// Commands acknowledged.
+    /// The number of acknowledged commands.
     pub acknowledged: usize,
-    /// Operations asked for.
+    /// The number of client requests.
     pub operations: usize,
-    /// Leaders elected.
+    /// The number of leaders elected.
     pub leaders: usize,
-    /// Lineages that committed anything.
+    /// The number of lineages that committed an entry.
     pub lineages: usize,
-    /// Faults injected.
+    /// The number of faults injected.
     pub faults: u64,
 }
 
@@ -80,7 +80,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// The alarm number of the nemesis. Clients use the numbers from 1.
+/// The id of the alarm that triggers the next fault. Client alarms have ids from 1.
 const NEMESIS: u64 = 0;
 const CLIENTS: u64 = 4;
 /// How long a client waits for a reply before it picks a node again.
@@ -102,7 +102,7 @@ struct Run {
     policy: MergePolicy,
 }
 
-/// Runs a seed.
+/// Runs the simulation for `seed`.
 pub fn run(seed: u64, options: &Options, trace: Trace) -> Result<Report, Failure> {
     mutants::with(options.mutant, || {
         let (mut world, policy) = setup::world(seed, options, trace);

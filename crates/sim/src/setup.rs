@@ -13,7 +13,7 @@ use {
     mosaik_protocol::consensus::{Config, GroupKeyId, MergePolicy, Preference},
 };
 
-/// The group of every world.
+/// The group id that all simulations use.
 pub const GROUP: GroupKeyId = GroupKeyId([9; 32]);
 
 fn millis(rng: &mut Rng, low: u64, high: u64) -> Duration {

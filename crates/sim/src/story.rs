@@ -2,7 +2,7 @@
 
 use mosaik_protocol::consensus::{Body, Message};
 
-/// The kind of a message, as scenarios name it.
+/// Returns the name that scenarios use for this kind of message.
 pub fn kind(body: &Body) -> &'static str {
     match body {
         Body::Hello(_) => "hello",

@@ -15,7 +15,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// A trace that keeps its hash only.
+    /// Creates a trace that records only a hash.
     pub fn hashed() -> Self {
         Self {
             hash: 0xcbf2_9ce4_8422_2325,
@@ -25,7 +25,7 @@ impl Trace {
         }
     }
 
-    /// A trace that keeps its text as well.
+    /// Creates a trace that records both a hash and the text of each event.
     pub fn told() -> Self {
         Self {
             lines: Some(Vec::new()),
@@ -33,7 +33,7 @@ impl Trace {
         }
     }
 
-    /// A trace that prints its text while it happens.
+    /// Creates a trace that prints each event as it happens.
     pub fn printed() -> Self {
         Self {
             echo: true,
@@ -95,7 +95,7 @@ impl Trace {
         self.events
     }
 
-    /// The text, where it is kept.
+    /// Returns the recorded lines, or an empty slice if this trace keeps no text.
     pub fn lines(&self) -> &[String] {
         self.lines.as_deref().unwrap_or_default()
     }

@@ -109,7 +109,7 @@ enum Action {
 
 #[derive(Clone, Copy, PartialEq)]
 enum TieBreaker {
-    /// The leader of two committed voters breaks ties until it votes for another or adds a voter.
+    /// The leader of a committed pair is tie-breaker until it votes for a peer or adds a voter.
     Sound,
     /// Faulty: the node keeps the role after voting for its partner.
     Fixed,
@@ -299,7 +299,7 @@ impl World {
     fn append(&mut self, from: Id, to: Id, term: u8, log: Vec<Entry>, commit: usize) {
         let lineage = self.nodes[usize::from(from)].lineage;
         let node = &mut self.nodes[usize::from(to)];
-        // A fresh node may be added by a leader whose log names it.
+        // A node without a lineage joins the lineage of the leader that sent the append.
         if node.lineage.is_none() {
             *node = Node {
                 lineage,

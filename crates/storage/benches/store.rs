@@ -34,7 +34,6 @@ const RECOVERED: u64 = 1_000_000;
 const RECOVERED_PAYLOAD_LEN: usize = 64;
 
 fn main() {
-    // Skip the measurements in test mode.
     if env::args().any(|argument| argument == "--test") {
         return;
     }

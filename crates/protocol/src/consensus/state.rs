@@ -43,14 +43,14 @@ pub struct HardState {
     pub history: History,
 }
 
-/// The part of the hard state that continuations depend on.
+/// The part of the hard state that decides whether a member may continue after losing its quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The ancestry of the member's lineage.
     pub ancestry: Ancestry,
     /// The voters that are known to keep their state in memory.
     pub volatile: Vec<Volatile>,
-    /// The other voter, while this member is the tie-breaker of two.
+    /// The other voter of a two-voter group, if this member may continue without that voter.
     pub outvotes: Option<Member>,
     /// [`super::Restored::backup`] as of the latest start.
     pub backup: u64,
@@ -82,7 +82,7 @@ impl HardState {
     /// Encodes the hard state for storage.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(160);
-        // The oldest version that can hold the state, so that earlier releases read it if they can.
+        // Use the oldest format that can hold the state, for compatibility with earlier releases.
         let has_history = self.history != History::default();
         let version = if has_history {
             2

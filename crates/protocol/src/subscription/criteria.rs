@@ -134,7 +134,7 @@ pub enum CriteriaError {
     Sampling {
         /// The number of items to keep.
         keep: u32,
-        /// The number of items out of which they are kept.
+        /// The size of the window from which `keep` items are kept.
         of: u32,
     },
     /// The selection nests deeper than [`MAX_DEPTH`].
@@ -370,7 +370,7 @@ impl Criteria {
         Field { path }
     }
 
-    /// Selects everything, as an operand that can be negated.
+    /// Returns criteria that select everything. Unlike the empty program, they can be an operand.
     pub(super) fn always() -> Self {
         Self {
             program: vec![Op::Always],

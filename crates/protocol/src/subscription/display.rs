@@ -111,7 +111,7 @@ fn write_path(f: &mut Formatter<'_>, path: &[String]) -> fmt::Result {
     Ok(())
 }
 
-/// Whether a segment needs no quotes.
+/// Returns whether a path segment can be written without backquotes.
 fn is_plain(segment: &str, index: usize) -> bool {
     let is_name = segment.starts_with(is_name_start) && segment.chars().all(is_name_part);
     let is_index = index > 0 && !segment.is_empty() && segment.bytes().all(|b| b.is_ascii_digit());

@@ -24,7 +24,7 @@ pub(super) enum Repr {
     Null,
     Bool(bool),
     Int(i128),
-    /// Above `i128::MAX`.
+    /// An integer above `i128::MAX`.
     Big(u128),
     /// The bits of an `f64`, so that literals can be compared structurally.
     Float(u64),
@@ -47,7 +47,6 @@ pub(super) enum Scalar<'v> {
 }
 
 impl<'v> Scalar<'v> {
-    /// Converts an unsigned integer, using `Big` only if it exceeds `i128::MAX`.
     pub(super) fn unsigned(value: u128) -> Self {
         i128::try_from(value).map_or(Self::Big(value), Self::Int)
     }
@@ -114,7 +113,7 @@ impl<'v> Scalar<'v> {
 const TWO_POW_127: f64 = 170_141_183_460_469_231_731_687_303_715_884_105_728.0;
 const TWO_POW_128: f64 = 2.0 * TWO_POW_127;
 
-/// Compares exactly, without rounding the integer.
+/// Compares an integer with a float exactly, without rounding the integer.
 fn int_and_float(int: i128, float: f64) -> Option<Ordering> {
     if float.is_nan() {
         None
@@ -128,7 +127,7 @@ fn int_and_float(int: i128, float: f64) -> Option<Ordering> {
     }
 }
 
-/// Compares an integer above `i128::MAX`. Floats of that size are whole numbers.
+/// Compares an integer above `i128::MAX` with a float. Floats of that size are whole numbers.
 fn big_and_float(big: u128, float: f64) -> Option<Ordering> {
     if float.is_nan() {
         None

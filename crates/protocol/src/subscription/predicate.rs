@@ -15,15 +15,14 @@ pub(super) enum Predicate {
     Le(Literal),
     Gt(Literal),
     Ge(Literal),
-    /// The field equals one of these, in ascending order by [`Scalar::position`] and without
-    /// duplicates.
+    /// The field equals one of these literals, which are unique and sorted by [`Scalar::position`].
     In(Vec<Literal>),
-    /// The field is a sequence that contains this.
+    /// The field is a sequence that contains this literal.
     Has(Literal),
 }
 
-/// A predicate for the value at a path. The derived order groups tests by path, and puts a path
-/// before those that lead through it. Evaluation relies on this.
+/// A predicate for the value at a path. Evaluation relies on the derived order, which groups tests
+/// by path and sorts a prefix such as `a` before `a.b`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Test {
     pub(super) path: Vec<String>,

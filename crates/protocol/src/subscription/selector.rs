@@ -10,7 +10,7 @@ use {super::criteria::Criteria, mosaik_primitives::Datum};
 #[derive(Clone, Debug)]
 pub struct Selector {
     criteria: Criteria,
-    /// The position in the sampling pattern, less than `of`.
+    /// The position in the sampling pattern, always less than `Sampling::of`.
     phase: u64,
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    /// The results for a value that has none of the fields.
+    /// Returns the results for a value that lacks all tested fields.
     pub(super) fn of_absent(tests: &[Test]) -> Self {
         let spilled = if tests.len() > INLINE_TESTS {
             vec![0; tests.len().div_ceil(64)]
@@ -80,7 +80,7 @@ impl ser::Error for Unreadable {
 
 /// A position in the value, with the tests whose paths end there or lead through it.
 pub(super) struct Walk<'w> {
-    /// Sorted by path. All share the first `depth` segments.
+    /// The relevant tests, sorted by path. Their paths share the first `depth` segments.
     tests: &'w [Test],
     /// The index of `tests[0]` among all tests.
     base: usize,
@@ -139,7 +139,7 @@ impl<'w> Walk<'w> {
     }
 }
 
-/// The content of a struct, map, sequence or tuple.
+/// Visits the fields or elements of a struct, map, sequence or tuple.
 pub(super) struct Compound<'w> {
     walk: Walk<'w>,
     ending: &'w [Test],
@@ -352,8 +352,8 @@ impl<'w> Serializer for Walk<'w> {
 }
 
 impl Compound<'_> {
-    /// The content of an enum variant. The enum's own value is the variant's name, and its fields
-    /// are below that name.
+    /// Descends into an enum variant. Tests of the enum itself see the variant's name, and paths to
+    /// the variant's fields include that name as a segment.
     fn variant(mut self, name: &str) -> Self {
         self.walk.observe(Scalar::Blob(name.as_bytes()));
         let (from, to) = self.find(name);

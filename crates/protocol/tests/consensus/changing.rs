@@ -8,7 +8,7 @@ use {
 
 const MILLI: Duration = Duration::from_millis(1);
 
-/// A removed member receives no messages, which it could mistake for a quiescent group.
+/// A removed member receives no messages, and must not conclude that the group is merely idle.
 #[test]
 fn a_silent_member_that_was_taken_out_finds_out_and_comes_back() {
     let mut cluster = Cluster::formed([1, 2, 3, 4]);
@@ -127,8 +127,8 @@ fn a_dead_voter_gives_its_place_to_who_stands_by() {
     cluster.execute(leader, "on");
 }
 
-/// A third voter dies just before two dead ones are due for removal. A removal could not commit,
-/// and would keep the leader from winning an election with the removed member's vote.
+/// A third voter dies just before two dead voters are due for removal. The leader must keep them:
+/// the removal could not commit, and a removed voter that returns could not help elect the leader.
 #[test]
 fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
     let mut cluster = Cluster::configured(1..=5, |config| config.quiesce = false);

@@ -46,9 +46,9 @@ pub(crate) struct Cluster {
     in_flight: BTreeMap<(Instant, u64), Message>,
     sequence: u64,
     next_id: u64,
-    /// Every leader seen.
+    /// The leader of each lineage and term so far.
     pub(crate) leaders: BTreeMap<(Lineage, Term), Member>,
-    /// Every command seen applied, by lineage and number.
+    /// Every command that any member has applied, by lineage and command index.
     applied: BTreeMap<(Lineage, u64), Bytes>,
     pub(crate) sent: u64,
     pub(crate) filter: Option<Filter>,

@@ -52,7 +52,8 @@ fn voters(cluster: &Cluster, count: usize) -> bool {
         })
 }
 
-/// After 1 is restored, only 2 has the latest commits. While 2 is down, 1 and 3 must not commit.
+/// Member 1 is restored from an old copy, so only member 2 has the latest commits. While member 2
+/// is down, the other two must not commit.
 pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);

@@ -50,7 +50,7 @@ fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself(
     assert!(sent.iter().all(|(to, _)| to.peer != me.peer), "{out:?}");
 }
 
-/// A hello from the leader's earlier incarnation is forwarded to its current one.
+/// The leader receives a relayed hello that its own earlier incarnation sent.
 // Guarantees: G5
 #[test]
 fn a_leader_does_not_give_way_to_an_earlier_life_of_its_own() {

@@ -56,7 +56,7 @@ fn forgetful(seq: u64) -> bytes::Bytes {
     bytes.freeze()
 }
 
-/// The origin's next sequence number would overflow.
+/// A sequence number of `u64::MAX` must be rejected, because the next one would overflow.
 // Guarantees: G1
 #[test]
 fn a_window_that_has_seen_every_operation_there_can_be_is_refused() {
@@ -67,7 +67,7 @@ fn a_window_that_has_seen_every_operation_there_can_be_is_refused() {
     ));
 }
 
-/// Command indices would saturate at `u64::MAX`.
+/// Installing this snapshot would make later command indices saturate at `u64::MAX`.
 #[test]
 fn a_snapshot_of_more_commands_than_there_can_be_is_refused() {
     let mut cluster = Cluster::formed([1, 2, 3]);

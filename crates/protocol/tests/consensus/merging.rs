@@ -244,8 +244,8 @@ fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
     cluster.all_applied(11);
 }
 
-/// A compacted member of the sealed lineage must stay until the others have resubmitted its
-/// commands, because its snapshot may be the last record of them.
+/// A member with a compacted log must stay in the sealed lineage until other members have
+/// resubmitted the commands, because its snapshot may be their last copy.
 // Guarantees: G5
 #[test]
 fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
@@ -356,8 +356,8 @@ fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
     });
 }
 
-/// Regression test: a snapshot that was being saved while the lineage was sealed replaced the
-/// previous one on disk, but the member later offered the deleted one.
+/// Regression test: a snapshot that finished saving during a merge replaced the previous snapshot
+/// on disk, but the member later offered the deleted snapshot to followers.
 #[test]
 fn a_snapshot_stored_while_giving_way_is_the_one_offered_afterwards() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -465,8 +465,8 @@ pub(crate) const ALL: &[(&str, fn())] = named![
     a_lineage_that_has_cut_its_log_is_given_way_to,
 ];
 
-/// The other lineage may have yielded because of the voter count that this one reported. If this
-/// lineage now compared a lower count, both would yield.
+/// A lineage must decide a merge by the voter count that it advertised, even after losing a voter.
+/// Otherwise, each lineage could yield to the other.
 // Guarantees: G5
 #[test]
 fn a_side_that_lost_a_voter_does_not_give_way_to_one_that_was_told_of_it() {

@@ -31,7 +31,7 @@ fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
     assert_eq!(founds_after(vec![listed(), Input::Connecting(true)], 0), 30);
 }
 
-/// The leader may count the member already, and would wait for its vote after a restart.
+/// The leader may already count the new member as a voter, and would need its vote after a restart.
 #[test]
 fn a_durable_member_that_was_admitted_keeps_its_lineage_without_any_entries() {
     let mut cluster = Cluster::formed([1]);

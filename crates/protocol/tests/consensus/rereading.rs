@@ -128,7 +128,7 @@ fn what_is_to_be_handed_out_is_asked_for_again_after_a_while() {
     assert!(out.iter().any(handed_out), "{out:?}");
 }
 
-/// Regression test: a store read completed in a later term, with entries overwritten since.
+/// Regression test: a slow store read returned entries that a later leader had overwritten.
 // Guarantees: G1
 #[test]
 fn a_late_answer_holds_nothing_that_has_been_replaced_since() {

@@ -24,8 +24,8 @@ fn resets(restored: Restored) -> Vec<Position> {
     writes.flatten().filter_map(position).collect()
 }
 
-/// Installing a snapshot can empty the log. A crash before the log is reset to the snapshot's
-/// position would make it continue at too low an index.
+/// Installing a snapshot can empty the log. If a crash follows, the restart must reset the log to
+/// the snapshot's position, or new entries would get too low an index.
 #[test]
 fn an_empty_log_behind_an_installed_snapshot_is_moved_to_its_end() {
     let mut cluster = Cluster::formed([1, 2, 3]);

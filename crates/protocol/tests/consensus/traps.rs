@@ -200,7 +200,7 @@ fn a_live_leader_is_an_objection_to_any_vote() {
     assert_eq!(cluster.nodes[&a].status().term, before.term);
 }
 
-/// Figure 8 of the Raft paper.
+/// Reproduces figure 8 of the Raft paper: an old term's entry on a majority is not yet committed.
 #[test]
 fn entries_of_older_terms_are_not_committed_by_counting() {
     let (mut cluster, leader, old) = unready_leader();
@@ -244,7 +244,7 @@ fn a_new_leader_answers_no_strong_read_before_it_has_committed() {
     assert_eq!(seen, 1, "the old entry was committed before the read");
 }
 
-/// A follower's read request confirms leadership only if the two members form a majority.
+/// A follower's read request confirms leadership only if leader and follower form a majority.
 #[test]
 fn a_leader_without_a_majority_does_not_answer_the_one_who_asks() {
     let mut cluster = Cluster::formed([1, 2, 3, 4, 5]);

@@ -436,13 +436,13 @@ fn malformed_programs_are_refused() {
             &[3, 0, 0, 0, 1, and],
             "tests are not in order",
         ),
-        // a in [2, 1]
+        // `a in [2, 1]`, whose set is not sorted.
         (
             &[1, 1, 1, b'a', 6, 2, 2, 4, 2, 2],
             &[1, 0, 0],
             "a set or number is not in normal form",
         ),
-        // a == 1, as a number above i128::MAX
+        // `a == 1`, with the 1 wrongly encoded as an integer above `i128::MAX`.
         (
             &[1, 1, 1, b'a', 0, 3, 1],
             &[1, 0, 0],

@@ -1,5 +1,5 @@
 //! State machine safety (Raft, figure 3): all members apply the same entries in the same order,
-//! without gaps, each once in a run of the process.
+//! without gaps. No process applies an entry twice.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

@@ -1,4 +1,4 @@
-//! An entry is committed only when a majority of the voters that the log names have it on disk.
+//! An entry is committed only when a majority of the voters have it on disk.
 //!
 //! A leader is checked against its own membership as soon as its commit index advances, because
 //! members that learn of the commit later may not know that membership yet.
@@ -75,8 +75,7 @@ impl Invariant for CommitMajority {
             };
             *shown = subject.commit;
             let position = Position::new(term, subject.commit);
-            // One step can commit and then change the membership, so accept the last written one
-            // too.
+            // A step can commit and then change the membership, so also try the last one written.
             let written = memberships(subject.written, LogIndex(u64::MAX));
             let known = core::iter::once(subject.membership).chain(written.first().copied());
             return check_quorum(subject, position, known, scene);
@@ -89,7 +88,7 @@ impl Invariant for CommitMajority {
             return Ok(());
         }
         *shown = position.index;
-        // A member that continues the group may still be replaying what the parent committed.
+        // Skip entries inherited from the parent lineage, because the parent committed them.
         let parent = scene.chronicle.parents.get(&subject.lineage);
         let inherited =
             parent.and_then(|parent| scene.chronicle.line(*parent)?.entry(position.index));

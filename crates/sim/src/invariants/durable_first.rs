@@ -56,7 +56,7 @@ impl Invariant for DurableFirst {
                 let leader = scene.stored(&message.to).filter(|image| {
                     image.hard.lineage == message.lineage && image.hard.term == message.term
                 });
-                // A leader's disk may be behind its log; where it is not, the logs must agree.
+                // Compare terms only if the leader's disk has the entry, as its writes may lag.
                 let theirs = leader.and_then(|image| image.term(*matched));
                 let ours = durable.term(*matched);
                 let snapshot = durable.snapshot.as_ref();

@@ -1,5 +1,4 @@
-//! A leader was elected by a majority of the voters that its log names, each of which stored its
-//! vote, and voted once in the term.
+//! Every leader has persisted votes from a majority, and no member votes twice in a term.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

@@ -1,4 +1,4 @@
-//! Public indices number commands from 1 without gaps, whatever else is in the log.
+//! Command indices count from 1 without gaps, even though the log also holds internal entries.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

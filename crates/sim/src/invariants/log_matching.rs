@@ -1,5 +1,5 @@
-//! Log matching (Raft, figure 3): two logs that hold an entry of the same index and term are equal
-//! up to it. By induction it is enough that equal places have equal content and predecessors.
+//! Log matching (Raft, figure 3): if two logs have an entry with the same index and term, they are
+//! equal up to that entry. By induction, it suffices to compare each entry and its predecessor.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

@@ -35,25 +35,25 @@ pub use acknowledged::missing;
 /// The state of the node that a fact is about.
 #[derive(Clone, Debug)]
 pub struct Subject<'n> {
-    /// Which node.
+    /// The node's index.
     pub node: usize,
-    /// The member it is.
+    /// The node's member id.
     pub member: Member,
-    /// Its leadership preference.
+    /// The node's leadership preference.
     pub preference: Preference,
-    /// Its lineage.
+    /// The node's lineage.
     pub lineage: Lineage,
-    /// Its term.
+    /// The node's current term.
     pub term: Term,
-    /// Whether it considers itself leader.
+    /// Whether the node considers itself leader.
     pub leading: bool,
-    /// Its commit index.
+    /// The node's commit index.
     pub commit: LogIndex,
-    /// Its current membership, which a leader may not have written yet.
+    /// The current membership, which a leader may not have written to disk yet.
     pub membership: &'n Membership,
-    /// Its disk, including unsynced writes.
+    /// The disk content, including unsynced writes.
     pub written: &'n Image,
-    /// Its disk, without unsynced writes.
+    /// The disk content, without unsynced writes.
     pub durable: &'n Image,
 }
 
@@ -64,22 +64,22 @@ pub enum Fact<'f> {
     Writes {
         /// The lineage in which the write is made.
         lineage: Lineage,
-        /// What it writes.
+        /// The pending write.
         write: &'f Write,
     },
     /// Writes have become durable.
     Synced,
-    /// It sent a message.
+    /// The node sent a message.
     Sends(&'f Message),
-    /// It was handed a committed entry to apply.
+    /// The node received a committed entry to apply.
     Applies(&'f CommittedEntry),
-    /// It installed a snapshot that covers the log up to here.
+    /// The node installed a snapshot that covers the log up to this index.
     Installs(LogIndex),
-    /// It started, with what its disk holds.
+    /// The node started from the state on its disk.
     Starts,
     /// The node's disk was rolled back without any sign that the node could detect.
     Reverts,
-    /// Its state machine starts anew: it has left its lineage, or entered another one.
+    /// The node reset its state machine, because it left or joined a lineage.
     Begins,
     /// The node carries its state into a descendant lineage.
     Continues {
@@ -88,16 +88,16 @@ pub enum Fact<'f> {
         /// The last index applied in the previous lineage.
         applied: LogIndex,
     },
-    /// It became the leader of its term.
+    /// The node became the leader of its term.
     Leads,
-    /// It answered a strong read.
+    /// The node answered a strong read.
     Reads {
         /// The lineage and index that had been acknowledged when the read began.
         floor: (Lineage, LogIndex),
         /// The index at which the read was served.
         index: LogIndex,
     },
-    /// It promised that this command will never be applied.
+    /// The node reported that a command will never be applied.
     Refuses {
         /// Tag of the command.
         tag: u64,
@@ -107,7 +107,7 @@ pub enum Fact<'f> {
 /// The global state that invariants may inspect.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene<'s> {
-    /// The committed past.
+    /// The record of all commits, votes and leaders so far.
     pub chronicle: &'s Chronicle,
     /// Every node that has a disk.
     pub nodes: &'s [Node],
@@ -123,7 +123,7 @@ impl Scene<'_> {
             .filter(|(member, _)| *member != Member::default())
     }
 
-    /// What `member` has stored, or had when it lost its disk.
+    /// Returns the durable disk image of `member`, or its last image if the disk was lost.
     pub fn stored(&self, member: &Member) -> Option<&Image> {
         self.images()
             .find(|(other, _)| other == member)
@@ -132,9 +132,9 @@ impl Scene<'_> {
     }
 }
 
-/// Something that must always hold.
+/// A safety property that must hold throughout a run.
 pub trait Invariant {
-    /// Its name in reports.
+    /// Returns the invariant's name for failure reports.
     fn name(&self) -> &'static str;
 
     /// Checks a fact. The error describes the violation.

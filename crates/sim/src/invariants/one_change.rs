@@ -1,5 +1,5 @@
-//! One uncommitted membership change at a time, of one voter, and none before the leader has
-//! committed an entry of its term (Ongaro's correction of 2015).
+//! At most one membership change is uncommitted at a time, and it changes at most one voter. A
+//! leader must first commit an entry of its own term (Ongaro's correction of 2015).
 
 use {
     super::{Fact, Invariant, Scene, Subject},

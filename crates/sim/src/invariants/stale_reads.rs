@@ -1,4 +1,4 @@
-//! A strong read sees everything that was acknowledged before it began, in its lineage.
+//! A strong read sees every write that its lineage acknowledged before the read began.
 
 use super::{Fact, Invariant, Scene, Subject};
 

@@ -1,8 +1,8 @@
 //! Randomized node lifecycles with default settings, checked against user-visible guarantees.
 //!
-//! One to five writers and readers, durable or not, on one machine or several, start, stop, are
-//! killed, paused, partitioned and restored, while scripts come and go. Unlike in [`crate::run`],
-//! faults are not limited to those that leave a majority.
+//! A run has one to five writers and readers, durable or in memory, on one or more machines. It
+//! starts, stops, kills, pauses, partitions and restores them, and adds short-lived writers. Unlike
+//! in [`crate::run`], faults may destroy the majority.
 
 mod oracle;
 
@@ -25,9 +25,9 @@ use {
     oracle::Oracle,
 };
 
-/// Rounds of one history. Each has a few events, and then time to settle.
+/// The number of rounds per run. Each round has a few events, followed by time to settle.
 const ROUNDS: usize = 8;
-/// Long enough for the slowest merge.
+/// The time allowed for the group to settle, which is enough for the slowest merge.
 const SETTLE: Nanos = 60 * SECOND;
 /// How long the real driver gives a member to stop.
 const STOP_TIMEOUT: Nanos = 2 * SECOND;
@@ -55,7 +55,7 @@ impl History {
         let mut rng = Rng::split(seed, "lifecycle");
         let count = 1 + rng.below(5) as usize;
         let (spread, disks) = (rng.chance(400), 500 * rng.below(3) as u32);
-        // The last node plays short-lived scripts, which start, write once and exit.
+        // The last node simulates short-lived scripts, which start, write once and exit.
         let nodes = (0..=count).map(|id| {
             let mut config = Config::new(GROUP, Node::key(id), 0, 0);
             if id < count && rng.chance(300) {
@@ -193,7 +193,7 @@ impl History {
         self.oracle.settled(&self.world)
     }
 
-    /// Where two generations block each other, restarts one of the sides with empty stores.
+    /// If two generations of the group block each other, restarts one side with empty stores.
     fn discard_rivals(&mut self) -> Result<(), Failure> {
         let count = self.world.nodes.len();
         for _ in 0..count {

@@ -1,5 +1,5 @@
-//! The promises H1, H2 and H4 of `docs/guarantees.md`, checked on what users can see: the writes
-//! that a node's state holds, acknowledgements, and events. H3 is the invariant `observers`.
+//! Checks guarantees H1, H2 and H4 of `docs/guarantees.md` against what users can observe: node
+//! state, acknowledgements and events. The `observers` invariant checks H3.
 
 use {
     crate::{
@@ -13,7 +13,7 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Writes, by their tags.
+/// A set of writes, identified by their command tags.
 type Writes = BTreeSet<u64>;
 
 #[derive(Clone, Default)]
@@ -22,9 +22,9 @@ struct User {
     life: u32,
     /// The acknowledged writes that the node held when the world last settled.
     held: Writes,
-    /// Since then, the node was told that its state was replaced.
+    /// Whether the node has reported a merge, which replaces its state, since `held` was recorded.
     was_reset: bool,
-    /// The acknowledged writes that the node's backup lacks, until it continues or joins.
+    /// The acknowledged writes that restoring a backup undid. Cleared once the node is in a group.
     taken_back: Option<Writes>,
     /// Since when the node has had no leader without reporting a stall.
     silent_since: Option<Nanos>,
@@ -32,13 +32,13 @@ struct User {
 
 pub(super) struct Oracle {
     users: Vec<User>,
-    /// Since when two nodes have both been running and able to reach each other.
+    /// For each pair of running, connected nodes, the time at which they became connected.
     together: BTreeMap<(usize, usize), Nanos>,
-    /// For each acknowledged write, the acknowledged writes that it was applied on top of.
+    /// For each acknowledged write, the acknowledged writes that were applied before it.
     pasts: BTreeMap<u64, Writes>,
-    /// For each lineage, the writes that its first leader's reachable peers held when it began.
+    /// The writes that each lineage must keep: those held by its founder's peers when it began.
     owed: BTreeMap<Lineage, Writes>,
-    /// Continuations that were announced as having lost nothing.
+    /// The lineages whose `Continued` event reported that no writes were lost.
     complete: BTreeSet<Lineage>,
     restores: BTreeMap<Lineage, Writes>,
     apart_at: Option<Nanos>,
@@ -72,7 +72,7 @@ fn state(world: &World, node: &Node) -> Vec<u64> {
     content(world, node.lineage, node.machine.commands)
 }
 
-/// H4: a writer that cannot write has been told why, and the reason is one that the rules allow.
+/// Checks guarantee H4: a writer that cannot write must have reported a valid reason.
 pub(super) fn explain_refusal(world: &World, node: usize) -> Result<(), Failure> {
     let name = node_name(node);
     if !is_stalled(&world.nodes[node]) {
@@ -114,7 +114,7 @@ impl Oracle {
             .core
             .as_ref()
             .map(mosaik_protocol::consensus::Core::status);
-        // A backup from before the node joined the group restores nothing of it.
+        // Ignore a backup from before the node joined the group, because it holds no group state.
         let kept = kept
             .filter(|status| !status.lineage.is_none())
             .map(|status| content(world, status.lineage, status.last_command.0));
@@ -132,7 +132,7 @@ impl Oracle {
         self.users[node] = User::default();
     }
 
-    /// Looks at everything that has happened since the last call.
+    /// Processes the events that nodes have reported since the last call.
     pub(super) fn watch(&mut self, world: &mut World) -> Result<(), Failure> {
         let told = core::mem::take(&mut world.told);
         for node in &world.nodes {
@@ -228,7 +228,7 @@ impl Oracle {
         }
     }
 
-    /// The first lineage of a chain of continuations that were all announced as complete.
+    /// Returns the oldest ancestor from which `lineage` descends without any reported data loss.
     fn unbroken_since(&self, world: &World, mut lineage: Lineage) -> Lineage {
         while self.complete.contains(&lineage) {
             lineage = world.chronicle.parents[&lineage];
@@ -282,7 +282,7 @@ impl Oracle {
         {
             let (name, state) = (node_name(node.id), state(world, node));
             for (at, tag) in state.iter().enumerate() {
-                // Writes on two sides of a fork have no order.
+                // Compare only writes in one line of descent, as the sides of a fork are unordered.
                 let is_earlier = |other: &&u64| {
                     self.pasts[tag].contains(other)
                         && chronicle
@@ -308,7 +308,7 @@ impl Oracle {
                 }
             }
             let user = &mut self.users[node.id];
-            // After a restart, a node applies its log only once it has a leader.
+            // Skip stalled nodes, because a restarted node needs a leader to apply its log.
             if is_stalled(node) {
                 continue;
             }

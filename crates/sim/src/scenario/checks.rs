@@ -28,7 +28,7 @@ fn tell_leaders(stage: &Stage) -> String {
     format!("leaders are {names:?}")
 }
 
-/// The membership that the leader of the highest term has in its log.
+/// Returns the membership of the leader with the highest term.
 fn membership(stage: &Stage) -> Option<&Membership> {
     let leaders = stage.world.nodes.iter().filter(|node| node.leads());
     let leader = leaders.max_by_key(|node| node.subject().term)?;

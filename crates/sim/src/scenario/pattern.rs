@@ -19,7 +19,7 @@ pub(super) struct Holes {
 }
 
 impl Holes {
-    /// The single node in the hole at `position`.
+    /// Returns the node captured by the `{node}` placeholder at `position`.
     pub(super) fn node(&self, position: usize) -> usize {
         self.nodes[position][0]
     }

@@ -24,13 +24,13 @@ use {
     mosaik_protocol::consensus::{Config, Input, Member, MergePolicy, Preference},
 };
 
-/// How long `Soon` waits, virtual time.
+/// The timeout, in virtual time, of an assertion that starts with `Soon`.
 const SOON: Nanos = 30 * SECOND;
 
 /// The state of a running scenario.
 pub(super) struct Stage {
     pub(super) world: World,
-    /// The operation that "the write" and "the read" mean.
+    /// The operation that a script refers to as "the write" or "the read".
     pub(super) asked: Option<OperationId>,
     pub(super) ended: Vec<(OperationId, Ended)>,
     pub(super) remembered: u64,
@@ -498,7 +498,7 @@ impl Stage {
         }
     }
 
-    /// Starts nodes and waits until they are one group, led by the first of them that may lead.
+    /// Starts the nodes and waits until they form one group, led by the first eligible node.
     fn form(&mut self, holes: &Holes) -> Result<(), Failure> {
         let nodes = holes.nodes[0].clone();
         for node in &nodes {
@@ -586,7 +586,7 @@ impl Stage {
     }
 }
 
-/// The number of nodes that a sentence says there are.
+/// Returns the number of nodes that `sentence` declares, if any.
 fn node_count(sentence: &str) -> Option<u64> {
     let words = pattern::words(sentence);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -607,7 +607,7 @@ pub(super) fn is_understood(sentence: &str) -> bool {
         || PREMISES.iter().any(|(pattern, _)| known(pattern))
 }
 
-/// Runs the script of that name.
+/// Runs the scenario called `name`.
 pub fn run_named(name: &str, options: &Options, trace: fn() -> Trace) -> Result<(), Failure> {
     let script = ALL
         .iter()

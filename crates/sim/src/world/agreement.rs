@@ -79,7 +79,7 @@ impl World {
             .collect()
     }
 
-    /// Checks what the clients of each lineage saw.
+    /// Runs `check` on the client history of each lineage.
     pub fn linearizable(
         &self,
         check: impl Fn(&History) -> Result<(), (u8, Vec<Operation>, Verdict)>,

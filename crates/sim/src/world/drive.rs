@@ -23,7 +23,7 @@ use {
 const BACKLOG: usize = 20_000;
 
 impl World {
-    /// Hands an input to a node's core, or puts it aside while the node is paused.
+    /// Passes an input to a node's core, or queues the input while the node is paused.
     pub fn input(&mut self, node: usize, input: Input) -> Result<(), Failure> {
         let state = &mut self.nodes[node];
         match state.process {
@@ -271,7 +271,7 @@ impl World {
     }
 
     fn apply(&mut self, node: usize, entries: Vec<CommittedEntry>) -> Result<(), Failure> {
-        // Attribute the entries to the machine's lineage, which the core may just have left.
+        // Check the entries under the state machine's lineage, as the core may just have switched.
         let lineage = self.nodes[node].lineage;
         let after = core::mem::replace(&mut self.nodes[node].view.lineage, lineage);
         let mut last = self.nodes[node].applied;
@@ -348,7 +348,7 @@ impl World {
         self.tell_later(node, after, Input::Fetched { from, entries });
     }
 
-    /// Stores a snapshot of a node's machine, if its core can describe one.
+    /// Stores a snapshot of a node's state machine, unless the core provides no snapshot metadata.
     pub fn take_snapshot(&mut self, node: usize) {
         let keep = self.habits.keep_entries;
         let state = &mut self.nodes[node];
@@ -452,7 +452,7 @@ impl World {
         self.input(node, Input::SnapshotInstalled(last))
     }
 
-    /// A node takes its state into a descendant, whose log must begin with what the node has applied.
+    /// Moves a node to the descendant lineage `into`, which must share the node's applied entries.
     fn follow(&mut self, node: usize, into: Lineage) -> Result<(), Failure> {
         let (from, applied) = (self.nodes[node].lineage, self.nodes[node].applied);
         self.nodes[node].lineage = into;
@@ -493,7 +493,7 @@ impl World {
             News::Left => {
                 self.end_process(node, Process::Absent);
                 self.crash_disk(node, Unsynced::Kept);
-                // Cover both drivers that delete their data after leaving and drivers that keep it.
+                // Real drivers may delete or keep their data after leaving, so simulate both.
                 if self.rng.chance(500) {
                     self.lose_disk(node);
                 }

@@ -23,14 +23,14 @@ pub enum Event {
         /// The encoded message.
         bytes: Bytes,
     },
-    /// A node's deadline has come.
+    /// A node's timer expires.
     Wake {
         /// The node.
         node: usize,
         /// The node's start count when the event was scheduled.
         life: u32,
     },
-    /// A sync ends.
+    /// A disk sync completes.
     Synced {
         /// The node.
         node: usize,
@@ -48,7 +48,7 @@ pub enum Event {
     },
     /// A snapshot transfer completes or fails.
     SnapshotArrives {
-        /// The node that asked.
+        /// The node that requested the snapshot.
         node: usize,
         /// The node's start count when the event was scheduled.
         life: u32,
@@ -68,7 +68,7 @@ pub enum Event {
         /// A sequence number. The event is ignored if the link has changed again since.
         serial: u64,
     },
-    /// Discovery shows a node its peers.
+    /// A node discovers its peers.
     Discover {
         /// The node.
         node: usize,

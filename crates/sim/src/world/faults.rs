@@ -24,7 +24,7 @@ use {
 const AHEAD: u64 = 1 << 32;
 
 impl World {
-    /// Starts a node's process with what its disk holds.
+    /// Starts a node's process from the state on its disk.
     pub fn start(&mut self, node: usize) -> Result<(), Failure> {
         if self.nodes[node].is_up() {
             return Ok(());
@@ -163,7 +163,7 @@ impl World {
         }
     }
 
-    /// Ends a process and loses what it had stored: it comes back as a new member.
+    /// Crashes a process and erases its disk, so that the node restarts as a new member.
     pub fn wipe(&mut self, node: usize) {
         self.crash(node, Unsynced::Kept);
         self.tell(node as u64, || {
@@ -175,7 +175,7 @@ impl World {
     pub(crate) fn lose_disk(&mut self, node: usize) {
         let state = &mut self.nodes[node];
         let disk = core::mem::take(&mut state.disk);
-        // The process may have become another member and not have stored that yet.
+        // Record both member ids, because the process may have a new id that is not persisted yet.
         let members = [state.member, disk.durable().hard.member];
         state.member = Member::default();
         self.wiped.extend(
@@ -186,7 +186,7 @@ impl World {
         self.archive_disk(disk.durable().clone());
     }
 
-    /// Makes a copy of what a node has stored.
+    /// Backs up the durable content of a node's disk.
     pub fn copy(&mut self, node: usize) {
         let image = self.nodes[node].disk.durable().clone();
         if image.hard.member == Member::default() {
@@ -217,7 +217,7 @@ impl World {
         state.place += 1;
     }
 
-    /// Puts the first copy back as an operator does with `mosaik group restore`.
+    /// Restores the node's first backup, as an operator would with `mosaik group restore`.
     pub fn restore(&mut self, node: usize) {
         self.put_back(node, 0);
         self.nodes[node].backup += 1;
@@ -240,10 +240,10 @@ impl World {
         Ok(())
     }
 
-    /// Whether everything acknowledged survives the loss of this node's disk.
+    /// Returns whether all acknowledged commands would survive the loss of this node's disk.
     pub fn may_lose(&self, node: usize) -> bool {
         let member = self.nodes[node].member;
-        // Do not count on a duplicate, which is only temporary.
+        // A duplicate process is only temporary, so it does not count as a survivor.
         let stays = |other: &Node| {
             other.process != Process::Absent && !other.leaving && !self.is_twin(other.id)
         };
@@ -251,7 +251,7 @@ impl World {
             let mut nodes = self.nodes.iter();
             *voter != member && nodes.any(|other| other.member == *voter && stays(other))
         };
-        // With several lineages, some acknowledged commands may not have been merged yet.
+        // Refuse if there are several lineages, whose commands may not have been merged yet.
         let mut lineages = self
             .nodes
             .iter()
@@ -307,7 +307,7 @@ impl World {
         self.nodes.iter().filter(stays).count() >= needed
     }
 
-    /// Makes a node do nothing for a while.
+    /// Suspends a running node.
     pub fn pause(&mut self, node: usize, until: Option<Nanos>) {
         if self.nodes[node].process != Process::Running {
             return;
@@ -320,7 +320,7 @@ impl World {
         }
     }
 
-    /// Sets the time that a disk's sync takes; `None` stalls it.
+    /// Sets the duration of the node's disk syncs. `None` stalls the disk.
     pub fn set_sync_time(&mut self, node: usize, sync_time: Option<Nanos>) {
         let now = self.queue.now();
         let state = &mut self.nodes[node];
@@ -413,7 +413,7 @@ impl World {
                 self.nodes[node].disk_failed = true;
                 self.input(node, Input::StorageFailed)?;
                 self.crash(node, Unsynced::Torn);
-                // `crash` does nothing if the process has already stopped, so tear the writes here.
+                // `crash` skips a process that has already stopped, so crash the disk explicitly.
                 if self.nodes[node].durable {
                     self.crash_disk(node, Unsynced::Torn);
                 }

@@ -15,11 +15,11 @@ use {
 /// A scenario's rule that drops or holds matching messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter {
-    /// Senders.
+    /// The senders to match.
     pub from: Vec<usize>,
-    /// Receivers.
+    /// The receivers to match.
     pub to: Vec<usize>,
-    /// The kind, as [`crate::story::kind`] names it; every kind when `None`.
+    /// The message kind to match (see [`crate::story::kind`]), or `None` for all kinds.
     pub kind: Option<String>,
     /// Whether to hold the messages for later release instead of dropping them.
     pub hold: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// No links between `len` nodes.
+    /// Creates the state for `len` nodes, with all links down.
     pub(crate) fn new(len: usize) -> Self {
         Self {
             there: vec![vec![false; len]; len],
@@ -168,7 +168,7 @@ impl World {
         )
     }
 
-    /// The peers of a node learn that its process was replaced: the old link is gone.
+    /// Notifies the peers of a restarted node that their links to its old process are down.
     pub(crate) fn reconnect(&mut self, node: usize) -> Result<(), Failure> {
         let key = self.key_of(node);
         for peer in 0..self.nodes.len() {
@@ -180,7 +180,7 @@ impl World {
         Ok(())
     }
 
-    /// A node learns at once that its link to a peer is gone.
+    /// Immediately notifies `node` that its link to `peer` is down.
     pub(crate) fn cut_link(&mut self, node: usize, peer: usize) -> Result<(), Failure> {
         self.links.there[node][peer] = false;
         self.links.latest[node][peer] = 0;
@@ -232,7 +232,7 @@ impl World {
         }
     }
 
-    /// Lets held messages arrive, in this order, right away.
+    /// Schedules held messages for immediate delivery, in the given order.
     pub fn release(&mut self, messages: impl IntoIterator<Item = (usize, usize, Bytes)>) {
         let mut at = self.now();
         for (from, to, bytes) in messages {

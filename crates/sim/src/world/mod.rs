@@ -35,16 +35,16 @@ use {
     twins::Twin,
 };
 
-/// How the drivers of a world behave.
+/// Settings for the simulated drivers, which connect each core to its disk, clock and links.
 #[derive(Clone, Copy, Debug)]
 pub struct Habits {
-    /// Entries applied between snapshots; `None`: only when asked.
+    /// The number of entries applied between snapshots. `None` disables automatic snapshots.
     pub snapshot_every: Option<u64>,
-    /// Entries that stay in the log behind a snapshot.
+    /// The number of entries before a snapshot that compaction keeps.
     pub keep_entries: u64,
     /// The maximum delay before an applied entry is reported to the core.
     pub apply_lag: Nanos,
-    /// Whether a link that is cut one way only is reported as up for ever.
+    /// Whether a link that is cut in only one direction is still reported as up.
     pub one_way_unseen: bool,
     /// Longest time until a lost link is reported.
     pub link_loss: Nanos,
@@ -54,7 +54,7 @@ pub struct Habits {
     pub slow_clocks: u32,
     /// Processes that start with a wall clock far in the future, per mille.
     pub fast_clocks: u32,
-    /// Whether observers omit links to each other, as they must to scale to hundreds.
+    /// Whether observers have no links to each other, as in groups with hundreds of observers.
     pub aloof_observers: bool,
     /// Whether the links of a paused process time out.
     pub pauses_lose_links: bool,
@@ -77,21 +77,21 @@ impl Default for Habits {
     }
 }
 
-/// A whole simulated world.
+/// The complete state of a simulation.
 pub struct World {
-    /// Virtual time.
+    /// The scheduled events and the current virtual time.
     pub queue: Queue<Event>,
     /// The paths between nodes.
     pub network: Network,
     /// The nodes.
     pub nodes: Vec<Node>,
-    /// How drivers behave.
+    /// The settings of the simulated drivers.
     pub habits: Habits,
     /// The event trace.
     pub trace: Trace,
     /// The ground truth for the invariants.
     pub chronicle: Chronicle,
-    /// What clients saw.
+    /// The requests and replies of all clients.
     pub history: History,
     /// The lineage in which an operation was answered.
     pub answered_in: BTreeMap<OperationId, Lineage>,
@@ -116,7 +116,7 @@ pub struct World {
     /// Messages that a filter holds.
     pub held: Vec<(usize, usize, Bytes)>,
     pub(crate) links: Links,
-    /// A process that runs with the key of another one.
+    /// The current duplicate process, which uses another node's key.
     pub(crate) twin: Option<Twin>,
     invariants: Invariants,
     seed: u64,
@@ -129,7 +129,7 @@ pub struct World {
 }
 
 impl World {
-    /// A world of nodes that have not started.
+    /// Creates a world whose nodes have not started yet.
     pub fn new(seed: u64, nodes: Vec<Node>, habits: Habits, trace: Trace) -> Self {
         let len = nodes.len();
         Self {
@@ -164,12 +164,12 @@ impl World {
         }
     }
 
-    /// The true time.
+    /// Returns the current virtual time, which is unaffected by the nodes' clock errors.
     pub fn now(&self) -> Nanos {
         self.queue.now()
     }
 
-    /// Records something in the trace.
+    /// Records an event in the trace.
     pub fn tell(&mut self, key: u64, text: impl FnOnce() -> String) {
         self.trace.event(self.queue.now(), key, text);
     }
@@ -198,7 +198,7 @@ impl World {
         }
     }
 
-    /// The next unused number.
+    /// Returns a number that is unique within this run.
     pub(crate) fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers

@@ -18,24 +18,24 @@ use {
     mosaik_protocol::consensus::{Lineage, LogIndex, Member},
 };
 
-/// A process that runs with the key of another one.
+/// A duplicate process, which uses another node's key.
 #[derive(Clone, Debug)]
 pub(crate) struct Twin {
     /// The duplicate's index in `World::nodes`.
     process: usize,
-    /// The node that it is a copy of.
+    /// The index of the original node.
     of: usize,
     /// For each node, whether its link leads to the duplicate instead of the original.
     reached_by: Vec<bool>,
 }
 
 impl World {
-    /// The number of the node whose key a process has: its own, unless it is a duplicate.
+    /// Returns the original node's index if `process` is a duplicate, and otherwise `process`.
     pub(crate) fn key_of(&self, process: usize) -> usize {
         Node::of_key(self.nodes[process].config.peer)
     }
 
-    /// The process that a node reaches under a key.
+    /// Returns the process that `node` reaches when it sends to `key`: the original or a duplicate.
     pub(crate) fn end_of(&self, node: usize, key: usize) -> usize {
         match &self.twin {
             Some(twin) if twin.of == key && twin.reached_by[node] => twin.process,
@@ -61,12 +61,12 @@ impl World {
         twin.is_some_and(|twin| [twin.process, twin.of].contains(&process))
     }
 
-    /// Whether a duplicate is there at the moment.
+    /// Returns whether a duplicate currently exists.
     pub fn has_duplicate(&self) -> bool {
         self.twin.is_some()
     }
 
-    /// Whether there ever was a duplicate.
+    /// Returns whether a duplicate was ever started in this run.
     pub(crate) fn had_twins(&self) -> bool {
         self.nodes.iter().any(Node::is_duplicate)
     }
@@ -182,8 +182,8 @@ impl World {
         let image = self.nodes[ends].disk.written().clone();
         self.lose_disk(ends);
         if ends == process && is_needed && self.has_lost_majority_of(&image) {
-            // Typically the duplicate had bootstrapped its own group, whose writes are lost with
-            // it.
+            // The duplicate's lineage, typically one that it bootstrapped, has lost its majority.
+            // Stop expecting the writes of that lineage to survive.
             let (chronicle, nodes) = (&self.chronicle, &self.nodes);
             let goes_on = |by: &Lineage| {
                 let mut left = nodes.iter().map(|node| node.disk.written().hard.lineage);

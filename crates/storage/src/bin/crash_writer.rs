@@ -31,7 +31,7 @@ impl Wake for Unpark {
     }
 }
 
-/// One group. `ahead` is its state after everything in flight is stored.
+/// The workload of one group. `ahead` is the group's state once all in-flight batches are stored.
 struct Series {
     name: u64,
     workload: Workload,

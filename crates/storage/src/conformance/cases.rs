@@ -12,7 +12,7 @@ use {
 /// The text of a promise, and the function that tests it.
 pub type Case<F> = (&'static str, fn(&mut F));
 
-/// All promises that are tested.
+/// Returns all conformance test cases.
 pub fn cases<F: Fixture>() -> Vec<Case<F>> {
     vec![
         ("an empty store knows no group", empty),

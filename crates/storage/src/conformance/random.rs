@@ -157,8 +157,7 @@ impl<S: LogStore> Run<S> {
         }
     }
 
-    /// Waits until all submitted batches are complete. Within a group, they complete in the order
-    /// of submission.
+    /// Waits for all submitted batches, which complete in submission order within each group.
     fn settle(&mut self) {
         let Some(&(last, _)) = self.submitted.back() else {
             return;

@@ -17,9 +17,9 @@ use {
 /// missing, partial or repeated batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Workload {
-    /// Selects the series.
+    /// The seed from which the batches are generated.
     pub seed: u64,
-    /// The group.
+    /// The group that the batches write to.
     pub group: GroupId,
 }
 
@@ -75,9 +75,8 @@ impl Workload {
         number.map_or(0, u64::from_le_bytes)
     }
 
-    /// Compares everything that `store` contains for the group with what it must contain, and
-    /// returns the number of its last batch. `model` is at an earlier batch and is advanced to the
-    /// same one.
+    /// Advances `model` to the group's last batch in `store`, checks that both have the same
+    /// contents, and returns the number of that batch.
     ///
     /// # Panics
     /// If an acknowledged batch is missing, or anything differs.

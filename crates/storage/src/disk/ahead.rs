@@ -6,7 +6,7 @@ use mosaik_protocol::store::{Change, Entry, GroupState, WriteBatch};
 #[derive(Clone, Debug)]
 pub(super) struct Ahead {
     pub(super) state: Option<GroupState>,
-    /// Entries before this index are in the tables, unchanged. Later ones may not be.
+    /// The first index at which the tables may be out of date.
     recent_start: u64,
     /// Terms of the recent entries as (first index, term), in ascending order and without gaps.
     recent: Vec<(u64, u64)>,

@@ -41,11 +41,10 @@ pub(super) struct Applier {
     waiting: VecDeque<Frame>,
     /// Bytes of `waiting` that the pipeline still counts as its backlog.
     uncounted_bytes: usize,
-    /// Frames that are applied but not durable. If the disk is full, they may have to be applied
-    /// again.
+    /// Frames that are applied but not yet durable, kept in case a full disk reverts them.
     applied: VecDeque<Frame>,
     must_reopen: bool,
-    /// Whether the reserved disk space had to be released to reopen the file.
+    /// Whether reopening the file released the reserved disk space, so that it is available now.
     has_reserve: bool,
 }
 
@@ -257,7 +256,7 @@ impl Applier {
         let mut attempt = Attempt::new(self.node, self.has_garbage);
         {
             let mut tables = Tables::open(database, &txn)?;
-            // After the file was reopened, some frames may already be in the tables.
+            // Skip frames that are already in the tables, as some may be after reopening the file.
             let applied = self.node.applied;
             for frame in self.waiting.iter().filter(|frame| frame.sequence > applied) {
                 for batch in &frame.batches {

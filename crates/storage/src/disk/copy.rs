@@ -136,8 +136,7 @@ impl Target {
     }
 }
 
-/// Entries allowed in a target directory. It contains `lost+found` if it is the root of a volume
-/// dedicated to the store.
+/// Entries allowed in a target directory. `lost+found` exists if the target is a volume's root.
 const ALLOWED: [&str; 2] = [LOCK, "lost+found"];
 
 /// Fails if the directory has entries other than [`ALLOWED`]. Returns `true` if it does not exist.
@@ -172,8 +171,7 @@ pub(super) fn copy(
         copied => copied,
     };
     if copied.is_err() {
-        // Cleanup is best effort: leftovers cannot be opened, and the original error is more
-        // useful.
+        // Ignore cleanup errors: leftovers cannot be opened, and the original error matters more.
         let _ = target.clear(beside);
     }
     copied
@@ -267,7 +265,7 @@ impl Copy {
         }
     }
 
-    /// Copies a group as it is now. It may have been removed since it was listed.
+    /// Copies the current state of a group, unless the group has been removed in the meantime.
     fn take(
         &mut self,
         from: &Shared,

@@ -49,7 +49,7 @@ impl Core {
         self.heard_leader();
         self.gathering = None;
         if self.storing.hard().history.restored_at != 0 {
-            // The group runs, so the backup was only this member's starting point.
+            // The group has a leader, so this member no longer needs to recover it from the backup.
             self.storing.change().history.restored_at = 0;
         }
         true
@@ -103,7 +103,7 @@ impl Core {
         self.commit_to(commit.min(limit), out);
     }
 
-    /// Returns whether the log holds `prev`. Committed entries match every leader's log.
+    /// Returns whether the log matches the leader's at `prev`. Committed entries always match.
     fn meets(&self, prev: Position) -> bool {
         prev.index <= self.commit
             || self.log.term(prev.index) == Some(prev.term)
@@ -118,7 +118,7 @@ impl Core {
                     return Position::new(term, index);
                 }
                 Some(_) => index = index.prev(),
-                // Evicted: that far back everything is committed, and so is in the leader's log.
+                // Only committed entries are evicted, so the logs match at the commit index.
                 None => return Position::new(prev.term, self.commit),
             }
         }
@@ -202,7 +202,7 @@ impl Core {
             && self.reads.is_empty()
             && !self.is_leaving()
             && !self.storing.is_busy();
-        // A quiescent follower detects failure only by losing the link, so it needs one.
+        // Quiesce only while linked to the leader, because only a lost link reveals its failure.
         self.following.quiet =
             quiesce && idle && self.config.quiesce && self.links.contains(&from.peer);
         let quiesced = self.following.quiet;
@@ -223,7 +223,7 @@ impl Core {
         );
     }
 
-    /// Acknowledges what is stored, if the leader waits for it.
+    /// Acknowledges the persisted entries to the leader, if an acknowledgement is due.
     pub(crate) fn acknowledge(&mut self, out: &mut Outputs) {
         if !self.following.ack_due || !matches!(self.role, Role::Follower) {
             return;

@@ -58,7 +58,7 @@ pub(crate) struct Leader {
     pub(crate) leaves: Vec<Member>,
     /// Whether the leader is quiescent: it runs no timers and sends nothing until it is woken.
     pub(crate) quiet: bool,
-    /// The strength sent with the latest heartbeat. `told_strength` counts its repetitions.
+    /// The fault tolerance reported in the last `told_strength` heartbeats.
     pub(crate) strength: Strength,
     told_strength: u32,
     /// The index of the committed membership at the latest heartbeat.
@@ -105,7 +105,7 @@ impl Cx<'_> {
     }
 }
 
-/// Returns the membership used for quorums. It differs from `membership` only under a mutant.
+/// Returns the membership used for quorums: `membership`, unless a mutation test injects a bug.
 pub(crate) fn electorate<'a>(
     membership: &'a Membership,
     links: &BTreeSet<PeerKey>,
@@ -121,7 +121,7 @@ pub(crate) fn electorate<'a>(
         return Cow::Owned(membership.settled());
     }
     if mutant!("quorum-from-links") {
-        // The member itself has no link to itself; it counts as one more below.
+        // Injected bug: only the voters that this member has a link to count towards the quorum.
         let linked: Vec<_> = voters
             .iter()
             .filter(|v| links.contains(&v.peer))
@@ -278,8 +278,8 @@ impl Leader {
     /// Starts a heartbeat round. Responses from a majority confirm leadership.
     pub(crate) fn heartbeat(&mut self, quiesce: bool, cx: &mut Cx<'_>, out: &mut Outputs) {
         let mut strength = self.strength_now(cx);
-        // Reads can start rounds faster than voters respond. Such rounds must not make a voter
-        // count as missing.
+        // Reads can start rounds faster than voters respond. Limit the rate of liveness checks, so
+        // that a voter does not count as missing before it has had time to respond.
         let interval = cx.config.heartbeat_interval;
         if self.round == 0 || cx.now.since(self.liveness_checked_at) >= interval / 2 {
             self.liveness_checked_at = cx.now;
@@ -331,7 +331,7 @@ impl Leader {
         let given_up = |voter: &Member| heard(voter).is_some_and(|at| cx.now.since(at) > limit);
         let voters = membership.voters();
         let missing = voters.iter().filter(silent).count();
-        // A learner is about to replace a missing voter.
+        // The voters are not stable yet if a learner is about to replace a missing voter.
         let replaced = missing > 0 && self.caught_up(membership, cx).is_some();
         Strength {
             spare: (voters.len() - missing).saturating_sub(membership.quorum()) as u32,
@@ -399,7 +399,7 @@ impl Core {
         let becomes_ready = !leader.is_ready(cx.commit) && leader.is_ready(committed);
         self.commit_to(committed, out);
         if becomes_ready && self.storing.hard().continued.is_some() {
-            // The members of the parent lineage are waiting to hear of this one.
+            // Announce the new lineage, because the members of its parent are waiting to join.
             self.greet_everyone(out);
         }
     }
@@ -429,7 +429,7 @@ impl Core {
             return;
         }
         let idle = may_rest && leader.is_idle(&cx);
-        // Followers trust the strength only from the second report, as the first may predate them.
+        // Report the strength twice before quiescing, because followers ignore the first report.
         let told = leader.told_strength >= 2 && leader.strength == leader.strength_now(&cx);
         if idle && told && leader.peers.values().all(|progress| progress.quiesced) {
             leader.quiet = true;
@@ -545,7 +545,7 @@ impl Core {
         }
         match progress.mode {
             Mode::Probe { waiting: true } => progress.mode = Mode::Probe { waiting: false },
-            // Entries sent before this heartbeat had not arrived, so they were lost or reordered.
+            // Entries sent before this heartbeat were lost or reordered, so send them again.
             Mode::Replicate if round == sent.round && matched < sent.upto => {
                 progress.probe(matched.max(progress.matched).next());
             }

@@ -22,9 +22,9 @@ use {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) at: Position,
-    /// Commands up to and including the entry.
+    /// The number of commands up to and including the entry.
     pub(crate) commands: Index,
-    /// Latest committed time up to there.
+    /// The latest command timestamp up to and including the entry.
     pub(crate) time: UnixMillis,
 }
 
@@ -40,9 +40,9 @@ pub(crate) const ENTRY_OVERHEAD: usize = 64;
 
 #[derive(Debug, Default)]
 pub(crate) struct Log {
-    /// The entry before the first that the store holds.
+    /// The entry just before the oldest stored entry.
     base: Mark,
-    /// The entry before the first in memory.
+    /// The entry just before the oldest entry in memory.
     edge: Mark,
     slots: VecDeque<Slot>,
     bytes: usize,
@@ -135,7 +135,7 @@ impl Log {
         })
     }
 
-    /// Returns the entry with the number of commands before it and in it.
+    /// Returns the entry, the number of commands before it, and the number that it contains.
     pub(crate) fn numbered(&self, index: LogIndex) -> Option<(Entry, Index, u32)> {
         let slot = self.slot(index)?;
         let before = Index(slot.mark.commands.0 - u64::from(slot.count));
@@ -167,7 +167,7 @@ impl Log {
             .collect()
     }
 
-    /// Bytes of the entries after `index` that are in memory.
+    /// Returns the total size of the cached entries after `index`.
     pub(crate) fn bytes_after(&self, index: LogIndex) -> usize {
         let at = index.next().distance(self.first_cached()) as usize;
         let slots = self.slots.range(at.min(self.slots.len())..);
@@ -190,7 +190,7 @@ impl Log {
             .map_or(LogIndex::ZERO, |(index, _)| *index)
     }
 
-    /// Returns the membership that was in force at `index`, which is not before the applied index.
+    /// Returns the membership in force at `index`, which must be at least the applied index.
     pub(crate) fn membership_at(&self, index: LogIndex) -> Option<&Membership> {
         self.memberships
             .iter()
@@ -203,7 +203,7 @@ impl Log {
         &self.window
     }
 
-    /// Returns the index of the seal of `lineage` and the winning lineage.
+    /// If `lineage` is sealed, returns the seal's index and the lineage that won the merge.
     pub(crate) fn seal(&self, lineage: Lineage) -> Option<(LogIndex, Lineage)> {
         let (index, seal) = self.seal.as_ref()?;
         (seal.lineage == lineage).then_some((*index, seal.winner))
@@ -260,8 +260,7 @@ impl Log {
         }
     }
 
-    /// Removes the entries starting at `from`. They must be uncommitted, and so are still in
-    /// memory.
+    /// Removes the entries starting at `from`, which must be uncommitted and thus still in memory.
     pub(crate) fn truncate(&mut self, from: LogIndex) {
         assert!(
             from >= self.first_cached(),

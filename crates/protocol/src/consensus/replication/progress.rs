@@ -29,7 +29,7 @@ pub(crate) enum Mode {
     },
     /// A snapshot up to `last` was offered.
     Snapshot {
-        /// Last index it covers.
+        /// The last index that the snapshot covers.
         last: LogIndex,
         /// When it was offered.
         since: Instant,
@@ -43,7 +43,7 @@ pub(crate) struct Progress {
     /// The next entry to send.
     pub(crate) next: LogIndex,
     pub(crate) mode: Mode,
-    /// Last index and size of appends that are not acknowledged.
+    /// The last index and the size of each unacknowledged append.
     inflight: VecDeque<(LogIndex, usize)>,
     inflight_bytes: usize,
     /// When the follower last responded.
@@ -59,8 +59,8 @@ pub(crate) struct Progress {
     /// The commit index that the follower has confirmed receiving.
     pub(crate) knows_commit: LogIndex,
     pub(crate) quiesced: bool,
-    /// The previously acknowledged index, if the follower has lost entries. It then no longer
-    /// counts towards quorums.
+    /// Set if the follower has lost entries, to the index that it had acknowledged. Such a follower
+    /// no longer counts towards quorums.
     pub(crate) forgot: Option<LogIndex>,
 }
 

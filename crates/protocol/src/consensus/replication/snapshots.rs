@@ -44,12 +44,12 @@ impl Core {
             return;
         }
         if self.is_giving_way() {
-            // Resubmission needs the whole log, so do not compact it. Still record the snapshot: it
-            // has replaced the previous one, and this member may return to its lineage.
+            // The merge resubmits the whole log, so skip compaction. Still record the snapshot,
+            // which has replaced the previous one on disk, in case the merge is abandoned.
             self.snapshot = Some(Box::new(meta));
             return;
         }
-        // Compaction needs a known command count, which only cached entries and snapshots have.
+        // Compact only up to a cached entry or a snapshot, where the command count is known.
         let mark = |meta: &SnapshotMeta| Mark {
             at: meta.last,
             commands: meta.commands,
@@ -106,8 +106,7 @@ impl Core {
             return;
         }
         if self.log.term(position.index) == Some(position.term) {
-            // The snapshot covers a prefix of this log. Keep the rest, which may have been
-            // acknowledged.
+            // Keep the entries after the snapshot, because they may have been acknowledged.
             self.commit = self.commit.max(position.index);
         } else {
             self.log = Log::after(&meta);
@@ -129,12 +128,12 @@ impl Core {
     }
 
     pub(crate) fn on_snapshot_failed(&mut self, position: Position) {
-        // The leader repeats its offer after a timeout.
+        // No retry is needed here, because the leader repeats its offer after a timeout.
         self.installing.take_if(|meta| meta.last == position);
     }
 
-    /// Returns whether the requested snapshot should still be installed. It should not once the
-    /// commit index has reached it, or while this member leads or resubmits its log.
+    /// Returns whether the requested snapshot should still be installed. Returns `false` once the
+    /// commit index has reached `position`, and while this member leads or resubmits its log.
     ///
     /// [`Input::SnapshotInstalled`] is ignored for an unwanted snapshot, so the entries that it
     /// covers are still emitted. The driver must either call this right before replacing the state,

@@ -106,8 +106,7 @@ impl Storing {
         self.withdraw(from.prev());
     }
 
-    /// Drops held acknowledgements of entries after `last`, because those entries are being
-    /// removed.
+    /// Drops held acknowledgements of the entries after `last`, which are being removed.
     fn withdraw(&mut self, last: LogIndex) {
         self.held.retain(|(_, message)| match message.body {
             Body::AppendAck { matched } | Body::HeartbeatAck { matched, .. } => matched <= last,
@@ -142,7 +141,7 @@ impl Storing {
         );
     }
 
-    /// Sends to a member of a lineage that this one does not belong to yet.
+    /// Sends a message to a member of `lineage`, which the sender has not joined yet.
     pub(crate) fn send_to_lineage(
         &mut self,
         lineage: Lineage,
@@ -163,7 +162,7 @@ impl Storing {
         );
     }
 
-    /// Sends at once: the member stops, and the message depends on nothing that is being stored.
+    /// Sends a message at shutdown without waiting for pending writes. It must not depend on them.
     pub(crate) fn send_immediately(&self, to: Member, body: Body, out: &mut Outputs) {
         let (lineage, from, term) = (self.hard.lineage, self.hard.member, Term::ZERO);
         out.push(Output::Send(Message {
@@ -195,8 +194,8 @@ impl Storing {
 
     /// Emits this step's writes, if there are any.
     pub(crate) fn flush(&mut self, out: &mut Outputs) {
-        // Cap the commit index. A crash may persist it without the pending writes, and it must not
-        // cover entries that those would have replaced.
+        // Cap the stored commit index at `durable`. Otherwise, a crash that loses the pending
+        // writes could leave stale entries marked as committed.
         let commit = self.hard.commit.min(self.durable);
         let lags = commit.distance(self.commit_stored) >= COMMIT_HINT_EVERY;
         if self.writes.is_empty() && !self.hard_dirty {

@@ -20,8 +20,8 @@ pub enum Authority {
 }
 
 impl Message {
-    /// Marks the message as coming from a member that may only read, whose copy of the state and
-    /// whose word about others must not be relied on.
+    /// Marks the sender as a read-only member, so that the core trusts neither the sender's copy of
+    /// the state nor its reports about other members.
     pub fn distrust(&mut self) {
         if let Body::Hello(hello) = &mut self.body
             && let Some(profile) = &mut hello.profile
@@ -44,7 +44,7 @@ impl Message {
             | Body::Vote { .. }
             | Body::TimeoutNow
             | Body::Removed => Authority::OnlyWriter,
-            // The sender may have gained a permission that this node has not learned of yet.
+            // Not a violation: the sender may have gained write permission only recently.
             Body::Hello(hello) if !reads_only(&hello.preference) => Authority::Writer,
             Body::Hello(hello) if hello.leader == Some(self.from) => Authority::OnlyWriter,
             Body::Join { preference, .. } if !reads_only(preference) => Authority::Writer,

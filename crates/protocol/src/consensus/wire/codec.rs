@@ -344,7 +344,7 @@ fn put_hello(buf: &mut BytesMut, hello: &Hello) {
     for member in &hello.sees {
         put_member(buf, member);
     }
-    // Without a profile, this byte is the plain flag that earlier versions read.
+    // Bit 1 marks a profile. Without one, the byte is the boolean that earlier versions expect.
     buf.put_u8(u8::from(hello.answer) | u8::from(hello.profile.is_some()) << 1);
     if let Some(profile) = &hello.profile {
         profile.encode(buf);

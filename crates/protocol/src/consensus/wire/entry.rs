@@ -54,7 +54,7 @@ pub enum EntryBody {
     Genesis(Genesis),
     /// The last entry of a lineage: nothing is committed after it.
     Seal(Seal),
-    /// A lineage continued by one survivor after its majority was lost for good.
+    /// Starts a new lineage with one surviving voter, after the majority was permanently lost.
     Recovery(Recovery),
 }
 

@@ -90,7 +90,7 @@ pub enum Body {
     Vote {
         /// End of the sender's log.
         last: Position,
-        /// Whether this is a leadership transfer, so that a live leader is no reason to refuse.
+        /// Whether this is a leadership transfer, in which members vote despite a live leader.
         transfer: bool,
     },
     /// Answer to [`Body::Vote`], for the envelope's term.
@@ -100,7 +100,7 @@ pub enum Body {
     },
     /// Entries that follow `prev`.
     Append {
-        /// The entry before the first.
+        /// The position just before `entries`.
         prev: Position,
         /// The leader's commit index.
         commit: LogIndex,
@@ -124,7 +124,7 @@ pub enum Body {
     Heartbeat {
         /// The leader's commit index, as far as the receiver's log is known to match.
         commit: LogIndex,
-        /// Number of this round; an answer shows that the sender was leader when it was sent.
+        /// The round number. A response confirms that the sender was still leader in this round.
         round: u64,
         /// Whether the group is idle, so that the follower may quiesce after responding.
         quiesce: bool,
@@ -181,7 +181,7 @@ pub enum Body {
         leading: bool,
         /// The leader to contact instead.
         leader: Option<Member>,
-        /// The batch, by the index of its last command in its own lineage.
+        /// Identifies the batch by its [`Resubmit::upto`].
         upto: Index,
         /// Whether the whole batch is in the leader's log.
         taken: bool,
@@ -203,17 +203,17 @@ pub enum Body {
     },
     /// The sender, a voter, is stopping permanently and its state will be lost.
     Farewell {
-        /// The end of its log if it was the only voter; otherwise [`Position::ZERO`].
+        /// The end of the sender's log if it was the only voter; otherwise [`Position::ZERO`].
         last: Position,
     },
     /// Asks a member of a leaderless lineage for its log.
     CopyRequest {
-        /// The entry before the first that is wanted.
+        /// The position just before the requested entries.
         after: Position,
     },
     /// Answer to [`Body::CopyRequest`].
     Copy {
-        /// The entry before the first.
+        /// The position just before `entries`.
         prev: Position,
         /// The sender's commit index.
         commit: LogIndex,
@@ -257,7 +257,7 @@ pub struct Hello {
     /// Whether the sender's lineage is known to have committed an entry. Fresh members do not ask
     /// to join it before that.
     pub formed: bool,
-    /// The leader the sender follows; itself when it leads and has committed in its term.
+    /// The sender's leader. A leader names itself only once it has committed in its term.
     pub leader: Option<Member>,
     /// The number of commands known to be committed.
     pub committed: Index,
@@ -272,7 +272,7 @@ pub struct Hello {
     pub sealed: bool,
     /// Whether the sender has compacted commands, which it therefore cannot resubmit.
     pub cut: bool,
-    /// Fresh members the sender hears.
+    /// The members that the sender hears from and that have no lineage yet.
     pub sees: Vec<Member>,
     /// Whether the sender requests a hello in return.
     pub answer: bool,
@@ -326,7 +326,7 @@ pub enum Verdict {
     },
 }
 
-/// Commands of another lineage. The sender waits for one batch to be committed before the next.
+/// A batch of commands from a lineage that lost a merge. Only one batch is in flight at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resubmit {
     /// The index in the sender's lineage of the last of these commands.

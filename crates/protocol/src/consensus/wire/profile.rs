@@ -11,7 +11,7 @@ use {
     core::num::NonZeroU64,
 };
 
-/// Names the process of a member that keeps its state in memory. Chosen at random by the driver.
+/// A random id, chosen by the driver, for the process of a member that keeps its state in memory.
 pub type ProcessId = NonZeroU64;
 
 /// A voter whose state does not outlive its process.
@@ -19,7 +19,7 @@ pub type ProcessId = NonZeroU64;
 pub struct Volatile {
     /// The voter.
     pub member: Member,
-    /// Whether it has ended.
+    /// Whether the voter's process has ended.
     pub fate: Fate,
 }
 
@@ -38,8 +38,8 @@ pub enum Fate {
 pub struct Profile {
     /// The sender's process, if it keeps its state in memory.
     pub process: Option<ProcessId>,
-    /// Whether the sender may write. The receiver's driver clears this if it may not, see
-    /// [`Message::distrust`](crate::consensus::Message::distrust).
+    /// Whether the sender has write permission. The receiver's driver clears this flag for
+    /// read-only senders; see [`Message::distrust`](crate::consensus::Message::distrust).
     pub trusted: bool,
     /// Whether the sender has no leader and reaches too few voters to get one.
     pub cut_off: bool,

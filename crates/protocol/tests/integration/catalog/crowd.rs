@@ -19,7 +19,7 @@ use {
 
 /// The network size above which these tests use partial views.
 const LIMIT: usize = 32;
-/// The most unrelated peers in a partial view: the landmarks plus the random sample.
+/// The maximum number of unrelated peers in a partial view: landmarks plus the random sample.
 const OTHERS: usize = 8 + 4;
 const SERVICES: usize = 12;
 /// The time after which an unannounced entry expires.

@@ -180,7 +180,7 @@ fn forged_statements_are_refused() {
             [Refusal::Signature]
         );
     }
-    // Signed, but for another network.
+    // A leave message that was signed for another network is refused.
     let other = Digest::hash(b"other");
     let text = Farewell::statement(&other, &peer, version(5), issued);
     let signature = Keys(peer).sign(&text);

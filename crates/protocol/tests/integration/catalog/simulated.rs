@@ -11,7 +11,7 @@ const fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
-/// `size` nodes that start within `spread` and know node 0.
+/// Creates `size` nodes that start within `spread` and bootstrap from node 0.
 fn network(seed: u64, size: usize, spread: Duration) -> World {
     let mut world = World::new(seed, |_| {});
     for index in 0..size {
@@ -127,7 +127,7 @@ fn a_farewell_is_believed_and_a_restart_is_seen() {
     world.run_for(secs(10));
     world.restart(3);
     world.run_until_complete(secs(5));
-    // Killed and restarted at once: the new entry replaces the old one.
+    // Restart a node right after killing it. Its new entry must replace the old one.
     world.kill(4);
     world.run_for(Duration::from_millis(100));
     world.restart(4);
@@ -273,7 +273,7 @@ fn many_large_entries_at_once_and_a_newcomer_to_them() {
     eprintln!("and by a newcomer after {took:?}");
 }
 
-/// Fifty years, in milliseconds: a machine whose clock starts in 1970, or runs far ahead.
+/// Fifty years in milliseconds, roughly the error of a clock that was reset to 1970.
 const YEARS: i64 = 50 * 365 * 24 * 3_600_000;
 
 // Guarantees: D1
@@ -335,8 +335,7 @@ fn a_network_whose_clocks_were_all_wrong_is_whole_again_as_they_are_set_right() 
 // Guarantees: D1
 #[test]
 fn a_node_that_starts_again_with_an_earlier_clock_is_known_by_all() {
-    // Either the clock was slightly fast before the restart, or it is slow after the restart and is
-    // corrected later.
+    // Each pair holds the clock's offset before and after the restart, in milliseconds.
     for (seed, (before, after)) in [(40_000, 0), (0, -30_000), (0, -YEARS)]
         .into_iter()
         .enumerate()

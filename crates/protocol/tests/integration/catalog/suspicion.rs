@@ -48,7 +48,7 @@ fn both_ways(from: NodeKey, gossip: &Gossip) -> [Input; 2] {
     ]
 }
 
-/// Has two nodes repeatedly suspect a live one, with the version and incarnation from `lies`.
+/// Makes two nodes repeatedly suspect a live node. `lies` picks the version and incarnation.
 fn lie_about(seed: u64, size: usize, lies: impl Fn(Version, u64) -> (Version, u64)) {
     let mut world = World::new(seed, |_| {});
     for _ in 0..size {
@@ -245,7 +245,7 @@ fn announced(peer: usize, of: Version, bytes: &Bytes, incarnation: u64) -> Annou
     }
 }
 
-/// A suspicion of a newer version or incarnation counts once this node has learned of it.
+/// A suspicion that names an unknown version or incarnation counts once that value is confirmed.
 // Guarantees: D1
 #[test]
 fn a_report_by_one_who_knows_more_counts_once_it_is_proven() {

@@ -1,10 +1,9 @@
 //! A deterministic network simulator for catalogs, with latency, loss, partitions and crashes.
 //!
-//! Modelled: links that cost a handshake and close when idle; messages over them, delayed by
-//! retransmission when a packet is lost; probes, lost when a packet is lost; a broadcast overlay
-//! of five neighbours a node with one eager tree and lazy announcements of message ids on the
-//! other edges (Plumtree, as iroh-gossip does). Not modelled: bandwidth, and the overlay's own
-//! upkeep, which is a message a minute.
+//! Links cost a handshake and close when idle. Packet loss delays messages and drops probes.
+//! Broadcasts use Plumtree, as in iroh-gossip: each node has five neighbours, payloads follow a
+//! spanning tree, and the other edges carry only message ids. Bandwidth limits and overlay
+//! maintenance (one message per minute) are not modelled.
 
 mod keys;
 
@@ -204,7 +203,7 @@ impl World {
         self.publish(index, self.entry_bytes);
     }
 
-    /// Adds a node that starts at `when`, knowing nothing but node 0.
+    /// Adds a node that starts at `when` and bootstraps from node 0.
     pub(crate) fn add(&mut self, when: Instant) -> usize {
         self.add_with_clock(when, 0)
     }
@@ -269,7 +268,6 @@ impl World {
         }
     }
 
-    /// Returns all live nodes except `index`.
     fn others(&self, index: usize) -> Vec<usize> {
         let live = self.alive().map(|(other, _)| other);
         live.filter(|other| *other != index).collect()
@@ -334,7 +332,6 @@ impl World {
         }
     }
 
-    /// Suspends a node for `duration`.
     pub(crate) fn pause(&mut self, index: usize, duration: Duration) {
         self.nodes[index].paused_until = self.now + duration;
     }
@@ -493,7 +490,7 @@ impl World {
         while let Some(Reverse((when, node))) = queue.pop() {
             for next in self.nodes[node].overlay.clone() {
                 if !self.reaches(node, next) || !reached.insert(next) {
-                    // The message's id goes over the edges that are not in the tree, in batches.
+                    // Edges outside the broadcast tree cost only the bytes of a message id.
                     self.nodes[node].cost.gossip += 40;
                     continue;
                 }
