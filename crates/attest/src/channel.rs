@@ -15,9 +15,9 @@ const DOMAIN: &[u8; 32] = b"mosaik attestation channel v1\0\0\0";
 /// can be produced only after connecting, and only with the connection's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Channel {
-    /// The key of the peer that proves what it runs.
+    /// The public key of the peer that provides the evidence.
     pub prover: [u8; 32],
-    /// The key of the peer that requested the proof.
+    /// The public key of the peer that requested the evidence.
     pub verifier: [u8; 32],
     /// The network of both peers.
     pub network: Digest,
@@ -27,7 +27,7 @@ pub struct Channel {
 }
 
 impl Channel {
-    /// The 64 bytes that the evidence must carry.
+    /// Returns the report data that evidence must carry to be bound to this channel.
     pub fn report_data(&self, platform: Platform) -> [u8; 64] {
         // Every part has a fixed length, so the encoding is unambiguous.
         let parts: [&[u8]; 6] = [

@@ -144,7 +144,7 @@ pub enum Refusal {
     #[error("the guest has attributes that are not allowed: {0:#x}")]
     Attributes(u64),
 
-    /// The policy requires no measurement, which would admit every program.
+    /// The policy does not require any measurement, so it would admit every program.
     #[error("the policy names no measurement; use any_genuine() to admit every program")]
     NoCriteria,
     /// A measurement does not match the policy. Holds the register's name and its actual value.

@@ -12,7 +12,7 @@ const DOMAIN: &[u8; 32] = b"mosaik attestation statement v1\0";
 
 /// The origin of a peer's secret key, as reported by the peer.
 ///
-/// Evidence proves only which program runs. This value is as trustworthy as that program.
+/// The hardware does not verify the origin, so it is only as trustworthy as the attested program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyOrigin {
     /// The program generated the key after starting and keeps it in protected memory.

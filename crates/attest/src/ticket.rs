@@ -50,7 +50,7 @@ impl fmt::Display for Platform {
     }
 }
 
-/// Unverified evidence and the statement that it should cover.
+/// Unverified evidence, together with the statement that it claims to be bound to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     platform: Platform,

@@ -40,7 +40,7 @@ pub enum Error {
     /// The kernel or the hardware has failed.
     #[error("the kernel gave no evidence ({step}: {source})")]
     Failed {
-        /// The file that was being used.
+        /// The name of the file on which the operation failed.
         step: &'static str,
         /// The underlying I/O error.
         source: io::Error,
@@ -62,7 +62,7 @@ pub trait Source: Send + Sync + 'static {
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, Error>;
 }
 
-/// Asks for evidence through the kernel.
+/// Requests attestation evidence through the kernel's TSM interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reader {
     root: PathBuf,
@@ -111,12 +111,12 @@ impl Default for Reader {
 }
 
 impl Reader {
-    /// Uses the interface of this machine.
+    /// Creates a reader for the default path, `/sys/kernel/config/tsm/report`.
     pub fn system() -> Self {
         Self::at(SYSTEM)
     }
 
-    /// Uses the interface at `root`, for example where it is mounted in a container.
+    /// Creates a reader for the interface at `root`, such as a mount point in a container.
     pub fn at(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }

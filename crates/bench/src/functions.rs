@@ -55,7 +55,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// A function that returns the requested number of bytes.
 const FILL: FunctionDef<(u32, Bytes), Bytes> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/fill"));
-/// A function for slow handlers. The request is a delay in milliseconds.
+/// A function that simulates a slow handler. The request is the delay in milliseconds.
 const WAIT: FunctionDef<Option<u64>, ()> =
     FunctionDef::with_function_id(mosaik::id!("mosaik-bench/wait"));
 

@@ -76,10 +76,10 @@ impl Rate {
     }
 }
 
-/// Processor time that this process has used, in the system's ticks.
+/// Returns the CPU time that this process has used, in clock ticks.
 fn processor_ticks() -> Option<u64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The program name in parentheses can contain any character, so count fields from its end.
+    // Count fields from the last `)`, because the program name before it may contain spaces.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     Some(user + system)

@@ -41,7 +41,6 @@ pub(crate) async fn start(peer: Option<&Network>) -> Network {
         .expect("loopback can be bound")
 }
 
-/// Closes nodes, one after the other.
 pub(crate) async fn close(nodes: Vec<Network>) {
     for node in nodes {
         node.close().await;
@@ -142,7 +141,7 @@ async fn idle_subscription() -> f64 {
     taken / IDLE_STREAMS as f64
 }
 
-/// Opens streams until there are `count`, and waits until all are subscribed to.
+/// Opens streams until there are `count`, and waits until each has a subscriber.
 async fn subscribe(
     producing: &Network,
     consuming: &Network,

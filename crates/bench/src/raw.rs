@@ -25,7 +25,7 @@ pub(crate) const PING_BYTES: usize = 64;
 /// Number of round trips before sampling starts.
 const WARM_UP_PINGS: usize = 200;
 
-/// Measures the throughput of a new connection in bytes.
+/// Measures the throughput of a new connection in bytes per second.
 pub(crate) async fn raw_rate(config: Option<&QuicTransportConfig>, window: Duration) -> Rate {
     let pair = Pair::connect(config).await;
     let rate = pair.byte_rate(window).await;
@@ -70,7 +70,7 @@ impl Pair {
         }
     }
 
-    /// Measures the throughput of one stream in bytes.
+    /// Measures the throughput of one stream in bytes per second.
     async fn byte_rate(&self, window: Duration) -> Rate {
         let (mut send, _reverse) = self
             .dialled
@@ -147,7 +147,6 @@ impl Pair {
         measure::median(&mut samples)
     }
 
-    /// Closes both ends.
     async fn close(self) {
         self.dialled.close(0u32.into(), b"done");
         drop(self.accepted);

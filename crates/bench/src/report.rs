@@ -9,13 +9,13 @@ use {
 /// The performance target of a benchmark.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {
-    /// The ratio to the reference is at least this.
+    /// The minimum ratio of the measured value to the baseline.
     RatioAtLeast(f64),
-    /// The ratio to the reference is at most this.
+    /// The maximum ratio of the measured value to the baseline.
     RatioAtMost(f64),
-    /// The measured value is at least this.
+    /// A lower bound on the measured value.
     AtLeast(f64),
-    /// The measured value is at most this.
+    /// An upper bound on the measured value.
     AtMost(f64),
 }
 
@@ -154,7 +154,6 @@ fn goal_text(goal: Goal, unit: &str) -> String {
     }
 }
 
-/// The whole report.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     pub(crate) processors: usize,

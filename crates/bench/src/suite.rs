@@ -179,7 +179,7 @@ async fn rate<D: Numbered>(consumers: usize, buffer: usize, item: D, window: Dur
         .await
 }
 
-/// Returns those of mosaik's QUIC settings that affect a single stream on loopback.
+/// Returns the subset of mosaik's QUIC settings that affects a single stream on loopback.
 fn mosaik_transport() -> QuicTransportConfig {
     let mut discovery = MtuDiscoveryConfig::default();
     discovery.upper_bound(1_472);

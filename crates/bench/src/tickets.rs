@@ -65,7 +65,7 @@ const PEERS: usize = 1_000;
 /// The number of iterations per clock reading.
 const ROUNDS: u32 = 100;
 
-/// Measures the figure `name`. Returns `None` if it is not in [`FIGURES`].
+/// Runs the benchmark `name`. Returns `None` if it is not in [`FIGURES`].
 pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option<Outcome> {
     let known = match name {
         "tickets-check" => false,
@@ -105,7 +105,7 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
     Some(Outcome::alone(time))
 }
 
-/// Times quotes from distinct machines. Their shared collateral is verified only once.
+/// Measures the time to verify quotes from distinct machines that share the same collateral.
 fn check_tdx(window: Duration) -> Outcome {
     const MACHINES: usize = 200;
     let (vendor, requirements) = (Vendor::new(), tdx::Requirements::DEFAULT);
@@ -130,7 +130,7 @@ fn check_tdx(window: Duration) -> Outcome {
 
 fn check_snp(window: Duration) -> Outcome {
     let evidence = testkit::vectors::snp_evidence();
-    // At the start of 2026, while the certificate was valid.
+    // Verify as of the start of 2026, when the sample's certificate was valid.
     let then = SystemTime::UNIX_EPOCH + Duration::from_hours(490_896);
     let requirements = snp::Requirements::DEFAULT;
     let (started, mut rounds) = (Instant::now(), 0);
@@ -142,7 +142,7 @@ fn check_snp(window: Duration) -> Outcome {
     Outcome::alone(started.elapsed().as_secs_f64() * 1e6 / f64::from(rounds))
 }
 
-/// Returns a stream's rate during ticket validation against its baseline, and the validation time.
+/// Measures a stream's rate while `PEERS` tickets are validated, and the time to validate them.
 async fn beside(window: Duration) -> (Outcome, Outcome) {
     let vendor = Vendor::new();
     let store = CollateralStore::new(vendor.anchor());

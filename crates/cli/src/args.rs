@@ -32,8 +32,8 @@ pub(crate) struct NetworkArgs {
     /// Do not use the DHT, even if the preset does.
     #[arg(long)]
     pub(crate) no_dht: bool,
-    /// A node of a private DHT to use instead of BitTorrent's. Repeatable. Never name a public DHT,
-    /// because private addresses are published there.
+    /// A node of a private DHT to use instead of BitTorrent's. Repeatable. Never use a public DHT
+    /// here, because this option publishes private addresses.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "no_dht", value_parser = parse_host)]
     pub(crate) private_dht: Vec<String>,
     /// A relay for peers that cannot be reached directly. Replaces the preset's relays. Repeatable.
@@ -90,7 +90,7 @@ impl core::fmt::Debug for Secret {
 
 fn parse_secret(text: &str) -> Result<Secret, &'static str> {
     if text.trim().is_empty() {
-        // Otherwise all nodes started with an unset variable would share one identity.
+        // Reject empty text, or all nodes started with an unset shell variable would share a key.
         return Err("an identity cannot be empty; is a variable unset?");
     }
     Ok(Secret(SecretKey::from_bytes(Digest::from(text).as_bytes())))

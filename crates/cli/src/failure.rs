@@ -23,7 +23,7 @@ impl Failure {
         }
     }
 
-    /// The arguments are invalid.
+    /// Creates a failure for invalid arguments.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -31,7 +31,7 @@ impl Failure {
         }
     }
 
-    /// Items did not arrive.
+    /// Creates a failure for stream items that were not delivered.
     pub(crate) fn lost(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -47,7 +47,7 @@ impl Failure {
         }
     }
 
-    /// The user's timeout expired.
+    /// Creates a failure for an expired `--timeout`.
     pub(crate) fn timeout(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -55,7 +55,7 @@ impl Failure {
         }
     }
 
-    /// A signal arrived before the command finished.
+    /// Creates a failure for a command that a signal interrupted.
     pub(crate) fn interrupted() -> Self {
         Self {
             message: "interrupted".to_owned(),

@@ -1,8 +1,8 @@
 //! Validates and displays the names of networks, streams and tags.
 //!
 //! On the wire, a name is replaced by its hash. The library lets nodes announce their stream names.
-//! A beacon also announces its tag names, in a [`Ticket`] that only this tool reads. An announced
-//! name needs no trust, because it is shown only for the id that it hashes to.
+//! A beacon also announces its tag names, in a [`Ticket`] that only this tool reads. A peer cannot
+//! forge a name, because each name is shown only for the id that it hashes to.
 
 use {
     bytes::Bytes,
@@ -32,7 +32,7 @@ fn is_id(text: &str) -> bool {
     UniqueId::from_hex(text).is_some()
 }
 
-/// The names that are known, by their ids.
+/// Maps ids to the names from which they were derived.
 #[derive(Debug, Default)]
 pub(crate) struct Names(HashMap<UniqueId, String>);
 
@@ -57,12 +57,11 @@ impl Names {
         }
     }
 
-    /// The name behind an id, if it is known.
     pub(crate) fn get(&self, id: &UniqueId) -> Option<&str> {
         self.0.get(id).map(String::as_str)
     }
 
-    /// The name behind an id, or else the id's first digits.
+    /// Formats `id` as its name if known, or else as its first digits.
     pub(crate) fn show(&self, id: &UniqueId) -> String {
         match self.get(id) {
             Some(name) => shown(name).into_owned(),
@@ -89,7 +88,7 @@ pub(crate) fn shown(name: &str) -> Cow<'_, str> {
 /// Parses a name argument, rejecting blank ones.
 pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     if text.trim_matches(is_space).is_empty() {
-        // Otherwise `--network "$NAME"` with an unset variable would silently join another network.
+        // A blank name usually comes from an unset shell variable, as in `--network "$NAME"`.
         Err("a name cannot be empty; is a variable unset?")
     } else {
         Ok(text.to_owned())

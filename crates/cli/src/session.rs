@@ -40,15 +40,15 @@ const PROGRESS_DELAY: Duration = Duration::from_secs(2);
 /// Signals within this time count as one, because programs such as `timeout` send two.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// Starts logging to standard error. While a command draws on the terminal, logs that would end
-/// up on it are left out.
+/// Starts logging to standard error. Logs are suppressed if the command `draws` a full-screen view
+/// and standard error is a terminal.
 pub(crate) fn start_logging(draws: bool, quiet: bool) {
     QUIET.store(quiet, Ordering::Relaxed);
     let is_terminal = std::io::stderr().is_terminal();
     if draws && is_terminal {
         return;
     }
-    // Gossip and QUIC warn whenever a peer exits. `mosaik map` reports stalls and conflicts itself.
+    // Mute gossip and QUIC warnings about exiting peers, and warnings that `mosaik map` duplicates.
     let muted = "iroh_gossip=error,noq_proto=error,mosaik::groups::stall=error,\
                  mosaik::collections::displaced=error";
     let default = if quiet { "error" } else { "warn" };
@@ -61,7 +61,7 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
         .init();
 }
 
-/// Standard error that ignores write errors, since there is nowhere left to report them.
+/// A wrapper for stderr that ignores write errors, since there is nowhere left to report them.
 struct Unfailing(std::io::Stderr);
 
 impl Write for Unfailing {
@@ -95,7 +95,7 @@ pub(crate) fn complain(text: fmt::Arguments<'_>) {
     let _ = Unfailing(io::stderr()).write_all(format!("mosaik: {text}\n").as_bytes());
 }
 
-/// Awaits `work`, and prints `what` if that takes long.
+/// Awaits `work`, and prints the message `what` if it takes longer than `PROGRESS_DELAY`.
 pub(crate) async fn meanwhile<T>(work: impl Future<Output = T>, what: &str) -> T {
     let mut work = pin!(work);
     if let Ok(done) = timeout(PROGRESS_DELAY, &mut work).await {
@@ -237,7 +237,7 @@ pub(crate) fn watch_signals(before_exit: fn()) {
 
 /// Resolves when the user or the system asks the process to end.
 pub(crate) async fn interrupted() {
-    // The sender is never dropped.
+    // Waiting cannot fail, because the sender is a static and is never dropped.
     let _ = INTERRUPTED.subscribe().wait_for(|asked| *asked).await;
 }
 

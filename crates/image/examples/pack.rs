@@ -1,7 +1,7 @@
 //! Packs a program into an image: `pack DIRECTORY PROGRAM [ARGUMENT]…`
 //!
-//! Prints what the image measures. Needs apt, or the files that the environment variables of
-//! [`ImageBuilder`](mosaik_image::ImageBuilder) name.
+//! Prints the image's measurements. Requires apt, unless the input files are supplied through the
+//! environment variables of [`ImageBuilder`](mosaik_image::ImageBuilder).
 
 use std::process::ExitCode;
 

@@ -44,8 +44,7 @@ impl Apt {
         if let Some(sources) = sources {
             let list = sources.canonicalize().map_err(Error::file(sources))?;
             let content = fs::read(&list).map_err(Error::file(&list))?;
-            // Keep one index per sources list, so that builds with different lists do not
-            // interfere.
+            // Keep one index per sources list, so that builds with other lists do not interfere.
             let name = format!("index-{}", &sha256(&content)[..16]);
             let index = apt.directory.join(name);
             make(&index.join("partial"))?;

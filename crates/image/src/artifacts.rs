@@ -45,7 +45,7 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    /// Measures the image, and writes it with the scripts that start it.
+    /// Computes the image's measurements, and writes its files and launch scripts to `directory`.
     pub(crate) fn write(self, directory: &Path) -> Result<BuilderOutput, Error> {
         fs::create_dir_all(directory).map_err(Error::file(directory))?;
         let mrtd = predict_mrtd(&self.firmware, self.order)?;

@@ -398,7 +398,7 @@ impl<R: Root> ImageBuilder<R> {
         } else {
             let apt = packages.apt()?;
             let mut files = Files::default();
-            // Distributions split the kernel into packages in different ways.
+            // Unpack these dependencies too, because a kernel can span several packages.
             let with = &[
                 "linux-image-",
                 "linux-modules-",
@@ -509,7 +509,7 @@ impl<R: Root> ImageBuilder<R> {
     }
 }
 
-/// Initializes apt lazily, so that builds that supply all files do not need it.
+/// Initializes apt on first use, so that a build from local files works without apt.
 struct Packages {
     directory: PathBuf,
     sources: Option<PathBuf>,

@@ -59,7 +59,7 @@ impl Script {
         Some(Self {
             package: env::var("CARGO_PKG_NAME").ok()?,
             manifest: env::var_os("CARGO_MANIFEST_PATH")?.into(),
-            // target/debug/build/package-0123456789abcdef/out
+            // Go up to `target/debug` from `target/debug/build/<package>-<hash>/out`.
             output: output.ancestors().nth(3)?.to_owned(),
         })
     }
@@ -94,7 +94,7 @@ impl Script {
                 &var("CARGO_CFG_FEATURE"),
             ])
             .env(INNER, "1")
-            // Remove the variables of `cargo clippy`, which produces no executable.
+            // Unset clippy's variables, because a build under clippy produces no executable.
             .env_remove("RUSTC_WORKSPACE_WRAPPER")
             .env_remove("CLIPPY_ARGS");
         if var("TARGET") != var("HOST") {
@@ -109,7 +109,7 @@ impl Script {
         Ok(program)
     }
 
-    /// Finds in cargo's output the package's only binary, or the one named after the package.
+    /// Finds the binary in cargo's output. Among several, picks the one named after the package.
     fn program(&self, messages: &str) -> Result<PathBuf, Error> {
         let messages = messages.lines().map(serde_json::from_str::<Value>);
         let messages = messages.collect::<Result<Vec<_>, _>>();

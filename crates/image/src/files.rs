@@ -238,7 +238,7 @@ fn parts(path: &str) -> Option<Vec<String>> {
     Some(parts)
 }
 
-/// Guessing the mode would give the image other measurements than it has when built on Unix.
+/// Always fails, because a guessed file mode could give different measurements than a Unix build.
 #[cfg(not(unix))]
 fn is_executable(path: &Path) -> Result<bool, Error> {
     let error = std::io::Error::other("adding a file to an image needs Unix file permissions");

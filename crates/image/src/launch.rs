@@ -2,7 +2,7 @@
 
 use super::{Error, guest::quoted};
 
-/// The kernel's command line, which the guest measures.
+/// The kernel's command line, which is measured into RTMR2.
 pub(crate) const COMMAND_LINE: &str = "console=ttyS0 ip=dhcp";
 
 /// The launch script's default virtual machine settings. They do not affect MRTD, RTMR1 or RTMR2.

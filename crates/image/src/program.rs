@@ -1,4 +1,4 @@
-//! The program that the guest runs, with the libraries that it needs.
+//! Adds the program and its shared libraries to the image.
 
 use {
     super::{Error, command, files::Files},
@@ -33,7 +33,7 @@ fn versions(binary: &[u8]) -> BTreeSet<&[u8]> {
     names.filter(|name| name.starts_with(b"GLIBC_2.")).collect()
 }
 
-/// The paths of the libraries and of the loader, as `ldd` finds them. A static program has none.
+/// Returns the library and loader paths that `ldd` reports. A static program has none.
 fn libraries(program: &Path) -> Result<Vec<String>, Error> {
     let mut command = Command::new("ldd");
     command.arg(program).env("LC_ALL", "C");

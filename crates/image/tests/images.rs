@@ -201,7 +201,7 @@ fn what_was_downloaded_needs_its_published_digest() {
     );
 }
 
-/// A Debian package with one file.
+/// Builds a Debian package that contains one file.
 fn package(path: &str, content: &[u8]) -> Vec<u8> {
     let mut data = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();

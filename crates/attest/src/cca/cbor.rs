@@ -53,7 +53,7 @@ fn read_value<'a>(rest: &mut &'a [u8], depth: usize) -> Option<Value<'a>> {
         *rest = after;
         Some(piece)
     };
-    // Each element takes at least a byte, so the input bounds what is collected.
+    // A huge declared length cannot exhaust memory, because each element consumes an input byte.
     Some(match kind {
         0 => Value::Integer(i64::try_from(number).ok()?),
         1 => Value::Integer(-1 - i64::try_from(number).ok()?),

@@ -33,14 +33,14 @@ pub struct Snp {
 pub struct Admission {
     /// The verified claims about the peer's guest.
     pub claims: Claims,
-    /// The peer's statement about itself, made by the measured program.
+    /// The ticket's statement of the peer's key, network and validity period.
     pub statement: Statement,
     /// When the ticket or the revocation list expires, whichever is first.
     pub until: DateTime<Utc>,
 }
 
 impl Snp {
-    /// The class of tickets with evidence of SEV-SNP guests.
+    /// The class id of tickets that carry SEV-SNP evidence.
     pub const CLASS: UniqueId = Digest::from_bytes([
         0x45, 0x33, 0xbe, 0x55, 0xe5, 0xc5, 0xdc, 0xfe, 0xa3, 0xea, 0x30, 0xc6, 0x84, 0xc3, 0x7a,
         0x73, 0x5a, 0xf5, 0x33, 0xd0, 0x0a, 0xda, 0x76, 0xb3, 0x6a, 0x87, 0x33, 0x33, 0xd1, 0x56,
@@ -91,10 +91,10 @@ impl Snp {
         self
     }
 
-    /// Rejects processors whose certificate authority AMD has revoked, or whose product line has no
-    /// currently valid list.
+    /// Enables revocation checks. A processor is rejected if AMD has revoked its certificate
+    /// authority, or if `lists` has no valid list for its product line.
     ///
-    /// The lists are not part of the policy's signature, so each node can have its own.
+    /// The lists do not affect [`Snp::signature`], so they may differ between nodes.
     #[must_use]
     pub fn with_revocation_lists(mut self, lists: RevocationLists) -> Self {
         self.revocations = Some(lists);

@@ -49,7 +49,7 @@ pub fn verify(
     let key = UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, certificate.key());
     let verdict = key.verify(report.signed(), &signature);
     verdict.map_err(|_| Refusal::Signature)?;
-    // The key is specific to one processor and firmware version. Both must match the report.
+    // The certificate names one processor and firmware version. Check both against the report.
     let firmware = report.firmware(product);
     if firmware_of(&certificate) != Some(firmware) {
         return Err(Refusal::OtherProcessor("firmware"));

@@ -69,7 +69,7 @@ impl Collateral {
     }
 
     pub(crate) fn new(mut source: QuoteCollateralV3) -> Result<Self, Refusal> {
-        // Each quote carries its own certificate chain.
+        // Drop the processor's certificate chain, because each quote carries its own.
         source.pck_certificate_chain = None;
         let tcb_info: TcbInfo = serde_json::from_str(&source.tcb_info)
             .map_err(|why| malformed(format!("invalid TCB info in the collateral: {why}")))?;
@@ -129,7 +129,7 @@ impl Collateral {
         self.starts
     }
 
-    /// Returns when the first part expires. Refresh the collateral before then.
+    /// Returns the earliest expiry time of any part. Refresh the collateral before then.
     pub const fn ends(&self) -> DateTime<Utc> {
         self.ends
     }

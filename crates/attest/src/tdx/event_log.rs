@@ -82,8 +82,7 @@ fn too_short() -> Refusal {
 }
 
 impl EventLog {
-    /// Reads the table that the firmware gives to the guest's kernel
-    /// (`/sys/firmware/acpi/tables/data/CCEL`).
+    /// Parses the firmware's binary event log, found at `/sys/firmware/acpi/tables/data/CCEL`.
     pub fn from_ccel(table: &[u8]) -> Result<Self, Refusal> {
         if table.len() > MAX_EVENT_LOG {
             return Err(malformed("too long"));
@@ -111,7 +110,7 @@ impl EventLog {
             if kind == NO_ACTION {
                 continue;
             }
-            // Index 0 is MRTD, which events cannot extend.
+            // The log numbers the RTMRs from 1. Index 0 is MRTD, which events cannot extend.
             let register = register.checked_sub(1).filter(|register| *register < 4);
             let register =
                 register.ok_or_else(|| malformed("an event has an invalid register index"))?;

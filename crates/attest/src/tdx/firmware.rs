@@ -37,9 +37,9 @@ const ADDED_LATER: u32 = 2;
 /// The order in which the host adds and measures firmware pages, which affects MRTD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageOrder {
-    /// Each page is added and measured before the next: Linux 6.16 and newer.
+    /// Each page is added and measured before the next. Used by Linux 6.16 and newer.
     OnePass,
-    /// All pages of a section are added, then measured: hosts with the earlier patches for QEMU 8.
+    /// All pages of a section are added, then measured. Used by the early QEMU 8 patches.
     TwoPasses,
 }
 

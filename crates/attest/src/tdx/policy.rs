@@ -47,21 +47,21 @@ pub struct Tdx {
 pub struct Admission {
     /// The verified claims about the peer's guest.
     pub claims: Claims,
-    /// The peer's statement about itself, made by the measured program.
+    /// The ticket's statement of the peer's key, network and validity period.
     pub statement: Statement,
     /// When the ticket or the collateral expires, whichever is first.
     pub until: DateTime<Utc>,
 }
 
 impl Tdx {
-    /// The class of tickets with evidence of TDX guests.
+    /// The class id of tickets that carry TDX evidence.
     pub const CLASS: UniqueId = Digest::from_bytes([
         0x96, 0xe6, 0x21, 0x26, 0xb1, 0x22, 0x82, 0xe6, 0x57, 0x5e, 0xec, 0x6f, 0x3b, 0x77, 0x91,
         0x01, 0x83, 0x47, 0xdd, 0x86, 0xeb, 0x50, 0x7c, 0x7e, 0xcb, 0xcf, 0x20, 0x6f, 0x5c, 0x26,
         0x5c, 0xc7,
     ]);
 
-    /// Creates a policy that rejects every peer until a measurement is required.
+    /// Creates an empty policy, which rejects every peer until you add a required measurement.
     pub const fn new() -> Self {
         Self::baseline(MeasurementsCriteria::new())
     }

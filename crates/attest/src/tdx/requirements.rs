@@ -22,9 +22,8 @@ const ALLOWED: u64 = 1 << 16 | 1 << 27 | NO_MEMORY_FAULTS | 1 << 30;
 /// Security requirements for the processor and the guest, independent of the guest's software.
 ///
 /// By default, the processor must have all security updates, and debugging, migration and service
-/// guests must be disabled. Three features that the strictest policies reject are allowed, because
-/// nearly all servers have them: simultaneous multithreading, dynamic (extensible) platforms, and
-/// root keys cached by Intel.
+/// guests must be disabled. Simultaneous multithreading, dynamic (extensible) platforms and root
+/// keys cached by Intel are allowed, because nearly all servers use them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requirements {
     hardening: bool,
@@ -95,7 +94,6 @@ impl Requirements {
             .derive(self.attributes.to_le_bytes())
     }
 
-    /// Checks the guest's attributes.
     pub(super) fn check_guest(&self, quote: &Quote) -> Result<(), Refusal> {
         let attributes = quote.attributes();
         if attributes & UNDER_DEBUG != 0 {

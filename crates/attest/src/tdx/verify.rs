@@ -44,7 +44,7 @@ pub fn verify(
     requirements: &Requirements,
 ) -> Result<Claims, Refusal> {
     collateral.check_time(now)?;
-    // Reject corrupt quotes after a single signature check.
+    // Check the quote's own signature first, to reject corrupt quotes cheaply.
     check_signature(quote)?;
     let seconds = u64::try_from(now.timestamp()).unwrap_or_default();
     // Let `dcap-qvl` check only signatures, dates, revocation and TCB levels. The remaining checks

@@ -48,7 +48,7 @@ pub struct Publication {
     pub ends: DateTime<Utc>,
     /// The version number, which should increase with each publication.
     pub number: u32,
-    /// The state of processors whose firmware has at least the version [`Publication::firmware`].
+    /// The status of processors with firmware version [`Publication::firmware`] or newer.
     pub status: TcbStatus,
     /// The lowest firmware version listed.
     pub firmware: u8,
@@ -204,7 +204,7 @@ fn revocations(
     serials: &[u64],
     issuer: &CertifiedIssuer<'_, impl SigningKey>,
 ) -> Vec<u8> {
-    // Round outwards to whole days, so that the other parts determine the collateral's validity.
+    // Widen the list's validity to whole days, so that it never limits the collateral's validity.
     let day =
         |time: DateTime<Utc>| date_time_ymd(time.year(), time.month() as u8, time.day() as u8);
     let starts = day(publication.starts - TimeDelta::days(1));

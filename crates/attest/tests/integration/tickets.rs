@@ -161,7 +161,7 @@ fn only_the_programs_that_are_named_are_admitted() {
         validate(Tdx::new().require_rtmr1(other)),
         refused("RTMR1", KERNEL)
     );
-    // Zero is a value like any other, not "no requirement".
+    // Requiring an all-zero measurement must not disable the check.
     assert_eq!(
         validate(Tdx::new().require_rtmr1([0; 48])),
         refused("RTMR1", KERNEL)
@@ -176,7 +176,7 @@ fn only_the_programs_that_are_named_are_admitted() {
         .allow_variant(kernel(other))
         .allow_variant(kernel(KERNEL));
     assert_eq!(validate(both), None);
-    // A variant without criteria would admit every guest.
+    // A policy with an empty variant is refused, because that variant would match every guest.
     let open = Tdx::new()
         .allow_variant(kernel(other))
         .allow_variant(MeasurementsCriteria::new());

@@ -27,7 +27,7 @@ const V5: Sample = Sample {
     collateral: "tdx_quote_td15ex_collateral.json",
     at: "2026-11-06T23:45:10Z",
 };
-/// A quote whose event log is available. Its machine is of the same family as that of `V5`.
+/// A quote that comes with an event log. It shares the processor family and collateral of `V5`.
 const WITH_LOG: Sample = Sample {
     quote: || file("attestation/tdx-quote-with-log.bin"),
     ..V5
@@ -101,7 +101,7 @@ fn a_machine_that_gets_no_updates_is_refused_a_year_later() {
     assert!(matches!(refused, Refusal::OutOfDate(_)), "{refused:?}");
 }
 
-/// Otherwise, padding could make one quote look like two different ones.
+/// Parsing must strip padding, or two copies of one quote could compare as different.
 #[test]
 fn padding_does_not_change_a_quote() {
     let plain = Quote::parse(&V4.quote()).unwrap();
@@ -116,7 +116,7 @@ fn padding_does_not_change_a_quote() {
 
 #[test]
 fn every_truncation_is_refused() {
-    // The samples have padding after their PEM certificates, which may be truncated safely.
+    // Truncate only within the unpadded length, because removing padding leaves a quote valid.
     for sample in [V4, V5, WITH_LOG] {
         let (collateral, now) = (sample.collateral(), sample.at());
         let quote = sample.quote();

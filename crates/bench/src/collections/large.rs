@@ -105,15 +105,15 @@ pub(super) fn memory() -> Outcome {
     )
 }
 
-/// Measures memory use with ten times as many entries, relative to linear scaling.
+/// Measures the memory use of a map with `10 * MANY` entries, relative to linear growth.
 pub(super) fn tenfold_memory() -> Outcome {
     let few = nodes::memory_of("collections-memory");
     let many = nodes::memory_of("collections-memory-10");
     Outcome::against(many / 1_024.0, few * 10.0 / 1_024.0)
 }
 
-/// Measures the seconds to write ten times as many entries and sync a late reader, relative to
-/// linear scaling.
+/// Measures the seconds to write `10 * MANY` entries and sync a new reader. The baseline is ten
+/// times the result for `MANY` entries.
 pub(super) fn tenfold_time() -> Outcome {
     let few = nodes::memory_of("collections-time");
     let many = nodes::memory_of("collections-time-10");

@@ -49,7 +49,7 @@ pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
         .expect("the operation timed out")
 }
 
-/// The nodes and their writer handles. Nodes after the last writer have not opened the map.
+/// The nodes and their writer handles. Only the first `maps.len()` nodes have opened the map.
 pub(super) struct Maps {
     pub(super) nodes: Vec<Network>,
     pub(super) maps: Vec<Numbers>,
@@ -87,7 +87,7 @@ impl Maps {
             .expect("one of the writers leads")
     }
 
-    /// Opens the map on the last node, to read it.
+    /// Opens the map as a reader on the last node.
     pub(super) fn reader(&self) -> MapReader<u64, Bytes> {
         let node = self.nodes.last().expect("there are nodes");
         Numbers::reader_with_config(node, "bench", config(self.maps.len()))

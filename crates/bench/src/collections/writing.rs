@@ -69,7 +69,7 @@ async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -
     rate
 }
 
-/// Measures entries per second on three nodes, relative to `goal` scaled by raw throughput.
+/// Measures entries per second on three nodes. The baseline is `goal`, scaled to machine speed.
 async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Duration) -> Outcome {
     let raw = raw_rate(None, window).await;
     let maps = Maps::open(3, 0, None).await;

@@ -64,8 +64,8 @@ where
     Outcome::against(median(&mut samples), raw)
 }
 
-/// Measures the throughput of concurrent calls, relative to `goal` scaled by raw throughput. The
-/// group has `count` members, and a call carries `each` commands.
+/// Measures the throughput of concurrent calls with `each` commands per call, in a group of `count`
+/// members. The baseline is `goal`, scaled to machine speed.
 pub(super) async fn waiting<F>(
     (count, at_leader, each): (usize, bool, usize),
     goal: f64,
@@ -139,8 +139,8 @@ impl Running {
     }
 }
 
-/// Measures a durable group's commands per second, relative to the fsync rate times the
-/// concurrency.
+/// Measures a durable group's commands per second. The baseline assumes that each fsync commits
+/// `CONCURRENCY` commands.
 pub(super) async fn durable(window: Duration) -> Outcome {
     let directory = tempfile::tempdir().expect("a directory can be made");
     let syncs = fsyncs(directory.path(), window);

@@ -42,7 +42,7 @@ impl StateMachine for Count {
     }
 }
 
-/// Encodes to 64 bytes.
+/// The command that the benchmarks submit. It encodes to 64 bytes.
 pub(super) const COMMAND: [u64; 8] = [u64::MAX >> 8; 8];
 
 /// The nodes and their handles to one group.

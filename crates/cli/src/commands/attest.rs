@@ -47,13 +47,13 @@ pub(crate) enum AttestCommand {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("input").required(true).multiple(true))]
 pub(crate) struct MeasureArgs {
-    /// The firmware, as the host loads it: gives MRTD.
+    /// The firmware image from which to compute MRTD.
     #[arg(long, value_name = "FILE", group = "input")]
     firmware: Option<PathBuf>,
-    /// In which order the host loads pages: one-pass on Linux 6.16 and newer.
+    /// The order in which the host loads firmware pages. Linux 6.16 and newer use one-pass.
     #[arg(long, value_enum, default_value_t = Order::OnePass)]
     page_order: Order,
-    /// The kernel that the host loads: gives RTMR1 and RTMR2.
+    /// The kernel image for which to compute RTMR1 and RTMR2.
     #[arg(long, value_name = "FILE", group = "input", requires_all = ["initrd", "profile"])]
     kernel: Option<PathBuf>,
     /// The kernel's command line, as it is given to QEMU.
@@ -62,11 +62,11 @@ pub(crate) struct MeasureArgs {
     /// The initial RAM disk.
     #[arg(long, value_name = "FILE", requires = "kernel")]
     initrd: Option<PathBuf>,
-    /// The host's QEMU and the firmware, which decide what is measured.
+    /// The host's QEMU and firmware versions, which affect the measurements.
     #[arg(long, value_enum, requires = "kernel")]
     profile: Option<Profile>,
-    /// The guest's log: gives RTMR0 to RTMR3. It is /sys/firmware/acpi/tables/data/CCEL, or a list of events
-    /// in JSON.
+    /// The event log from which to compute RTMR0 to RTMR3: either the guest's
+    /// /sys/firmware/acpi/tables/data/CCEL or a JSON list of events.
     #[arg(long, value_name = "FILE", group = "input", conflicts_with = "kernel")]
     event_log: Option<PathBuf>,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub(crate) struct MeasureArgs {
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct FormArgs {
-    /// Write one JSON object.
+    /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
 }
@@ -100,7 +100,6 @@ const MEASURE_HELP: &str = "\
 The registers of an event log are what they were when the log was read. The log proves nothing by itself:
 compare them with those of a quote that was verified.";
 
-/// Runs the subcommand and prints its result.
 pub(crate) fn run(command: &AttestCommand) -> Result<(), Failure> {
     let (shown, form) = match command {
         AttestCommand::Inspect { file, form } => (inspect(&read(file)?)?, form),

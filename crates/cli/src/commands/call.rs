@@ -1,4 +1,4 @@
-//! `mosaik call`: one call of a function.
+//! `mosaik call`: calls a function once and prints the response.
 
 use {
     crate::{
@@ -31,12 +31,11 @@ pub(crate) struct CallArgs {
     /// The function's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     function: String,
-    /// The request [default: standard input, to its end]
+    /// The request [default: all of standard input]
     #[arg(allow_hyphen_values = true)]
     request: Option<String>,
 }
 
-/// Calls the function and prints the response.
 pub(crate) async fn run(args: CallArgs) -> Result<(), Failure> {
     session::warn_odd_names([args.function.as_str()]);
     let request = match args.request {

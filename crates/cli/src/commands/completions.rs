@@ -13,7 +13,7 @@ pub(crate) const HELP: &str = "\
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
-    /// The shell.
+    /// The shell to generate completions for.
     pub(crate) shell: clap_complete::Shell,
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct DhtArgs {
     /// How long to wait for nodes and their answers.
     #[arg(short, long, value_name = "TIME", default_value = "10", value_parser = parse_time)]
     pub(crate) timeout: Duration,
-    /// Write one JSON object per line.
+    /// Print one JSON object per line.
     #[arg(long)]
     pub(crate) json: bool,
 }

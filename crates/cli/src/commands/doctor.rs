@@ -49,7 +49,7 @@ pub(crate) struct DoctorArgs {
     /// How long to search for peers.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "15", value_parser = parse_time)]
     pub(crate) wait: Duration,
-    /// Write one JSON object.
+    /// Print the diagnosis as one JSON object.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -93,9 +93,9 @@ struct Facts {
     wanted: Vec<PeerId>,
     attempts: Vec<Attempt>,
     dht: DhtStatus,
-    /// Relays that the user has named.
+    /// Relays given with `--relay`.
     relays: Vec<String>,
-    /// Networks of this user's programs on this machine, without this command's own node.
+    /// The user's other nodes on this machine, grouped by network.
     here: BTreeMap<NetworkId, BTreeSet<PeerId>>,
 }
 
@@ -147,7 +147,7 @@ async fn examine(network: &Network, args: &DoctorArgs, preset: Preset) -> Facts 
                 && located.insert(peer.id)
             {
                 network.discovery().dial(address.clone()).await;
-                // The outcome is recorded in `Discovery::attempts`.
+                // Detach the task, because its outcome can be read from `Discovery::attempts`.
                 tokio::spawn(network.discovery().sync_with(address));
             }
         }
@@ -176,7 +176,7 @@ impl Facts {
         !self.reached.is_empty() && self.wanted.iter().all(|peer| self.reached.contains(peer))
     }
 
-    /// Returns whether the result is final: a success, or an answer from every wanted peer.
+    /// Returns whether the search can stop, because it succeeded or every `--peer` has answered.
     fn is_certain(&self) -> bool {
         let refuses = |peer: &PeerId| {
             let mut attempts = self.attempts.iter();
@@ -215,7 +215,7 @@ impl Facts {
             let spaces = [" ", "-", "_", ""].into_iter();
             spaces.map(|space| name.replace([' ', '-', '_'], space))
         });
-        // Invisible characters that editors and shells tend to add.
+        // Also try the name with the invisible characters that editors and shells tend to add.
         let around = [
             ("", " "),
             ("", "\n"),
@@ -418,7 +418,7 @@ fn look_at_relay(facts: &Facts) -> Step {
     step(name, State::Off, "not used with this preset")
 }
 
-/// One step for each peer that was found and not reached, and for those that the user has named.
+/// Returns diagnostic steps for unreached peers and for peers given with `--peer`.
 fn look_at_peers(facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     for attempt in &facts.attempts {
@@ -498,7 +498,7 @@ fn conclude(facts: &Facts) -> String {
     {
         return format!("no address is known for {}", attempt.address.id);
     }
-    // Prefer a refusal to an unreachable peer, which may simply have exited.
+    // Report a peer that refused us first, because an unreachable peer may simply have exited.
     let obstacle = failed
         .clone()
         .filter_map(|attempt| Some((attempt.address.id, attempt.obstacle.as_ref()?)))
@@ -673,7 +673,7 @@ mod tests {
             (clocks, &["1970-01-01T00:00:00Z", "1970-01-01T01:00:00Z"]),
         ] {
             let mut found = facts();
-            // An unreachable peer ranks below a refusal.
+            // The conclusion must report the refusal rather than the unreachable peer.
             let gone = Obstacle::Unreachable("gone".to_owned());
             found.attempts = vec![
                 failed(1, gone.clone()),

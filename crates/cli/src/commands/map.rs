@@ -56,7 +56,7 @@ another map.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MapCommand {
-    /// Keep the map for others, until interrupted.
+    /// Run a keeper, which hosts a copy of the map for other processes, until interrupted.
     Keep {
         #[command(flatten)]
         map: MapArgs,
@@ -64,18 +64,18 @@ pub(crate) enum MapCommand {
         #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
         data_dir: Option<PathBuf>,
     },
-    /// Write the value of a key to standard output, as JSON.
+    /// Print the value of a key as JSON.
     Get {
         #[command(flatten)]
         map: MapArgs,
-        /// The key.
+        /// The key to look up.
         key: String,
     },
     /// Set the value of a key.
     Set {
         #[command(flatten)]
         map: MapArgs,
-        /// The key.
+        /// The key to set.
         key: String,
         /// The value: JSON, or any other text.
         #[arg(allow_hyphen_values = true)]
@@ -89,15 +89,15 @@ pub(crate) enum MapCommand {
     Rm {
         #[command(flatten)]
         map: MapArgs,
-        /// The key.
+        /// The key to remove.
         key: String,
     },
-    /// List all keys and values, one entry per line, with a tab in between.
+    /// Print all entries, one per line, as a tab-separated key and value.
     Ls {
         #[command(flatten)]
         map: MapArgs,
     },
-    /// Write all entries, and then every change: `set`, `rm` or `clear`, with tabs in between.
+    /// Print all entries and then every change (`set`, `rm` or `clear`), as tab-separated fields.
     ///
     /// With --timeout, fails once the map has been unavailable for that long. A lack of changes
     /// does not count as a timeout.
@@ -117,7 +117,7 @@ pub(crate) enum MapCommand {
     Delete {
         #[command(flatten)]
         map: MapArgs,
-        /// Act as the stopped keeper with this data directory, and erase the map from it too.
+        /// Join using a stopped keeper's data directory, and erase the map from that directory too.
         #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
         data_dir: Option<PathBuf>,
         /// Do not ask for confirmation.
@@ -136,9 +136,9 @@ pub(crate) struct MapArgs {
     /// The map's name, or its id as 64 hex digits.
     #[arg(value_parser = names::parse)]
     pub(crate) store: String,
-    /// Create the map only once this many keepers are present. A majority of all keepers prevents
-    /// the map from being created twice with different content. Must be the same in all commands:
-    /// another value opens another map.
+    /// Wait for this many keepers before creating the map. Use a majority of all keepers to prevent
+    /// the map from being created twice. Pass the same value to all commands, because a different
+    /// value opens a different map.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=5))]
     pub(crate) min_keepers: u32,
 }
@@ -223,7 +223,7 @@ async fn close(network: Network, map: JsonMap) {
     network.close().await;
 }
 
-/// Reads a stopped keeper's data without starting a node, which would create a mistyped directory.
+/// Reads a stopped keeper's data directly. Starting a node would create the directory if missing.
 async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
     let node = control::status(directory).await?;
     if node.running {
@@ -238,7 +238,7 @@ async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
 /// Warns if the directory holds this map with a different `--min-keepers`. The library warns too,
 /// but knows neither the map's name nor the flag.
 async fn warn_other_settings(directory: &Path, name: &str, min_keepers: u32) {
-    // This fails without a control socket. The library logs that, and its own warning remains.
+    // Ignore failure (no control socket), because the library logs it and still gives its warning.
     let node = control::status(directory).await.unwrap_or_default();
     let others = node.groups.iter().flat_map(|group| &group.other_settings);
     for stored in others
@@ -254,8 +254,8 @@ async fn warn_other_settings(directory: &Path, name: &str, min_keepers: u32) {
     }
 }
 
-/// Reports on standard error what happens to the map as a whole. Conflicts are optional, because
-/// every process that joins learns of all earlier ones.
+/// Prints map events, such as stalls and merges, to standard error. Write conflicts are printed
+/// only if `with_conflicts` is set, because each new process would repeat all past conflicts.
 async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
     let mut events = map.events();
     let current = || map.status().stall.map(Event::Stalled);
@@ -269,7 +269,7 @@ async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
             Event::Mismatch { differs, .. } => {
                 *differs != [Mismatch::Consensus] || std::mem::replace(&mut has_mismatch, true)
             }
-            // Skip repeats, and prefer the stall message, which gives better advice.
+            // Skip this event if it is a repeat, or if a stall message already gives better advice.
             Event::Apart(other) => {
                 current().is_some() || apart_from.replace(*other) == Some(*other)
             }
@@ -291,7 +291,7 @@ async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
     }
 }
 
-/// Lists the displaced writes after version `reported`, so that they can be repeated.
+/// Prints the writes that a merge discarded after version `reported`, so the user can redo them.
 fn report_displaced(map: &JsonMap, reported: &mut u64) {
     for write in map.displaced() {
         if write.version.as_u64() <= *reported {
@@ -365,7 +365,7 @@ async fn execute(
     map: &JsonMap,
     timeout: &TimeoutArgs,
 ) -> Result<(), Failure> {
-    // `leave` waits too, so that it erases a copy only while a working map has the content.
+    // Even `leave` waits until the map is online, so that it cannot erase the only copy.
     if !matches!(command, MapCommand::Keep { .. }) {
         online(map, timeout).await?;
     }

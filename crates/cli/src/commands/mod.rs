@@ -87,13 +87,13 @@ pub(crate) enum Command {
     /// Issue and verify tickets, which admit peers.
     #[command(subcommand)]
     Ticket(ticket::TicketCommand),
-    /// Write a shell completion script.
+    /// Print a shell completion script.
     #[command(after_help = completions::HELP)]
     Completions(completions::CompletionsArgs),
 }
 
 impl Command {
-    /// Whether the command draws on the whole terminal.
+    /// Returns whether the command shows a full-screen view.
     pub(crate) fn draws(&self) -> bool {
         matches!(self, Self::Demo(args) if args.draws())
     }

@@ -26,17 +26,17 @@ use {
 pub(crate) struct PeersArgs {
     #[command(flatten)]
     pub(crate) network: NetworkArgs,
-    /// How long to listen before listing.
+    /// How long to search for nodes before listing them.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "2", value_parser = parse_time)]
     pub(crate) wait: Duration,
-    /// A name to show instead of the id derived from it, if it is used in this network. Repeatable.
-    /// Not needed for names that `mosaik pub` and `mosaik beacon` use.
+    /// A stream or tag name to show in place of its id. Repeatable. Not needed for names that
+    /// `mosaik pub` and `mosaik beacon` use.
     #[arg(long, value_name = "NAME", value_parser = names::parse)]
     pub(crate) known: Vec<String>,
     /// Keep running, and report nodes that join or leave.
     #[arg(long)]
     pub(crate) watch: bool,
-    /// Write one JSON object per line.
+    /// Print one JSON object per line.
     #[arg(long)]
     pub(crate) json: bool,
 }

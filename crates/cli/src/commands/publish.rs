@@ -1,4 +1,4 @@
-//! `mosaik pub`: standard input to a stream.
+//! `mosaik pub`: publishes standard input on a stream.
 
 use {
     crate::{
@@ -29,8 +29,8 @@ use {
     tokio::sync::mpsc,
 };
 
-/// The maximum number of unacknowledged items, subject to the library's byte limit. Other
-/// subscribers can get this far ahead of one that is reconnecting.
+/// The maximum number of unacknowledged items, subject to the library's byte limit. While a
+/// subscriber reconnects, the others can get ahead of it by this many items.
 const BUFFER: usize = 100_000;
 
 pub(crate) const HELP: &str = "\
@@ -64,7 +64,7 @@ pub(crate) struct PubArgs {
     /// Start once there are this many subscribers. With 0, items are lost while nobody subscribes.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) wait: usize,
-    /// Keep this many items for subscribers that ask for the `last` ones.
+    /// Keep this many recent items for subscribers that use `--where 'last N'`.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) history: usize,
 }
@@ -103,7 +103,7 @@ async fn publish<I: Datum>(
     framing: Framing,
     item: fn(Bytes) -> I,
 ) -> Result<(), Failure> {
-    // With a subscriber required, a moment without one pauses the input instead of losing it.
+    // Unless `--wait` is 0, pause the input while there is no subscriber, so that no item is lost.
     let required = args.wait.min(1);
     let mut producer = network
         .streams()
@@ -166,7 +166,6 @@ async fn publish<I: Datum>(
     Ok(())
 }
 
-/// How much was sent.
 #[derive(Default)]
 struct Sent {
     items: Cell<u64>,
@@ -183,7 +182,6 @@ impl Display for Sent {
     }
 }
 
-/// Sends the whole input.
 async fn send<I: Datum>(
     producer: &mut Producer<I>,
     args: &PubArgs,

@@ -60,8 +60,8 @@ pub(crate) struct RelayArgs {
     /// A network to serve: its name, or its id as 64 hex digits. Repeatable [default: all]
     #[arg(short, long = "network", value_name = "NAME", value_parser = crate::names::parse)]
     networks: Vec<String>,
-    /// Serve only peers with a ticket that a key in this file has signed: a key set (JWKS), or a single key. With
-    /// --network, tickets need the network as their audience.
+    /// Require a ticket signed by a key in this file, which holds a key set (JWKS) or a single key.
+    /// With --network, the ticket's audience must be the network.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     tickets: Option<PathBuf>,
     /// A file that lists revoked tickets, as for `mosaik ticket verify`.
@@ -82,8 +82,8 @@ pub(crate) struct RelayArgs {
     /// Bytes per second that the clients of one network may send together [default: unlimited]
     #[arg(long, value_name = "BYTES")]
     rate_per_network: Option<NonZeroU32>,
-    /// The UDP port at which nodes learn their public address, which they need to get through NAT. It is
-    /// served if there is a certificate.
+    /// The UDP port on which nodes discover their public address for NAT traversal. Used only with
+    /// --cert.
     #[arg(long, value_name = "PORT", default_value_t = ADDRESS_PORT)]
     address_port: u16,
     /// Serve metrics in Prometheus' format at this address, at /metrics.
@@ -155,7 +155,7 @@ pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reads keys and revocations again when they change.
+/// Reloads the key and revocation files when they change.
 async fn renew(tickets: Option<Tickets>) {
     let Some(mut tickets) = tickets else {
         return std::future::pending().await;

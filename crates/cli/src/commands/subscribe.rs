@@ -1,4 +1,4 @@
-//! `mosaik sub`: a stream to standard output.
+//! `mosaik sub`: writes the items of a stream to standard output.
 
 use {
     crate::{
@@ -61,10 +61,10 @@ pub(crate) struct SubArgs {
     /// publisher died before it finished.
     #[arg(long)]
     pub(crate) until_end: bool,
-    /// Receive only the items that this selects; see below.
+    /// Receive only the items that match this selection. See below for the syntax.
     #[arg(long = "where", value_name = "SELECTION", value_parser = parse_criteria)]
     pub(crate) criteria: Option<Criteria>,
-    /// Write every item as JSON, including text.
+    /// Print every item as JSON, even if it is text.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -124,7 +124,6 @@ async fn subscribe(network: &Network, args: &SubArgs) -> Result<(), Failure> {
     }
 }
 
-/// Copies items from the stream to the output.
 async fn copy(
     consumer: &mut Consumer<Shown>,
     output: &Output,

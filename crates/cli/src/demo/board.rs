@@ -1,4 +1,4 @@
-//! [`Board`]: what the demo shows, computed from samples of what the nodes did.
+//! [`Board`]: the demo's statistics, computed from periodic samples of the nodes.
 
 use {crate::io::units, core::time::Duration, std::collections::VecDeque};
 
@@ -24,9 +24,9 @@ pub(crate) enum Part {
 pub(crate) struct GroupSample {
     /// The readings counted, summed over all members.
     pub(crate) counted: u64,
-    /// The node that leads.
+    /// The node index of the current leader.
     pub(crate) leader: Option<usize>,
-    /// The node that was killed while it led.
+    /// The node index of the killed leader.
     pub(crate) killed: Option<usize>,
     /// The time from killing the leader to the next commit.
     pub(crate) takeover: Option<Duration>,
@@ -50,7 +50,7 @@ pub(crate) struct NodeSample {
     pub(crate) knows: Vec<bool>,
     /// Items sent (by the producer) or received, since the start.
     pub(crate) items: u64,
-    /// Their encoded size.
+    /// The total encoded size of the items sent or received.
     pub(crate) bytes: u64,
     /// The round-trip time to the producer or, for the producer, to its slowest consumer.
     pub(crate) rtt: Option<Duration>,
@@ -58,19 +58,19 @@ pub(crate) struct NodeSample {
     pub(crate) clean: bool,
 }
 
-/// All nodes at one time.
+/// The state of all nodes at one instant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sample {
     /// The time since the demo started.
     pub(crate) at: Duration,
-    /// By index; the first is the producer.
+    /// One sample per node. The first is the producer's.
     pub(crate) nodes: Vec<NodeSample>,
-    /// `None` if there are too few nodes for a group.
+    /// The group's state, or `None` if there are too few nodes for a group.
     pub(crate) group: Option<GroupSample>,
     pub(crate) map: MapSample,
 }
 
-/// One row of the board.
+/// The displayed statistics of one node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Row {
     pub(crate) name: String,
@@ -79,14 +79,14 @@ pub(crate) struct Row {
     pub(crate) bytes_per_second: f64,
 }
 
-/// The state of the view.
+/// The statistics that the demo displays.
 #[derive(Clone, Debug)]
 pub(crate) struct Board {
-    /// How long the demo sends.
+    /// How long the producer streams readings.
     pub(crate) length: Duration,
     /// The time since the demo started.
     pub(crate) elapsed: Duration,
-    /// By index; the first is the producer.
+    /// One row per node. The first is the producer's.
     pub(crate) rows: Vec<Row>,
     /// Recent delivery rates in items per second, summed over all consumers, oldest first.
     pub(crate) curve: VecDeque<u64>,
@@ -162,7 +162,7 @@ impl Board {
         })
     }
 
-    /// Returns the number of ordered node pairs that are discovered, and the total number.
+    /// Returns the number of discovered peers, summed over all nodes, and the maximum possible.
     pub(crate) fn acquaintance(&self) -> (usize, usize) {
         let known = self
             .rows
@@ -237,7 +237,7 @@ impl Board {
 }
 
 impl Row {
-    /// How many other nodes the node with this index knows.
+    /// Returns how many peers this row's node has discovered. `index` is the node's own index.
     pub(crate) fn known(&self, index: usize) -> usize {
         let others = self
             .sample
@@ -253,7 +253,7 @@ impl Row {
 pub(super) mod tests {
     use super::*;
 
-    /// A board of `nodes` nodes after `samples` quarter seconds at 1,000 items a second.
+    /// Builds a board from `samples` samples, taken 250 ms apart at 1,000 items per second.
     pub(crate) fn board(nodes: usize, samples: u64) -> Board {
         let names = (0..nodes).map(|index| format!("node{index}")).collect();
         let mut board = Board::new(Duration::from_secs(10), names);

@@ -100,7 +100,7 @@ pub(super) fn framed(title: &str, width: usize, lines: Vec<Line>) -> Vec<Line> {
     panel
 }
 
-/// A text in lines of at most `width` characters, broken between words.
+/// Wraps `text` at spaces into lines of at most `width` characters.
 pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {
@@ -115,7 +115,7 @@ pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// A curve of the newest values, `height` lines high; the highest value reaches the top.
+/// Draws a bar chart of the last `width` values, scaled so that the largest fills `height` lines.
 pub(super) fn curve(values: &[u64], width: usize, height: usize) -> Vec<Line> {
     const STEPS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let newest = &values[values.len().saturating_sub(width)..];

@@ -99,7 +99,7 @@ pub(crate) struct GroupReport {
     pub(crate) killed: Option<usize>,
     /// The new leader and the failover time.
     pub(crate) takeover: Option<(usize, Duration)>,
-    /// What is wrong with the counts.
+    /// A description of the error, if the counts are wrong.
     pub(crate) fault: Option<String>,
 }
 
@@ -181,7 +181,7 @@ impl Counting {
                 member: member.node,
                 readings: member.acknowledged.load(Ordering::Relaxed),
             };
-            // The reply may be from the old leader, so also check that a survivor leads.
+            // The old leader may have sent the reply, so also check that there is a new leader.
             if member.group.execute(again).await.is_ok()
                 && let Some(next) = self.leader()
             {
@@ -195,7 +195,6 @@ impl Counting {
         }
     }
 
-    /// The node that was killed.
     pub(crate) fn killed(&self) -> Option<usize> {
         self.kill().map(|killed| killed.node)
     }
@@ -214,7 +213,7 @@ impl Counting {
         })
     }
 
-    /// Waits until all that was received is counted, and checks the counts.
+    /// Waits until the group has counted all received readings, and checks the counts.
     pub(crate) async fn report(&self) -> Option<GroupReport> {
         let member = self.alive().next()?;
         let all_counted = async {
@@ -242,7 +241,7 @@ impl Counting {
         })
     }
 
-    /// What is wrong with the counts, if anything is.
+    /// Describes the first incorrect count, if there is one.
     fn fault(&self, counts: &BTreeMap<usize, u64>) -> Option<String> {
         self.members.iter().find_map(|member| {
             let counted = counts.get(&member.node).copied().unwrap_or(0);
@@ -258,7 +257,6 @@ impl Counting {
         })
     }
 
-    /// The members that were not killed.
     fn alive(&self) -> impl Iterator<Item = &Member> {
         let killed = self.killed();
         let members = self.members.iter();

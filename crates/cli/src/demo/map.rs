@@ -1,4 +1,4 @@
-//! The demo's map: the node that streams writes into it how much it has sent, and all others read it.
+//! The demo's map: the producer records how many readings it has sent, and the other nodes read it.
 
 use {
     super::{

@@ -1,6 +1,6 @@
-//! `mosaik demo`: several nodes in one process find each other on loopback, and one of them
-//! streams readings to the others. Three of those form a group that counts the readings; its
-//! leader is killed on the way. All share a map, in which the first one writes how much it has sent.
+//! `mosaik demo`: several nodes in one process find each other on loopback, and one streams
+//! readings to the others. Three consumers form a group that counts the readings, and its leader is
+//! killed during the run. The producer also records its progress in a map that all nodes share.
 //!
 //! `nodes`, `group` and `map` run the workload, `runtime` makes nodes killable, and `reading`
 //! verifies delivery. `board` holds the statistics, `view` draws them with `canvas`, and `screen`
@@ -62,7 +62,7 @@ pub(crate) struct DemoArgs {
     /// Items per second; 0 means as many as possible.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) rate: u32,
-    /// Print lines even if standard output is a terminal.
+    /// Print plain progress lines instead of the full-screen view.
     #[arg(long)]
     pub(crate) plain: bool,
 }

@@ -1,4 +1,4 @@
-//! The demo's nodes: one that streams, the others that check what they get.
+//! The demo's nodes: one producer, and consumers that verify the readings they receive.
 
 use {
     super::{
@@ -34,8 +34,8 @@ use {
 
 /// The timeout for each step, such as discovery, failover or delivery of the remaining items.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The producer's buffer, in seconds of traffic, within the two limits below. It must last until
-/// the producer gives up on the killed consumer, or the other consumers would stall.
+/// The producer's buffer size in seconds of traffic, capped by the two limits below. If the buffer
+/// filled up before the killed consumer timed out, the other consumers would stall.
 const BUFFER_SECONDS: u64 = 20;
 const MAX_BUFFER_ITEMS: u64 = 2_000_000;
 const MAX_BUFFER_BYTES: usize = 128 << 20;
@@ -67,12 +67,12 @@ pub(crate) struct Report {
     pub(crate) sent: u64,
     /// How long sending took.
     pub(crate) took: Duration,
-    /// By consumer; `None` for one that was killed.
+    /// Each consumer's delivery check, or `None` if the consumer was killed.
     pub(crate) audits: Vec<Option<Audit>>,
-    /// `None` if there are too few nodes for a group.
+    /// The group's result, or `None` if there are too few nodes for a group.
     pub(crate) group: Option<GroupReport>,
     pub(crate) map: MapReport,
-    /// The discovered and total numbers of node pairs when sending began.
+    /// The discovery progress when sending began, as returned by `Nodes::acquaintance`.
     pub(crate) acquaintance: (usize, usize),
     /// The time from the start until sending began.
     pub(crate) acquainted_after: Duration,
@@ -191,7 +191,7 @@ impl Nodes {
         let consumers = self.consume(stream_id);
         let others = consumers.len();
         let held = u64::from(rate) * BUFFER_SECONDS;
-        // At the highest rates the buffer would be too large, so kill the leader only at the end.
+        // If the rate is too high to buffer items for a dead node, kill the leader only at the end.
         let (buffer, strike) = if (1..=MAX_BUFFER_ITEMS).contains(&held) {
             (held.max(1_024), length / 3)
         } else {
@@ -272,7 +272,7 @@ impl Nodes {
             .collect()
     }
 
-    /// Waits until every consumer has everything, or nothing has come for a while.
+    /// Waits until all surviving consumers have `sent` items, or none arrives for `STEP_TIMEOUT`.
     async fn finish(
         &self,
         consumers: Vec<JoinHandle<Audit>>,
@@ -326,7 +326,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the number of ordered node pairs that are discovered, and the total number.
+    /// Returns the number of discovered peers, summed over all nodes, and the maximum possible.
     fn acquaintance(&self) -> (usize, usize) {
         let count = self.networks.len();
         let known = self

@@ -1,4 +1,4 @@
-//! What the demo streams, and the check that every consumer got all of it in order.
+//! The demo's sensor readings, and a check that they all arrive intact and in order.
 
 use {
     core::fmt,
@@ -38,7 +38,7 @@ pub(crate) struct Audit {
     pub(crate) received: u64,
     /// The sequence number that must come next.
     next: u64,
-    /// The first deviation.
+    /// The first fault detected.
     fault: Option<Fault>,
 }
 
@@ -66,7 +66,7 @@ impl Audit {
         }
     }
 
-    /// Whether nothing deviated so far.
+    /// Returns whether all readings so far were intact and in order.
     pub(crate) const fn is_clean(&self) -> bool {
         self.fault.is_none()
     }

@@ -65,7 +65,7 @@ impl NodeRuntime {
 
 impl Drop for NodeRuntime {
     fn drop(&mut self) {
-        // Dropping a runtime normally would panic in an async context.
+        // Shut down in the background, because `Runtime`'s own `drop` panics in an async context.
         self.kill();
     }
 }

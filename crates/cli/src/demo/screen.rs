@@ -20,7 +20,7 @@ use {
     tokio::sync::mpsc,
 };
 
-/// How often the key thread checks whether the screen was closed.
+/// How often the keyboard thread checks whether the screen was closed.
 const POLL: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 50_000_000,
@@ -47,7 +47,7 @@ pub(crate) fn restore_terminal() {
     }
 }
 
-/// The terminal, on its alternate screen until it is dropped.
+/// A guard that keeps the terminal on its alternate screen until dropped.
 pub(super) struct Screen {
     quit: mpsc::Receiver<()>,
     closed: Arc<AtomicBool>,

@@ -62,7 +62,7 @@ impl Column {
         }
     }
 
-    /// The columns that fit into a width.
+    /// Returns the columns that fit into `width`.
     fn fitting(width: usize) -> Vec<Self> {
         let mut columns = Self::ALL.to_vec();
         for spare in Self::DROP_ORDER {
@@ -113,7 +113,7 @@ fn role(index: usize, row: &Row) -> (Style, String) {
     (style, text.to_owned())
 }
 
-/// The whole screen: `height` lines at the most, each as wide as the terminal.
+/// Draws the whole screen as at most `height` lines of `width` characters.
 pub(super) fn draw(board: &Board, width: usize, height: usize) -> Vec<Line> {
     let is_framed = width >= FRAMED.0 && height >= FRAMED.1;
     let mut group = group(board, width);
@@ -205,7 +205,7 @@ fn group(board: &Board, width: usize) -> Vec<Line> {
     text.map_or_else(Vec::new, |text| labelled(" group  ", &text, width))
 }
 
-/// Text in as many lines as it takes, after a label.
+/// Wraps `text` to fit `width`, with `label` before the first line.
 fn labelled(label: &str, text: &str, width: usize) -> Vec<Line> {
     let lines = wrapped(text, width.saturating_sub(label.len() + 1));
     let labelled = lines.into_iter().enumerate().map(|(at, text)| {
@@ -217,7 +217,7 @@ fn labelled(label: &str, text: &str, width: usize) -> Vec<Line> {
     labelled.collect()
 }
 
-/// The first `rows` nodes, under their columns' names.
+/// Draws the node table: a header and the first `rows` nodes.
 fn nodes(board: &Board, width: usize, rows: usize) -> Vec<Line> {
     let columns = Column::fitting(width);
     let head = columns.iter().fold(Line::default(), |line, column| {

@@ -17,10 +17,10 @@ const MAX_LINE_BYTES: usize = 16 << 20;
 /// The UTF-8 byte-order mark.
 const BOM: &[u8] = "\u{feff}".as_bytes();
 
-/// How the input becomes items.
+/// How the input is split into items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Framing {
-    /// The text between line ends.
+    /// One item per line, without the line ending.
     Lines,
     /// Frames of this many bytes. The last one may be shorter.
     Frames(usize),
@@ -105,7 +105,7 @@ impl Splitter {
         }
     }
 
-    /// Returns how many pending bytes form complete items. The first `old` contain no newline.
+    /// Returns how many pending bytes form complete items. Searches for newlines from offset `old`.
     fn whole(&self, old: usize) -> usize {
         match self.framing {
             Framing::Frames(size) => self.pending.len() / size * size,
@@ -131,8 +131,7 @@ impl Splitter {
         }
     }
 
-    /// Strips the line ending and a byte-order mark. Concatenated files can have a mark on any
-    /// line.
+    /// Strips the line ending and any byte-order mark. Concatenated files can have a mark per line.
     fn content<'l>(&self, line: &'l [u8]) -> &'l [u8] {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         if !self.is_text {

@@ -1,5 +1,4 @@
-//! What `pub` sends: [`Line`]s, which programs read as `String`, or [`Frame`]s, which they read as
-//! `Bytes`.
+//! The item types of `mosaik pub`. Programs read a [`Line`] as `String` and a [`Frame`] as `Bytes`.
 //!
 //! A selection (`--where`) sees a JSON item as a structured value, other UTF-8 as a string, and
 //! anything else as bytes. Only the fields that the selection accesses are decoded.
@@ -23,7 +22,7 @@ use {
 /// A line of input.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
-    /// The text without its line ending. Invalid UTF-8 is sent as bytes and keeps a newline.
+    /// The text without its line ending. Invalid UTF-8 is sent as bytes, with a newline appended.
     content: Bytes,
     /// Whether this line has already been counted in [`OPAQUE`].
     opaque: Cell<bool>,
@@ -31,7 +30,7 @@ pub(crate) struct Line {
 
 static OPAQUE: AtomicU64 = AtomicU64::new(0);
 
-/// Returns how many of the lines that selections examined were not JSON.
+/// Returns the number of non-JSON lines seen while evaluating `--where` selections.
 pub(crate) fn opaque_lines() -> u64 {
     OPAQUE.load(Ordering::Relaxed)
 }
@@ -129,7 +128,7 @@ fn inspect<S: Serializer>(
     }
 }
 
-/// Valid JSON that is parsed level by level, as far as the serializer asks.
+/// Valid JSON that is parsed lazily: a nested value is parsed only if the serializer visits it.
 struct Json<'j>(&'j RawValue);
 
 impl Serialize for Json<'_> {
@@ -146,7 +145,7 @@ impl Serialize for Json<'_> {
             Some(b'"') => Text::deserialize(&mut parser)
                 .map_err(S::Error::custom)
                 .and_then(|Text(text)| serializer.serialize_str(&text)),
-            // Numbers, booleans and null hold no allocation.
+            // Parse numbers, booleans and null as a `Value`, which does not allocate for them.
             _ => serde_json::Value::deserialize(&mut parser)
                 .map_err(S::Error::custom)
                 .and_then(|value| value.serialize(serializer)),
@@ -154,8 +153,8 @@ impl Serialize for Json<'_> {
     }
 }
 
-/// Hands the members of one object or array on to a serializer. The outcome of serialising is
-/// the visitor's value, so that the serializer's error keeps its type.
+/// A visitor that forwards the members of one JSON object or array to a serializer. It returns the
+/// serializer's `Result` as its value, to preserve the error type.
 struct Level<S>(S);
 
 impl<'de, S: Serializer> Visitor<'de> for Level<S> {

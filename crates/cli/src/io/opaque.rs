@@ -29,7 +29,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// broadcast to the whole network.
 const GROWTH: u64 = 10;
 
-/// Announces the count on the publisher's side.
+/// Announces a publisher's count of non-JSON lines.
 pub(crate) struct Announcer<'n> {
     network: &'n Network,
     stream: StreamId,
@@ -73,7 +73,7 @@ impl<'n> Announcer<'n> {
             if published.await.is_err() {
                 return;
             }
-            // The first sync makes a subscriber request the new entry. After the second, it has it.
+            // Sync twice: the first sync only prompts the subscriber to request the new entry.
             for _ in 0..2 {
                 let addresses = selecting.iter().map(|one| one.peer().address().clone());
                 let syncs = addresses.map(|address| discovery.sync_with(address));
@@ -103,7 +103,7 @@ fn announced_by(peer: &PeerEntry, stream: &StreamId) -> Option<u64> {
     peer.tickets_of(UniqueId::from(CLASS)).find_map(of_stream)
 }
 
-/// Collects the publishers' counts on the subscriber's side.
+/// Collects the publishers' counts of non-JSON lines for a subscriber.
 pub(crate) struct Listener {
     events: Receiver<Event>,
     stream: StreamId,
@@ -134,7 +134,7 @@ impl Listener {
         }
     }
 
-    /// Prints the total number of opaque lines.
+    /// Prints the total number of lines that were not JSON.
     pub(crate) fn conclude(mut self) {
         while let Ok(event) = self.events.try_recv() {
             if let Event::PeerDiscovered(peer) | Event::PeerUpdated(peer) = event {

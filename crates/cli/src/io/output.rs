@@ -25,7 +25,7 @@ pub(crate) async fn reader_left() {
         let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
         while poll(&mut watched, None) == Err(Errno::INTR) {}
         if !watched[0].revents().is_empty() {
-            // The future may have been dropped.
+            // Sending fails only if the caller has stopped waiting.
             let _ = left.send(());
         }
     };
@@ -51,7 +51,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Starts the thread.
+    /// Spawns the thread that writes batches to `writer`.
     pub(crate) fn to(writer: impl Write + Send + 'static) -> io::Result<Self> {
         let (batches, receiver) = mpsc::channel(BATCHES);
         let thread = std::thread::Builder::new()

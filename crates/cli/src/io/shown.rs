@@ -1,4 +1,4 @@
-//! [`Shown`]: an item of any stream, as `sub` writes it out.
+//! [`Shown`]: renders an item of any stream for `mosaik sub`.
 //!
 //! Strings become lines, bytes are written unchanged, and any other value becomes a line of JSON.
 //! The producer describes the item type, so it need not be known at compile time.
@@ -92,7 +92,7 @@ impl Writer<'_> {
     }
 }
 
-/// Writes to memory, which does not fail.
+/// Like `write!`, but ignores the result, because writing to memory cannot fail.
 macro_rules! put {
     ($out:expr, $($format:tt)*) => {{
         let _ = write!($out, $($format)*);
@@ -244,7 +244,7 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-/// Writes a number, string or list of those, for which serialization cannot fail.
+/// Writes `value` as JSON. Use only for numbers, strings and their lists, which always serialize.
 fn write_json<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
     serde_json::to_writer(out, value).expect("numbers and strings always serialize");
 }

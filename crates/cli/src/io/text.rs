@@ -8,7 +8,7 @@ use std::io::{self, Read};
 /// The size of one read.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// The order of the two bytes of a UTF-16 unit.
+/// Decodes a UTF-16 code unit in either big-endian or little-endian byte order.
 type Order = fn([u8; 2]) -> u16;
 
 /// The encoding, as detected from the first two bytes.
@@ -21,7 +21,7 @@ enum Encoding {
     Utf16(Order),
 }
 
-/// Reads UTF-8 from a reader of UTF-8 or marked UTF-16.
+/// A reader that converts its input to UTF-8 if the input starts with a UTF-16 byte-order mark.
 pub(crate) struct Decoder<R> {
     reader: R,
     encoding: Encoding,
@@ -30,7 +30,7 @@ pub(crate) struct Decoder<R> {
     /// Decoded output, of which the caller has consumed `taken` bytes.
     text: Vec<u8>,
     taken: usize,
-    /// Where `raw` begins in the input, for messages.
+    /// The offset of `raw` in the input, for error messages.
     position: u64,
 }
 

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-/// Three significant digits with a decimal unit prefix: `0`, `12.3`, `4.56 K`, `789 M`.
+/// Formats a number with three significant digits and a unit prefix: `12.3`, `4.56 K`, `789 M`.
 pub(crate) fn scaled(number: f64) -> String {
     let mut number = number;
     let mut prefix = "";
@@ -23,7 +23,7 @@ pub(crate) fn scaled(number: f64) -> String {
     format!("{number:.decimals$}{prefix}")
 }
 
-/// Bytes: `0 B`, `12.3 KB`.
+/// Formats a size in bytes: `0 B`, `12.3 KB`.
 pub(crate) fn bytes(number: f64) -> String {
     let text = scaled(number);
     if text.contains(' ') {
@@ -33,7 +33,7 @@ pub(crate) fn bytes(number: f64) -> String {
     }
 }
 
-/// A whole number with separated thousands: `1,234,567`.
+/// Formats an integer with thousands separators: `1,234,567`.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -46,7 +46,7 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
-/// A time between nanoseconds and hours: `85 µs`, `1.24 ms`, `12.3 s`.
+/// Formats a duration in a suitable unit: `85 µs`, `1.24 ms`, `12.3 s`.
 pub(crate) fn duration(time: Duration) -> String {
     let micros = time.as_secs_f64() * 1e6;
     let (number, unit) = match micros {

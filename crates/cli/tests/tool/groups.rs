@@ -20,7 +20,7 @@ use {
 
 /// Environment variable that holds a member's data directory.
 const ROLE: &str = "MOSAIK_TOOL_TEST_MEMBER";
-/// Set in the environment of the member that writes.
+/// Environment variable that makes a member write to the group.
 const WRITES: &str = "MOSAIK_TOOL_TEST_WRITES";
 
 /// A state machine that appends each command to a list.
@@ -118,7 +118,7 @@ impl Members {
     /// Starts the members, and waits until the group can tolerate one failure.
     fn start() -> Self {
         let place = Place::new();
-        // This path exceeds the length limit for Unix socket addresses.
+        // Test a data directory whose path is too long for a Unix socket address.
         let deep = format!("{}/{}", "d".repeat(100), "e".repeat(100));
         let directories = ["node 0", "node 1", &deep].map(|name| place.file(name));
         let mut members = Self {
@@ -172,7 +172,7 @@ impl Members {
     fn wait_status(&self, number: usize, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + seconds(60);
         loop {
-            // Until a node has a directory and a socket, the command fails.
+            // Ignore the exit code, because the command fails until the node has started.
             let args = ["group", "status", self.path(number), "--json"];
             let mut tool = self.place.run(&args);
             tool.wait(seconds(30));

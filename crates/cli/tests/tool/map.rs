@@ -54,7 +54,7 @@ impl Shell {
             .collect()
     }
 
-    /// Waits until every running node counts this many voters.
+    /// Waits until every running node reports `count` voters.
     fn wait_voters(&self, count: usize) {
         let deadline = Instant::now() + seconds(60);
         let agrees = |node: &Value| {
@@ -73,7 +73,7 @@ impl Shell {
         }
     }
 
-    /// Returns an `env` command that resets SIGHUP to its default, in case the tests ignore it.
+    /// Returns an `env` command that resets SIGHUP, in case the test runner ignores that signal.
     fn env(&self) -> Command {
         let mut command = Command::new("env");
         piped(&mut command)
@@ -306,7 +306,7 @@ fn adding_min_keepers_later_names_the_stored_map_and_its_settings() {
     let keeper = shell.keeper("MAP --data-dir a");
     shell.output("map set MAP apple 45");
     stop(keeper);
-    // The second time, the directory holds both maps.
+    // Run twice, because the warning must also appear once the directory holds both maps.
     for _ in 0..2 {
         let keeper = shell.start("map keep MAP --data-dir a --min-keepers 2");
         says(&keeper, "min_voters = 1 (now 2)");

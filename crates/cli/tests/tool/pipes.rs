@@ -41,7 +41,7 @@ fn a_large_file_reaches_three_subscribers_byte_for_byte() {
 
 #[test]
 fn lines_of_any_bytes_arrive_as_they_are_and_every_one_has_an_end() {
-    // Noise has a line feed every 256 bytes on average, and ends without one.
+    // Use random lines of 256 bytes on average, and leave the last one unterminated.
     let mut bytes = noise(2_000_000);
     bytes.extend_from_slice(b"\n\n\r\nno end");
     let expected = [&bytes, &b"\n"[..]].concat();
@@ -229,7 +229,7 @@ fn whoever_writes_ends_quietly_when_its_reader_leaves_though_nothing_more_comes(
         let (reader, writer) = std::io::pipe().expect("a pipe");
         let mut command = place.command(args);
         let mut tool = Process::start(command.stdout(writer));
-        // `command` still holds a copy of the pipe's write end.
+        // Drop `command` to close its copy of the pipe's write end.
         drop(command);
         drop(reader);
         tool.succeed(seconds(10));

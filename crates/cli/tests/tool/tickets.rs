@@ -69,7 +69,7 @@ fn a_ticket_is_issued_shown_and_checked() {
     let with = |more: &[&'static str]| [&verify[..], more].concat();
     refused(&with(&["--issuer", "self"]), "the issuer is \"office\"");
     refused(&with(&["--audience", "all"]), "`aud`");
-    // RFC 8032, section 7.1, test 2.
+    // Use a valid but unrelated peer id: the public key from RFC 8032, section 7.1, test 2.
     let other = "3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c";
     refused(
         &[&verify[..], &["--peer", other]].concat(),

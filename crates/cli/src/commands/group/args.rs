@@ -27,7 +27,7 @@ pub(crate) enum GroupCommand {
     /// Make a new data directory from a backup.
     #[command(after_help = RESTORE_HELP)]
     Restore(RestoreArgs),
-    /// Continue a group from one member after a majority of its voters was lost for good.
+    /// Recover a group from one surviving member after permanently losing a majority of its voters.
     #[command(after_help = RECOVER_HELP, override_usage = "mosaik group recover [OPTIONS] [DIR] <GROUP>")]
     Recover(RecoverArgs),
     /// Remove a member that is gone for good, so that it no longer counts towards majorities.
@@ -98,7 +98,7 @@ pub(crate) struct StatusArgs {
     pub(crate) directory: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) nodes: NodeArgs,
-    /// Write one line of JSON for each node.
+    /// Print one line of JSON for each node.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -108,14 +108,14 @@ pub(crate) struct BackupArgs {
     /// The node's data directory.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
-    /// A directory for the backup that does not exist yet, or is empty.
+    /// The backup directory, which must be empty or not exist yet.
     #[arg(value_hint = ValueHint::DirPath)]
     pub(crate) to: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup.
+    /// The backup directory to restore from.
     #[arg(value_hint = ValueHint::DirPath)]
     pub(crate) from: PathBuf,
     /// The new data directory, which must be empty or not exist yet.
@@ -125,7 +125,8 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The group's id, optionally after the data directory of the running member to continue from.
+    /// The group's id, optionally preceded by the data directory of a running member to recover
+    /// from.
     #[arg(value_name = "GROUP", required = true, value_hint = ValueHint::DirPath)]
     pub(crate) operands: Vec<PathBuf>,
     #[command(flatten)]
@@ -137,7 +138,8 @@ pub(crate) struct RecoverArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// The ids of the group and of the member, optionally after the data directory of a running member.
+    /// The group's id and the member's id, optionally preceded by a running member's data
+    /// directory.
     #[arg(value_name = "ID", required = true, value_hint = ValueHint::DirPath)]
     pub(crate) operands: Vec<PathBuf>,
     #[command(flatten)]

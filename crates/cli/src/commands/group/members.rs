@@ -36,7 +36,7 @@ pub(crate) fn operands<const N: usize>(
     Ok((directory.first().map(PathBuf::as_path), ids))
 }
 
-/// Returns the id that starts with `prefix`. Fails if several do, calling them `what`.
+/// Returns the id that starts with `prefix`. Fails if several do, using `what` in the message.
 pub(crate) fn complete(
     ids: impl Iterator<Item = Digest>,
     prefix: &str,
@@ -54,8 +54,8 @@ pub(crate) fn complete(
 }
 
 impl NodeArgs {
-    /// Returns whether `node` matches the filters. An id that is unknown, as it can be for a
-    /// stopped node, matches any filter.
+    /// Returns whether `node` matches the filters. A stopped node's ids may be unknown, in which
+    /// case they count as a match.
     fn selects(&self, node: &NodeOverview) -> bool {
         let begins = |id: Digest, text: &str| {
             parse_id(text).is_ok_and(|prefix| id.to_string().starts_with(&prefix))
@@ -66,7 +66,7 @@ impl NodeArgs {
             && network.is_none_or(|(id, text)| id == Digest::from(text) || begins(id, text))
     }
 
-    /// The node that uses `directory`, or else the selected running nodes. Never empty.
+    /// Returns the node that uses `directory`, or else the matching running nodes. Fails if none.
     pub(crate) async fn nodes(
         &self,
         directory: Option<&Path>,
@@ -99,7 +99,7 @@ impl NodeArgs {
         Ok(nodes)
     }
 
-    /// The selected members of the group whose id begins with `prefix`. Never empty.
+    /// Returns the matching members of the group whose id starts with `prefix`. Fails if none.
     pub(crate) async fn members(
         &self,
         directory: Option<&Path>,
@@ -126,7 +126,7 @@ impl NodeArgs {
             })
         });
         let members: Vec<_> = members.collect();
-        // A group's id does not depend on its network.
+        // The same group id can exist in several networks. If it does, the user must choose one.
         let networks = members.iter().filter_map(|member| member.node.network);
         let networks: BTreeSet<_> = networks.collect();
         if networks.len() > 1 {

@@ -27,7 +27,7 @@ use {
     },
 };
 
-/// How long `recover` waits for missing voters to count as lost. They do after 10 s by default.
+/// How long `recover` waits for missing voters to be declared lost, which takes 10 s by default.
 const VOTER_LOSS_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl From<Refused> for Failure {
@@ -42,7 +42,7 @@ pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Status(args) => unless_interrupted(status(&args)).await,
         GroupCommand::Recover(args) => unless_interrupted(recover(&args)).await,
         GroupCommand::RemoveMember(args) => unless_interrupted(remove_member(&args)).await,
-        // These check for interruption themselves, so that they can remove partial output.
+        // Backup and restore handle interruption themselves, in order to remove partial output.
         GroupCommand::Backup(args) => or_interrupted(back_up(&args).await),
         GroupCommand::Restore(args) => or_interrupted(restore(&args).await),
     }
@@ -130,14 +130,14 @@ async fn survivor(args: &RecoverArgs) -> Result<Member, Failure> {
     loop {
         let members = args.nodes.members(directory, &group).await?;
         let is_stalled = members.iter().any(|member| member.group.stall.is_some());
-        // Log length matters least, because the member fetches missing entries from the others.
+        // Compare log length last, because the chosen member fetches any entries that it lacks.
         let best = members
             .into_iter()
             .max_by_key(|Member { node, group, .. }| {
                 (works(group), can_lead(group), !node.in_memory, group.last)
             });
         let best = best.expect("a group is found through a member");
-        // Stall messages suggest `recover` a few seconds before the missing voters count as lost.
+        // A stall is reported a few seconds before recovery is allowed, so retry during that gap.
         let group = &best.group;
         let is_early =
             is_stalled && group.leader.is_none() && can_lead(group) && group.not_alone.is_some();

@@ -41,7 +41,7 @@ pub(crate) struct KeyArgs {
     /// The file for the secret key.
     #[arg(value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) file: PathBuf,
-    /// The key's id, by which tickets name it.
+    /// The key's id, which tickets use to identify their signing key.
     #[arg(long)]
     pub(crate) id: String,
 }

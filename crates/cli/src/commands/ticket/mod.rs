@@ -41,8 +41,8 @@ pub(crate) fn run(command: &TicketCommand) -> Result<(), Failure> {
 ///
 /// On Unix, only the owner can read the file. Elsewhere it inherits the directory's permissions.
 fn key(args: &KeyArgs) -> Result<(), Failure> {
-    // On a repeated run, the shell's `>` has already emptied the public key file, so print it
-    // again.
+    // If the key exists, print its public part again. The user may have rerun the command with a
+    // `>` redirect, which has already emptied the public key file.
     if args.file.exists() {
         return known_key(args);
     }
@@ -169,13 +169,13 @@ pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     text.map_err(|error| Failure::new(format!("{}: {error}", path.display())))
 }
 
-/// The token from the arguments, or from standard input.
+/// Returns the `given` token, or reads one from standard input.
 fn token(given: Option<&str>) -> Result<String, Failure> {
     let token = match given {
         Some(token) => token.to_owned(),
         None => text(io::stdin())?,
     };
-    // Mail programs and terminals break long lines.
+    // Remove all whitespace, because mail programs and terminals wrap long tokens.
     let parts = mosaik::primitives::text::strip_bom(&token).split_whitespace();
     Ok(parts.collect())
 }

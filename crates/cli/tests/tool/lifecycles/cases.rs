@@ -1,8 +1,8 @@
 //! Everyday situations with one to three processes.
 //!
-//! Each case runs on one machine and on several. Across machines a crash cannot be told from a
-//! partition, so some cases may wait there. The group must then say why, and the command that it
-//! names must bring it back with all its content.
+//! Each case runs both on one machine and on a simulated LAN. On a LAN, a crash looks like a
+//! partition, so the group may stall. It must then report the reason and suggest a command that
+//! recovers it without losing data.
 
 use {
     super::{
@@ -26,7 +26,7 @@ macro_rules! cases {
     };
 }
 
-/// The slowest cases come first.
+/// All test cases, slowest first.
 const CASES: &[Case] = cases![
     old_keepers_return_after_a_restore(),
     a_lock_is_taken_over_from_a_dead_holder(),
@@ -87,7 +87,7 @@ fn content(entries: &[(&str, u64)]) -> Content {
         .collect()
 }
 
-/// Waits until the output of `mosaik map watch` adds up to these entries.
+/// Waits until replaying the output of `mosaik map watch` yields `entries`.
 #[track_caller]
 fn wait_shows(watcher: &Process, entries: &[(&str, u64)]) {
     let shown = watcher.wait_written(|lines| {
@@ -117,7 +117,7 @@ fn assert_continued(world: &World, options: &[&str]) {
     assert_eq!(world.shell("ls", options), ["k\t2"]);
 }
 
-/// Waits until the group `works`. If `survivor` asks for a recovery instead, runs it on `machine`.
+/// Waits until `works` returns true, running a recovery on `machine` if `survivor` suggests one.
 #[track_caller]
 fn works_or_advises(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     let started = Instant::now();
@@ -133,7 +133,7 @@ fn works_or_advises(world: &World, machine: usize, survivor: &Process, works: im
     until("the group works", works);
 }
 
-/// Like [`works_or_advises`], but on one machine the group must continue by itself.
+/// Like [`works_or_advises`], but allows manual recovery only in the LAN layout.
 #[track_caller]
 fn continues(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     if world.is_lan() {
@@ -151,7 +151,7 @@ fn a_watcher_keeps_the_content_while_the_keeper_restarts(world: &World, signal: 
     world.end(keeper, signal);
     let _keeper = world.keeper(0, &[]);
     assert_continued(world, &[]);
-    // Once the watcher follows the new keeper, no merge is left that could undo the write.
+    // Wait for the watcher to see the write. After that, no pending merge can undo the write.
     wait_shows(&watcher, &[("k", 2)]);
     assert_eq!(world.shell("get", &["k"]), ["2"]);
 }
@@ -246,7 +246,7 @@ fn old_keepers_return_after_a_restore(world: &World) {
     });
     world.recover(0);
     until("the restored keeper is online", || is_ready(&restored));
-    // An old keeper that met the restored one first would follow it.
+    // Pause the restored keeper, so that the old keepers form a majority without it.
     restored.signal("STOP");
     let old = [keep(1, "1"), keep(2, "2")];
     until("the old keepers are online", || old.iter().all(is_ready));
@@ -341,7 +341,7 @@ fn a_writer_without_a_ticket_is_not_allowed(world: &World) {
         let error = stranger
             .ask::<bool>(&insert("k", 2))
             .expect_err("it has no ticket");
-        // The refusal must outlast the delay after which a lone writer founds a group.
+        // Retry past the bootstrap delay, to check that the writer never starts its own group.
         error.text.starts_with("NotAllowed") && started.elapsed().as_secs() >= 6
     });
     assert_eq!(stranger.status().lineage, None);
@@ -351,7 +351,7 @@ fn a_writer_without_a_ticket_is_not_allowed(world: &World) {
     );
 }
 
-/// Lets two writers found the group apart, runs `work` on each, and waits until they have merged.
+/// Bootstraps two writers separately, runs `work` on each, and waits until their groups merge.
 fn merged<'w>(world: &'w World, kind: &Kind, work: fn(&mut Client<'_>, u64)) -> [Client<'w>; 2] {
     let mut first = Client::online(world, 0, kind, Some("first"));
     work(&mut first, 1);

@@ -29,7 +29,7 @@ pub(super) struct Client<'w> {
 }
 
 impl<'w> Client<'w> {
-    /// Starts a program, with the data directory of this name if one is given.
+    /// Starts a program. `data` is the name of its data directory, if it has one.
     pub(super) fn start(world: &'w World, machine: usize, kind: &Kind, data: Option<&str>) -> Self {
         let setup = json!([kind, data.map(|name| world.path(name))]);
         let mut command = world.command(machine, std::env::current_exe().expect("this program"));

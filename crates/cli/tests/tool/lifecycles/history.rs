@@ -1,4 +1,4 @@
-//! Executes a [`Plan`] with real processes, checks H4, and tells the [`Oracle`] every answer.
+//! Runs a [`Plan`] with real processes, checks for silent stalls, and feeds the [`Oracle`].
 
 use {
     super::{
@@ -43,7 +43,7 @@ fn run(world: &World, plan: &Plan) {
         history.act(*action);
         if let Some(duration) = duration {
             history.exercise();
-            // This is how long the fault lasts. No check depends on it.
+            // Sleep to let the fault last for its planned duration. No check relies on this timing.
             if let Some(rest) = duration.checked_sub(started.elapsed()) {
                 thread::sleep(rest);
                 history.exercise();
@@ -143,7 +143,8 @@ impl<'w> History<'w> {
         self.oracle.set_state(member, self.roles[&member], state);
     }
 
-    /// Does nothing if the content that a backup would have is uncertain.
+    /// Backs up `member`, wipes all writers and restores the backup. Does nothing if `member` is
+    /// unavailable or the group may have forked, because the backup's content would be unknown.
     fn restore(&mut self, member: usize) {
         let content = self.settle().remove(&member);
         let Some(content) = content.filter(|_| !self.oracle.may_be_forked()) else {
@@ -174,7 +175,7 @@ impl<'w> History<'w> {
         }
     }
 
-    /// Makes a strong read on each of `members`, and returns those that succeed.
+    /// Runs a strong read on each of `members`, and returns the successful results by member.
     fn read(&mut self, members: &[usize]) -> BTreeMap<usize, Content> {
         for member in members {
             self.client(*member).send(&Request::ReadStrong);
@@ -191,7 +192,7 @@ impl<'w> History<'w> {
         contents
     }
 
-    /// H4: waits until each running member answers or says why it cannot.
+    /// Waits until each running member either serves a read or reports a stall (guarantee H4).
     fn settle(&mut self) -> BTreeMap<usize, Content> {
         let mut silent = self.running();
         let mut contents = BTreeMap::new();
@@ -215,7 +216,7 @@ impl<'w> History<'w> {
         let status = self.client(member).status();
         match status.stall {
             Some(stall) => stall.contains(ADVICE) && has_said(&self.client(member).process, ADVICE),
-            // A reader that has never met the group has no voters to miss.
+            // A reader that never joined the group knows no voters, so it cannot report a stall.
             None => status.lineage.is_none() && !self.roles[&member].votes,
         }
     }
@@ -224,7 +225,7 @@ impl<'w> History<'w> {
     /// whether all writes succeeded and all running members agree.
     fn exercise(&mut self) -> bool {
         let online: Vec<_> = self.settle().into_keys().collect();
-        // A stalled writer tries too: if its write is rejected, it must never appear.
+        // Also write through a stalled writer, to check that a rejected write never takes effect.
         if let Some(stalled) = self
             .running_voters()
             .into_iter()
@@ -268,7 +269,7 @@ impl<'w> History<'w> {
         if self.world.is_lan() {
             self.act(Action::Partition(0));
         }
-        // Members with state come first, so that healing does not excuse a fork.
+        // Start members with state first. Otherwise the oracle would assume a fork and check less.
         let mut members: Vec<_> = self.roles.keys().copied().collect();
         members.sort_by_key(|member| {
             (
@@ -285,7 +286,7 @@ impl<'w> History<'w> {
         }
     }
 
-    /// Waits until all running members agree, and follows the advice of a group that stays stalled.
+    /// Waits until all running members agree. Runs `mosaik group recover` if a stall persists.
     fn converge(&mut self) {
         let mut since = Instant::now();
         let has_converged = holds_within(seconds(90), || {

@@ -1,11 +1,11 @@
 //! Collections with default settings, in processes that start, stop and fail.
 //!
-//! These tests check four promises against what users are told:
+//! These tests check four guarantees, using only the replies and messages that users see:
 //!
-//! - **H1** Nobody starts from an empty state beside a member that holds the state.
+//! - **H1** No member starts from an empty state while it can reach one that holds the state.
 //! - **H2** An acknowledged write is never replaced by an earlier one, or undone silently.
 //! - **H3** A reader never writes, directly or through a merge.
-//! - **H4** A group that cannot continue says so, and names the command that helps.
+//! - **H4** A stalled group reports the stall and suggests a command that recovers it.
 //!
 //! [`cases`] are fixed situations, [`history`] generates random ones for the [`oracle`], and
 //! [`released`] covers upgrades. All of them mostly wait for default timeouts, so each test runs

@@ -1,10 +1,10 @@
-//! Checks H1 to H3 against what the clients of one map were told.
+//! Checks the replies to one map's clients against guarantees H1 to H3 of the parent module.
 //!
-//! Writes are issued one at a time, with increasing values. Each goes to [`SHARED`] or to a key of
-//! its own. A strong read must reflect every acknowledged write, with two exceptions that the
-//! oracle derives from the faults and never from the group's own account:
+//! Writes are issued one at a time, with increasing values. Each goes to [`SHARED`] or to a unique
+//! key. A strong read must reflect every acknowledged write, with two exceptions. The oracle infers
+//! these from the injected faults, without trusting the group's status:
 //!
-//! - The state ends with the last process or directory that holds it.
+//! - The state is lost when the last process or directory that holds it is gone.
 //! - The group may fork while a writer cannot reach the state. The check is then deferred until all
 //!   members agree again: writes without a conflict must be there, and any loss must be reported.
 
@@ -19,11 +19,11 @@ use {
 /// The key that all writers overwrite.
 pub(super) const SHARED: &str = "k";
 
-/// A process, or the data directory that it left.
+/// The oracle's model of a member: a live process, or the data directory of a stopped one.
 struct Member {
     role: Role,
     state: State,
-    /// The highest value of each key that it has written or read. Empty until it has been online.
+    /// The highest value that the member has written or read per key. Empty if never online.
     held: Content,
 }
 
@@ -37,12 +37,12 @@ pub(super) struct Oracle {
     unknown: BTreeSet<u64>,
     /// Writes that were rejected, or undone by a restore.
     forbidden: BTreeSet<u64>,
-    /// Writes that only readers hold, while the writers have gone on without them.
+    /// Writes that the writers have lost and that survive only on readers.
     orphaned: BTreeSet<u64>,
     may_be_forked: bool,
     has_lost_voter: bool,
     has_restored: bool,
-    /// The number of loss reports when the members last agreed.
+    /// The number of warnings about lost writes at the time when all members last agreed.
     reports: usize,
 }
 
@@ -51,7 +51,7 @@ impl Oracle {
         self.may_be_forked
     }
 
-    /// Generations never merge, so a fork across a restore may last.
+    /// Returns whether a fork may be permanent. A restored group never merges with the original.
     pub(super) fn may_stay_apart(&self) -> bool {
         self.may_be_forked && self.has_restored
     }
@@ -85,7 +85,7 @@ impl Oracle {
         self.look_for_fork();
     }
 
-    /// The entries of `expected` that `content` lacks, or has an earlier value for.
+    /// Returns the entries of `expected` that are absent or outdated in `content`.
     fn missing(&self, expected: &Content, content: &Content) -> Content {
         let mut missing = expected.clone();
         missing.retain(|key, value| {
@@ -117,9 +117,9 @@ impl Oracle {
             let mut rivals = far.iter().filter(|member| member.role.votes);
             self.may_be_forked |= match (has_voter, has_state) {
                 (true, true) => false,
-                // A voter that lags may continue only if those it knew have ended.
+                // Voters with stale state can fork only if another voter is gone for good.
                 (true, false) => self.has_lost_voter,
-                // A newcomer continues from a reader, although silent voters may be alive.
+                // A new voter resumes from a reader. That is a fork if an old voter is still alive.
                 (false, true) => rivals.any(|member| member.state != State::Down),
                 (false, false) => !self.expected.is_empty() || rivals.next().is_some(),
             };
@@ -129,7 +129,7 @@ impl Oracle {
         }
     }
 
-    /// All writers were discarded, and `member` was given a backup with this content.
+    /// Records that all writers were wiped and that `member` was restored from `backup`.
     pub(super) fn restored(&mut self, member: usize, backup: &Content) {
         self.forbidden
             .extend(self.missing(&self.expected, backup).into_values());
@@ -185,8 +185,8 @@ impl Oracle {
         self.hold(member, content);
     }
 
-    /// These members have just read the same content in the same lineage. `reports` is the number
-    /// of warnings about lost writes so far.
+    /// Records that `members` agree on `content`, and checks that no write was lost silently.
+    /// `reports` is the number of warnings about lost writes so far.
     pub(super) fn agreed(&mut self, members: &[usize], content: &Content, reports: usize) {
         let absent = self
             .members
@@ -239,7 +239,7 @@ mod tests {
         [(SHARED.to_owned(), value)].into()
     }
 
-    /// Writer 0 writes 2, which reader 1 reads. Then the writer is replaced.
+    /// Returns an oracle whose writer restarted empty, so that only the reader holds the value 2.
     fn replaced_beside(reader: State) -> Oracle {
         let mut oracle = Oracle::default();
         oracle.set_state(0, WRITER, State::Running);

@@ -1,4 +1,4 @@
-//! Generates the steps of a history from a seed.
+//! Generates a random sequence of faults and other actions from a seed.
 
 use {
     super::{
@@ -16,7 +16,7 @@ pub(super) struct Role {
     pub(super) is_durable: bool,
 }
 
-/// Members are named by the number of their machine.
+/// One step of a plan. Members are identified by their machine's index.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Action {
     Start(usize),
@@ -24,9 +24,9 @@ pub(super) enum Action {
     Restart(usize, Exit),
     Pause(usize),
     Resume(usize),
-    /// Separates the machines whose bit is set from the others. Zero heals the network.
+    /// Cuts off the machines in this bit mask from the others. A mask of zero heals the partition.
     Partition(usize),
-    /// A short program that writes and exits.
+    /// Runs a short-lived program that writes and exits.
     Script {
         votes: bool,
         exit: Exit,
@@ -39,8 +39,8 @@ pub(super) enum Action {
 pub(super) struct Plan {
     pub(super) layout: Layout,
     pub(super) roles: Vec<Role>,
-    /// Each action, and the least time until the next one. With `None`, the next one follows before
-    /// the group has reacted.
+    /// The actions, each with a minimum delay before the next. With `None`, the next action runs
+    /// immediately, before the group can react.
     pub(super) steps: Vec<(Action, Option<Duration>)>,
 }
 
@@ -72,7 +72,7 @@ impl Plan {
     pub(super) fn new(seed: u64) -> Self {
         let mut random = Random(seed);
         let layout = [Layout::OneMachine, Layout::Lan][(seed % 2) as usize];
-        // None, about half or all of the members have a data directory.
+        // Choose whether none (0), about half (1) or all (2) of the members have a data directory.
         let durable = random.below(3);
         let roles: Vec<_> = (0..random.pick(&[1, 2, 2, 3, 3, 3, 4, DESK]))
             .map(|member| Role {
@@ -118,7 +118,7 @@ impl Plan {
                 _ => (Action::End(member, exit), State::Down),
             };
             states[member] = state;
-            // Below the election timeout, above it, and above the death timeout.
+            // 0 s triggers no timeout, 3 s triggers an election, and 7 s gets a peer declared dead.
             let seconds = random.pick(&[None, Some(0), Some(0), Some(3), Some(7)]);
             steps.push((action, seconds.map(Duration::from_secs)));
         }

@@ -19,23 +19,23 @@ use {
     tracing_subscriber::EnvFilter,
 };
 
-/// Holds the program's [`Kind`] and data directory, as JSON.
+/// Environment variable that holds the program's [`Kind`] and data directory, as JSON.
 pub(super) const SETUP: &str = "MOSAIK_TEST_PROGRAM";
-/// Precedes each reply, to tell it from the output of the test harness.
+/// The prefix that distinguishes replies from the output of the test harness.
 pub(super) const MARK: &str = "@@ ";
 pub(super) const CLAIM_LEASE: Duration = Duration::from_secs(10);
 
 pub(super) type Content = BTreeMap<String, u64>;
 
-/// What the program opens.
+/// The collection that the program opens, and the program's role in it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Kind {
     Writer,
     WriterWithoutVote,
     Reader,
-    /// Writes a map that requires tickets, and issues one to itself.
+    /// A writer of a ticket-protected map. It issues its own ticket.
     Issuer,
-    /// Writes a map that requires tickets signed with this key, but has none.
+    /// A writer without a ticket, on a map that requires tickets signed with the given key.
     Ticketless(String),
     CellWriter,
     CellReader,
@@ -47,9 +47,9 @@ pub(super) enum Kind {
 pub(super) enum Request {
     Online,
     Status,
-    /// The public key of a [`Kind::Issuer`].
+    /// Replies with the public key of a [`Kind::Issuer`].
     Key,
-    /// A local read of everything.
+    /// Reads the whole collection from the local replica.
     Read,
     /// A strong read of a whole map.
     ReadStrong,

@@ -1,4 +1,4 @@
-//! Upgrades from a released version: its directories open, and its nodes share a group with ours.
+//! Tests compatibility with the data directories and running nodes of a released version.
 //!
 //! `fixtures/maps-bc0eff1.tgz` was written by the tool of commit `bc0eff1`, with
 //! `fixtures/write-maps.sh`.
@@ -38,7 +38,7 @@ fn opens_whole(world: &World, directories: &[&str]) {
         0,
         &["restore", &world.path("backup"), &world.path("restored")],
     );
-    // Twice: what this version makes of the directories must open as well.
+    // Run twice, to check that the directories still open after this version has written to them.
     for (price, next) in [("45", "46"), ("46", "47")] {
         let keep = |name: &&str| world.map(0, "keep", &["--data-dir", &world.path(name)]);
         let keepers: Vec<_> = directories.iter().map(keep).collect();
@@ -52,11 +52,11 @@ fn opens_whole(world: &World, directories: &[&str]) {
     }
 }
 
-/// `MOSAIK_OLD_TOOL` names the version to upgrade from. Without it, this is a rolling restart.
+/// Upgrades from the binary in `MOSAIK_OLD_TOOL`. If that is unset, tests a rolling restart.
 #[test]
 fn three_keepers_are_upgraded_one_at_a_time_under_writes() {
     let old = &std::env::var("MOSAIK_OLD_TOOL").unwrap_or_else(|_| TOOL.to_owned());
-    // Keeper 0 founds the group, so the leader goes either first or last.
+    // Keeper 0 is the initial leader, so these orders upgrade the leader either first or last.
     let variants = [
         (true, [0, 1, 2]),
         (true, [2, 1, 0]),

@@ -14,9 +14,9 @@ use {
     testkit::or_skip,
 };
 
-/// How many jobs may run however busy the machine is.
+/// The number of concurrent jobs allowed even on a busy machine.
 const MIN_JOBS: usize = 2;
-/// The jobs of all tests in this process.
+/// The number of running jobs, across all tests in this process.
 static RUNNING: AtomicUsize = AtomicUsize::new(0);
 
 /// Reads the environment variable `MOSAIK_LIFECYCLE_<name>`.
@@ -27,7 +27,7 @@ pub(super) fn setting<T: FromStr>(name: &str) -> Option<T> {
     Some(value.unwrap_or_else(|_| panic!("invalid {name}: {text}")))
 }
 
-/// Runs each job in a world of its own, and panics at the end if any of them failed.
+/// Runs each job in a separate [`World`], and panics at the end if any job failed.
 pub(super) fn run_all<F: FnOnce(&World) + Send>(jobs: Vec<(String, Layout, F)>) {
     assert!(!jobs.is_empty(), "the settings select nothing to run");
     let total = jobs.len();
@@ -51,7 +51,7 @@ pub(super) fn run_all<F: FnOnce(&World) + Send>(jobs: Vec<(String, Layout, F)>) 
     assert!(failed.is_empty(), "{count} of {total} failed: {failed:#?}");
 }
 
-/// Runs a job in a thread with its name, which panic messages then show.
+/// Returns whether `job` passes. Runs it on a thread called `name`, so that panics identify it.
 fn passes(name: &str, layout: Layout, job: impl FnOnce(&World) + Send) -> bool {
     let run = || {
         if let Some(world) = or_skip("network namespaces", World::new(layout)) {
@@ -76,14 +76,14 @@ fn admit(limit: usize) {
         let running = RUNNING.load(Ordering::Relaxed);
         if running < limit && (running < MIN_JOBS || !is_busy) {
             RUNNING.fetch_add(1, Ordering::Relaxed);
-            // A job needs most of its processor time only after its group has formed.
+            // Delay the next job, because this job's CPU load shows only once its group forms.
             thread::sleep(Duration::from_millis(400));
             return;
         }
     }
 }
 
-/// Samples the run queue for a moment. Returns `true` if the system does not show it.
+/// Returns whether the machine is busy, judging by its run queue. An unknown load counts as busy.
 fn is_busy() -> bool {
     const SAMPLES: u32 = 10;
     let loads = (0..SAMPLES).map(|_| {

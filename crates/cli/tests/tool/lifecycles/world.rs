@@ -14,12 +14,12 @@ use {
 };
 
 pub(super) const TOOL: &str = env!("CARGO_BIN_EXE_mosaik");
-/// Worlds share no runtime directory and no link, so they can all use the same names.
+/// The network name. All cases can use the same one, because each [`World`] is isolated.
 pub(super) const NETWORK: &str = "lifecycles";
 pub(super) const STORE: &str = "prices";
-/// The command that a stalled group must name.
+/// The command that a stall message must suggest.
 pub(super) const ADVICE: &str = "mosaik group recover";
-/// The machine for scripts and short commands. Long-lived processes use the ones below it.
+/// The index of the machine for scripts and short commands. Long-lived processes use lower indices.
 pub(super) const DESK: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Fails if the layout needs namespaces and the kernel does not permit them.
+    /// Creates a test environment. Fails if `layout` needs namespaces and the kernel forbids them.
     pub(super) fn new(layout: Layout) -> Result<Self, String> {
         let switch = (layout == Layout::Lan).then(Namespace::hub).transpose()?;
         if let Some(switch) = &switch {
@@ -161,7 +161,7 @@ impl World {
         tool.lines()
     }
 
-    /// Does what a stalled group advises, for the writer on `machine`.
+    /// Runs `mosaik group recover` for the writer on `machine`.
     pub(super) fn recover(&self, machine: usize) {
         let nodes = self.group(machine, &["status", "--json"]);
         let node: serde_json::Value = serde_json::from_str(&nodes[0]).expect("a status");
@@ -170,7 +170,7 @@ impl World {
         if tool.wait(seconds(60)).success() {
             self.remark("recovered by command");
         } else {
-            // The group may have continued by itself in the meantime.
+            // Accept the failure only if the group has elected a leader by itself in the meantime.
             assert!(
                 has_said(&tool, "the group has a leader"),
                 "the advice does not help"
@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    /// Sends a signal and waits for the process to end, successfully unless it was killed.
+    /// Sends `signal` and waits for the process to exit. Asserts success, except after `KILL`.
     pub(super) fn end(&self, mut tool: Process, signal: &str) {
         self.note(format_args!("send SIG{signal}"));
         tool.signal(signal);
@@ -189,7 +189,7 @@ impl World {
         );
     }
 
-    /// Everything that any process has logged.
+    /// Returns the log lines of all processes.
     pub(super) fn logged(&self) -> Vec<String> {
         self.logs
             .borrow()
@@ -198,7 +198,7 @@ impl World {
             .collect()
     }
 
-    /// Adds a line to the transcript, with the minute and second as logs show them.
+    /// Adds a line to the transcript, with a timestamp (minute and second) that matches the logs.
     pub(super) fn note(&self, what: impl Display) {
         let now = SystemTime::UNIX_EPOCH.elapsed().expect("the clock is set");
         let (minute, second) = (now.as_secs() / 60 % 60, now.as_secs_f64() % 60.0);
@@ -206,7 +206,7 @@ impl World {
         self.story.borrow_mut().push(line);
     }
 
-    /// Adds to the line that is printed if the case passes.
+    /// Adds a note to the transcript and to the summary that is printed if the case passes.
     pub(super) fn remark(&self, what: impl Display) {
         self.note(&what);
         self.remarks.borrow_mut().push(format!("; {what}"));
@@ -240,18 +240,18 @@ pub(super) fn has_said(tool: &Process, text: &str) -> bool {
     tool.said().iter().any(|line| line.contains(text))
 }
 
-/// Whether `mosaik map keep` has been online.
+/// Returns whether the keeper has ever reported that the map is online.
 pub(super) fn is_ready(keeper: &Process) -> bool {
     has_said(keeper, "the map can be used")
 }
 
-/// Whether a log line has a field of this name that is greater than zero.
+/// Returns whether the log line contains `field=N` with `N` greater than zero.
 pub(super) fn counts(line: &str, field: &str) -> bool {
     let mut fields = line.split(' ').filter_map(|word| word.split_once('='));
     fields.any(|(name, value)| name == field && value.parse().is_ok_and(|count: u64| count > 0))
 }
 
-/// The deadline for something promised within `seconds`, with five more for observing it.
+/// Returns the test timeout for a guaranteed time limit, adding a margin of five seconds.
 pub(super) fn promised(limit_secs: f64) -> Duration {
     seconds(limit_secs + 5.0)
 }
@@ -269,7 +269,7 @@ pub(super) fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool)
     }
 }
 
-/// Waits for something that has no promised time.
+/// Waits until `condition` holds, and panics after a generous timeout.
 #[track_caller]
 pub(super) fn until(what: &str, condition: impl FnMut() -> bool) {
     assert!(holds_within(seconds(60), condition), "timed out: {what}");
