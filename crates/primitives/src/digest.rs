@@ -27,7 +27,7 @@ pub type UniqueId = Digest;
 /// A label that a peer attaches to itself, so that others can select peers by it.
 pub type Tag = UniqueId;
 
-/// Puts a number, in little-endian order, at the end of 32 zero bytes.
+/// Builds a digest that ends with the little-endian bytes `value` and is zero elsewhere.
 const fn numbered<const N: usize>(value: [u8; N]) -> Digest {
     let mut bytes = [0; Digest::LEN];
     let mut i = 0;

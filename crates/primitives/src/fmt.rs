@@ -9,7 +9,6 @@ use core::{
     ops::Deref,
 };
 
-/// The number of bytes that [`Short`] displays.
 const SHORT_BYTES: usize = 5;
 
 fn write_hex(bytes: &[u8], f: &mut Formatter<'_>) -> fmt::Result {

@@ -31,9 +31,9 @@ pub struct Limits {
     /// Size of the first answer on a sub-stream, in bytes. A complete discovery entry must fit.
     /// Default: 2 MiB.
     pub reply_bytes: usize,
-    /// Receive window of a sub-stream: data in bytes that a peer can send before this node reads
-    /// it. Default: 640 KiB, which is also the maximum: a larger window could hold unread data in
-    /// more than 1,024 pieces, and the transport then closes the whole connection.
+    /// How many unread bytes a peer can send on a sub-stream. Default and maximum: 640 KiB. With a
+    /// larger window, unread data could be split into more than 1,024 pieces, which makes iroh
+    /// close the whole connection.
     pub substream_window_bytes: u32,
     /// Size of a frame on any sub-stream, and therefore of one encoded datum, in bytes.
     /// Default: 64 MiB.

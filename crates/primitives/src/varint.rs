@@ -55,7 +55,7 @@ where
     let mut value = T::from(0);
     for (at, byte) in bytes.iter().enumerate() {
         let bits_left = 8 * size_of::<T>() - 7 * at;
-        // In the last possible byte, this also rejects the continuation bit.
+        // The last possible byte must have no excess bits and no continuation bit.
         if bits_left <= 7 && byte >> bits_left != 0 {
             return Err(Error::Overflow);
         }

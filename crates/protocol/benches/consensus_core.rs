@@ -46,7 +46,7 @@ impl World {
             committed: 0,
             out,
         };
-        // Acknowledge each core's first write (its hard state, token 1) and connect the cores.
+        // Confirm that each core's initial hard state (token 1) is stored, then link the cores.
         for id in 0..MEMBERS {
             let token = mosaik_protocol::consensus::Token(1);
             world.inbox.push_back((id, Input::Persisted(token)));

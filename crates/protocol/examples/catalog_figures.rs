@@ -81,7 +81,7 @@ fn main() {
     assert_eq!(falsely, 0, "nobody alive is reported departed");
 }
 
-/// Kills ten nodes in turn and returns the longest time any node took to notice a failure.
+/// Kills ten nodes in turn, and returns the longest time that a node took to detect a failure.
 fn slowest_report(world: &mut World) -> Duration {
     let mut slowest = Duration::ZERO;
     for victim in 1..=10 {

@@ -23,7 +23,7 @@ use {
     testkit::seconds,
 };
 
-/// A backoff that returns a few short delays and then `after`. `reached` counts the latter.
+/// A backoff that returns a few short delays, then `after` forever. `reached` counts each `after`.
 #[derive(Clone)]
 struct ScriptedBackoff {
     after: Option<Duration>,
@@ -119,7 +119,7 @@ impl Doomed {
 
     fn kill(self) {
         self.runtime.shutdown_background();
-        // Dropping the networks would send leave messages.
+        // Leak the networks, because dropping them would send leave messages.
         std::mem::forget(self.held);
     }
 }
@@ -150,7 +150,7 @@ async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
         .with_backoff(gives_up.clone())
         .build();
     gives_up.reached().await;
-    // No entry changes, so the consumer must retry without being notified.
+    // Admit the consumer without changing a discovery entry, so that it must retry unprompted.
     open.store(true, Ordering::Release);
     within("admitted", producer.when().online()).await;
 }

@@ -9,7 +9,7 @@ use {
     std::sync::{Arc, Mutex},
 };
 
-/// A validator that accepts clerk tickets forever, and other tickets until the `others` expiry.
+/// A validator that always accepts the ticket `b"clerk"`, and any other until `others` expires.
 #[derive(Clone)]
 pub struct Clerks {
     pub others: Arc<Mutex<Expiration>>,

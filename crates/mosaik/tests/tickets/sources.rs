@@ -49,7 +49,6 @@ async fn a_list_of_revocations_follows_its_file_and_its_loss_has_the_effect_that
     assert!(is_revoked(&lenient, "2") && !is_revoked(&lenient, "4"));
 }
 
-/// Accepts everything.
 struct Anything;
 
 impl TicketValidator for Anything {

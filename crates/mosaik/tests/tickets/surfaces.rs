@@ -27,7 +27,7 @@ use {
     testkit::seconds,
 };
 
-/// A read or write that takes longer counts as denied for this attempt.
+/// How long a trial read or write may take before it counts as denied.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
 struct Issuer {

@@ -20,7 +20,6 @@ use {
 
 type Result<T> = core::result::Result<T, EncodeError>;
 
-/// Size of the serializer's inline buffer.
 const BUFFER_BYTES: usize = 64;
 /// Maximum length of a `u64` encoded as a varint.
 const MAX_VARINT_BYTES: usize = 10;
@@ -57,7 +56,6 @@ pub(super) fn write<T: Serialize + 'static>(value: &T, out: &mut BytesMut) -> Re
     Ok(true)
 }
 
-/// Decodes a value from the compact encoding.
 pub(super) fn read<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T> {
     let mut value = None::<T>;
     if let Some(value) = (&mut value as &mut dyn Any).downcast_mut::<Option<Vec<u8>>>() {

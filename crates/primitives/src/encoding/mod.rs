@@ -74,7 +74,7 @@ impl Plan {
 
     #[cold]
     fn find<T: DeserializeOwned>(id: TypeId) -> &'static Self {
-        /// One leaked entry per type that the program sends or receives, so the size is bounded.
+        /// The cache of plans. Leaking them is harmless, because there is only one per type.
         static PLANS: RwLock<Option<HashMap<TypeId, &'static Plan>>> = RwLock::new(None);
         // Poisoning can be ignored: a panic cannot leave the map half updated.
         let plans = PLANS.read().unwrap_or_else(PoisonError::into_inner);
@@ -103,7 +103,7 @@ impl Plan {
             .or_insert_with(|| Box::leak(Box::new(plan)))
     }
 
-    /// Returns `true` if `T` is already trusted or the compact `bytes` pass the round-trip check.
+    /// Checks that the compact `bytes` round-trip, unless enough values of `T` already have.
     #[inline]
     fn is_readable<T: Serialize + DeserializeOwned + 'static>(&self, bytes: &[u8]) -> bool {
         self.read_back.load(Ordering::Relaxed) == READ_BACK || self.reads_back::<T>(bytes)
@@ -169,7 +169,7 @@ where
         return Ok(());
     };
     buffer.truncate(before);
-    // Fall back to the compact encoding, which may work even if the shape calls for names.
+    // The named encoding failed. Try the compact one, which may still work for this value.
     let is_whole = compact::write(value, buffer) == Ok(true);
     let bytes = &buffer[before..];
     if is_whole && !bytes.starts_with(&MARKER) && is_written_back::<T>(bytes) {

@@ -24,7 +24,7 @@ use {
 
 /// Maximum nesting depth of a value.
 pub(super) const MAX_DEPTH: u16 = 256;
-/// Base budget of values to decode. Each input byte adds [`STEPS_PER_BYTE`].
+/// The decoder visits at most this many values, plus [`STEPS_PER_BYTE`] per input byte.
 const STEPS: usize = 4_096;
 const STEPS_PER_BYTE: usize = 64;
 
@@ -186,7 +186,7 @@ impl<'de> Input<'de> {
         }
     }
 
-    /// Consumes the next byte and returns `true` if it is a [`Tag::End`].
+    /// If the next byte is [`Tag::End`], consumes it and returns `true`.
     fn ends(&mut self) -> Result<bool> {
         let is_end = *self.rest.first().ok_or_else(ends_early)? == Tag::End as u8;
         if is_end {
@@ -741,7 +741,6 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
     }
 }
 
-/// Gives a visitor the elements of a sequence.
 struct Seq<'i, 'de> {
     input: &'i mut Input<'de>,
     elements: Elements<'de>,
@@ -822,7 +821,6 @@ impl<'de> Pairs<'de> {
     }
 }
 
-/// Gives a visitor the entries of a map.
 struct Map<'i, 'de> {
     input: &'i mut Input<'de>,
     pairs: Pairs<'de>,
@@ -874,7 +872,6 @@ impl<'de> MapAccess<'de> for &mut Map<'_, 'de> {
     }
 }
 
-/// Gives a visitor an enum variant and its payload.
 struct Variant<'i, 'de> {
     input: &'i mut Input<'de>,
     name: &'de str,

@@ -7,13 +7,11 @@ use {
     std::{collections::HashSet, sync::Arc},
 };
 
-/// Maximum number of differences reported.
 const MAX_DIFFERENCES: usize = 8;
 /// Maximum length of one reported difference, in characters.
 const MAX_DIFFERENCE_CHARS: usize = 400;
 /// Maximum nesting depth compared. The decoder rejects deeper values.
 const MAX_DEPTH: usize = 256;
-/// Maximum number of node pairs compared.
 const MAX_PAIRS: usize = 65_536;
 
 /// The differences that prevent one type from decoding another type's values.

@@ -12,7 +12,6 @@ use {
 
 /// The number of different placeholders to try for a type that rejects them.
 pub(super) const ATTEMPTS: u8 = 8;
-/// Maximum nesting depth of a placeholder.
 const MAX_DEPTH: u8 = 32;
 
 /// Strings that validating types commonly accept, such as numbers, timestamps and addresses.

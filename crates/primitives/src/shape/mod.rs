@@ -25,7 +25,7 @@ use {
     std::sync::Arc,
 };
 
-/// Maximum size of an encoded shape in bytes. A type with a larger one has no shape.
+/// Maximum size of an encoded shape in bytes. [`Shape::of`] returns `None` for larger shapes.
 pub const MAX_WIRE_BYTES: usize = 32 << 10;
 pub(crate) const MAX_NODES: usize = 4_096;
 

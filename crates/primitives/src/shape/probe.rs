@@ -161,7 +161,7 @@ enum Stage {
 
 struct EnumDraft {
     names: &'static [&'static str],
-    /// How many of the two checks that names map one-to-one to variant indices have passed.
+    /// The number of passed checks (up to two) that each variant has exactly one name.
     checked: u8,
     of: Vec<Option<Id>>,
 }
@@ -204,8 +204,7 @@ impl Prober {
         self.is_known(id) || self.drafts[usize::from(id)].1
     }
 
-    /// Takes the node of the child just probed, or [`Node::Any`] if it never called the
-    /// deserializer.
+    /// Returns the node that the last probed child requested, or [`Node::Any`] if it made no call.
     fn asked(&mut self) -> Id {
         let asked = self.last.take();
         asked.unwrap_or_else(|| self.leaf(Node::Any))
@@ -223,7 +222,7 @@ impl Prober {
     fn finish(self) -> Probed {
         let nodes = self.drafts.into_iter().map(|(draft, _)| match draft {
             Draft::Known(node) => node,
-            // The draft is unfinished because its parent stopped visiting it.
+            // Treat a node that was never fully probed as an unknown type.
             _ => Node::Any,
         });
         let shape = Shape {
@@ -675,8 +674,8 @@ impl StructDraft {
         Draft::Struct(self)
     }
 
-    /// Returns the indices and (name, attempt) pairs of the `wanted` fields, except for aliases and
-    /// fields that rejected all placeholders.
+    /// Selects the `wanted` fields to fill with placeholders, as indices and (name, attempt) pairs.
+    /// Skips aliases and fields that rejected all placeholders.
     fn given(
         &self,
         wanted: impl Fn(&Name) -> bool,
@@ -702,7 +701,7 @@ impl StructDraft {
         match end {
             _ if refused => self.names[places[asked - 1]].attempt += 1,
             Err(Stop::DuplicateField(name)) if asked > 1 => {
-                // serde lists the names of one field consecutively.
+                // serde lists a field's names together, so this is an alias of the previous name.
                 let first = places[asked - 2];
                 self.names[first].field = Some(name);
                 self.names[places[asked - 1]].alias_of = Some(first);
@@ -711,8 +710,7 @@ impl StructDraft {
         }
     }
 
-    /// Returns `true` if two adjacent names may be aliases, but no placeholder was accepted to test
-    /// it.
+    /// Returns `true` if two adjacent names have the same type but could not be tested as aliases.
     fn is_ambiguous(&self) -> bool {
         let mut pairs = self.names.windows(2);
         pairs.any(|pair| {
@@ -720,8 +718,8 @@ impl StructDraft {
         })
     }
 
-    /// Finds the next required field, by supplying only the known ones and reading the missing
-    /// field error.
+    /// Finds one more required field: supplies only the fields known to be required, and sees which
+    /// field serde reports as missing.
     fn learn_required<'de, V: Visitor<'de>>(
         &mut self,
         prober: &mut Prober,
@@ -785,8 +783,7 @@ impl StructDraft {
     }
 }
 
-/// Gives a visitor struct fields. Fields with an attempt number get a placeholder; others are
-/// probed.
+/// Gives a visitor struct fields: a placeholder if the field has an attempt number, else a probe.
 struct Given<'p> {
     prober: &'p mut Prober,
     depth: usize,

@@ -23,7 +23,7 @@ use {
 const MAX_PEERS: usize = 16;
 /// A peer is forgotten after this long without a sign of skew, and can then be reported again.
 const FORGET_AFTER: Duration = Duration::from_mins(10);
-/// A smaller clock difference may be just network delay.
+/// The smallest clock difference that is reported. Anything less may be just network delay.
 const MIN_SKEW: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]

@@ -28,7 +28,7 @@ struct Answer {
     items: usize,
     push: Vec<NodeKey>,
     wanted: Vec<Item>,
-    /// A version of this node's entry that the peer claims to hold and that beats the current one.
+    /// Set if the peer claims to hold a newer version of this node's own entry.
     own: Option<Version>,
     statements: Vec<Gossip>,
     /// Whether the reply was truncated to fit the size limits.
@@ -162,8 +162,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Queues pulls for the `wanted` entries. If this node opened the comparison, session `opened`
-    /// waits for them to arrive.
+    /// Queues pulls for the `wanted` entries. `opened` is the comparison's session if this node
+    /// started it; the session then stays open until the entries arrive.
     fn want(&mut self, now: Instant, from: NodeKey, opened: Option<u32>, wanted: &[Item]) {
         for item in wanted {
             let noted = self.pull(now, item.peer, item.version, from, Claim::Offered);

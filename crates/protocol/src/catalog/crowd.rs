@@ -33,9 +33,8 @@ use {
     },
 };
 
-/// Maximum size of the random sample.
 const MAX_SAMPLE: usize = 16;
-/// Number of sampled peers with which a node compares landmarks, and so stays connected.
+/// Number of sampled peers that a node regularly syncs with, to keep the network connected.
 const SAMPLE_PARTNERS: usize = 3;
 /// Number of recently discarded entries that are cached to seed the samples of joining nodes.
 const MAX_RECENT: usize = 64;
@@ -51,12 +50,12 @@ const CALL_BACKOFF_MIN: Duration = Duration::from_secs(3);
 const CALL_BACKOFF_MAX: Duration = Duration::from_hours(1);
 /// A node whose last broadcast is older than this assumes that the broadcast was delivered.
 const DELIVERED_AFTER: Duration = Duration::from_secs(10);
-/// Number of rings on which a node's monitor answers its topic broadcast. More than one, in case
-/// the first monitor is dead.
+/// A node's topic broadcast is answered by its monitors on this many hash rings. Using more than
+/// one ring tolerates a dead monitor.
 const ANSWERING_RINGS: usize = 2;
 /// Maximum number of topics in one `Gossip::Call`.
 const MAX_CALL_TOPICS: usize = 512;
-/// Maximum number of entries offered to a legacy peer at once.
+/// Maximum number of entries offered at once to a peer that runs an older version.
 const MAX_LEGACY_OFFERS: usize = 256;
 /// Maximum number of peers remembered as not supporting `Message::CompareShared`.
 const MAX_LEGACY_PEERS: usize = 1_024;
@@ -150,7 +149,7 @@ impl Crowd {
         self.legacy.remove(peer);
     }
 
-    /// Records that the program added `peer`. `is_in` is false if its entry was refused.
+    /// Records that the program added `peer` by hand. `is_in` is false if the entry was refused.
     pub(super) fn fed(&mut self, peer: NodeKey, is_in: bool) {
         if is_in {
             self.fed.insert(peer);
@@ -238,8 +237,8 @@ impl<A: Authority> Catalog<A> {
         !self.crowd.is_on || self.crowd.would_sample(peer) || self.keeps(peer, &record.topics)
     }
 
-    /// Returns whether an item from a comparison of `topics` is worth pulling. If this node has
-    /// none of the topics, only landmarks are.
+    /// Returns whether to pull an entry listed in a comparison of `topics`. If this node has none
+    /// of the topics, it pulls only the entries of landmarks.
     pub(super) fn may_keep(&self, topics: Option<&[Topic]>, item: &Item) -> bool {
         topics.is_none_or(|topics| self.is_topic_peer(topics))
             || landmark_position(&item.peer) <= self.store.last_landmark()
@@ -285,8 +284,7 @@ impl<A: Authority> Catalog<A> {
         self.update_view_mode(now, out);
     }
 
-    /// Returns whether this node keeps a full view and no peer has claimed that the network is
-    /// large.
+    /// Returns whether this node keeps a full view and no peer has reported a large network.
     pub(super) const fn is_small(&self) -> bool {
         !self.crowd.is_on && !self.crowd.is_claimed
     }
@@ -584,7 +582,7 @@ impl<A: Authority> Catalog<A> {
         let chosen = others[self.prng.below(others.len())];
         let session = self.prng.next() as u32;
         if let Some(own) = self.own().filter(|_| chosen != self.config.me) {
-            // Open a full comparison like a joining node; the peer replies with a sample.
+            // Request a full comparison, as a joining node does, to make the peer send a sample.
             let content = RangeContent::Items(vec![own.item()]);
             let message = Message::Compare {
                 session,
@@ -611,7 +609,7 @@ impl<A: Authority> Catalog<A> {
             RangeContent::Fingerprint { count, .. } => *count as usize,
             RangeContent::Items(items) => items.len(),
         });
-        // A sender with more entries can already tell that the network is large.
+        // Send a sample only if the peer knows too few entries to tell that the network is large.
         if known.sum::<usize>() <= self.config.limits.crowd_above {
             self.send_sample(from, out);
         }

@@ -24,8 +24,7 @@ const REPEAT_MAX: Duration = Duration::from_millis(250);
 const LOST_AFTER: Duration = Duration::from_secs(2);
 /// After this many unanswered probes, probing slows to the regular interval.
 const MAX_FAST_PROBES: u32 = 32;
-/// Extra delay before suspecting a peer again that refuted a suspicion but still ignores our
-/// probes.
+/// Extra delay before an unresponsive peer is suspected again after refuting a suspicion.
 const REFUTATION_GRACE: Duration = Duration::from_secs(5);
 /// Maximum number of unanswered probes tracked per peer.
 const MAX_OUTSTANDING: usize = 32;
@@ -33,27 +32,27 @@ const MAX_OUTSTANDING: usize = 32;
 const MISSES: core::ops::RangeInclusive<u32> = 4..=16;
 /// Target probability that packet loss alone causes a suspicion. See `misses_needed`.
 const FALSE_ALARM: f64 = 1e-6;
-/// Reporters remembered per suspicion.
+/// Maximum number of reporting nodes recorded for one suspect.
 const MAX_REPORTERS: usize = 4;
 /// Networks above this size probe half as often.
 const LARGE_NETWORK_NODES: usize = 128;
 /// How long a peer that this node does not normally monitor is probed after a sign of failure.
 const TEMPORARY_WATCH: Duration = Duration::from_secs(3);
-/// Delay before a first probe that needs a new connection, plus jitter of `SETTLE_PER_NODE` per
-/// node up to `SETTLE_MAX`. Ring neighbours change often while a network grows, so waiting avoids
-/// short-lived connections. The jitter keeps nodes that start together from dialing together.
+/// Delay before the first probe of an unconnected peer. Ring neighbours change often while a
+/// network grows, so waiting avoids short-lived connections. Jitter of `SETTLE_PER_NODE` per node,
+/// at most `SETTLE_MAX`, is added so that nodes do not all dial at once.
 const SETTLE: Duration = Duration::from_secs(1);
 const SETTLE_PER_NODE: Duration = Duration::from_millis(20);
 const SETTLE_MAX: Duration = Duration::from_secs(5);
-/// Each membership change postpones the first probe again, up to this total. A network on a busy
-/// machine grows slowly, and short-lived connections would add to the load.
+/// Maximum total delay of a first probe. Each membership change restarts the `SETTLE` delay, so
+/// that a slowly growing network avoids short-lived connections too.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Watch {
     chosen: Instant,
     next_probe: Instant,
-    /// When the first probe was sent after the peer was last heard from.
+    /// When the current run of unanswered probes began.
     silent_since: Option<Instant>,
     misses: u32,
     outstanding: VecDeque<(u64, Instant)>,
@@ -295,8 +294,8 @@ impl Detector {
         silent
     }
 
-    /// Records a suspicion. Returns true for the first two reporters, which determine when the
-    /// suspect is declared down.
+    /// Records a suspicion. Returns whether to forward it: only the first two reporters affect when
+    /// the suspect is declared down.
     pub(super) fn suspect(&mut self, now: Instant, suspicion: &Suspicion) -> bool {
         let suspect = self.suspects.entry(suspicion.peer).or_insert(Suspect {
             report: *suspicion,
@@ -336,8 +335,7 @@ impl Detector {
             .map_or(0, |suspect| suspect.reporters.len())
     }
 
-    /// Handles the latest version and incarnation of `peer`. Returns whether they refute a
-    /// suspicion.
+    /// Handles an announcement by `peer`. Returns whether it refutes a pending suspicion.
     pub(super) fn announced(
         &mut self,
         now: Instant,

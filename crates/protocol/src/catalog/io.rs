@@ -47,14 +47,13 @@ pub struct Config {
     /// A peer that has been silent for this long, and does not answer probes, is suspected.
     /// Default: 1 s.
     pub suspect_after: Duration,
-    /// How long a suspect has to refute the reports of two peers. It has two and a half times as
-    /// long if only one peer reports it. Default: 1.1 s.
+    /// How long a peer has to refute a suspicion that two nodes have reported. With only one
+    /// reporter, the peer has 2.5 times as long. Default: 1.1 s.
     pub refute_within: Duration,
     /// Number of departures to remember, so that older entries do not come back. Default: 8,192.
     pub tombstones: usize,
-    /// Number of entries that can be pulled or queued at the same time, counted for each source
-    /// that offered them. One source gets at most a quarter, and less if several sources offer
-    /// much. Default: 4,096.
+    /// Maximum number of queued or in-flight requests for entries. An entry counts once for each
+    /// peer that offered it. One peer's offers may use at most a quarter. Default: 4,096.
     pub pulls: usize,
 }
 
@@ -81,7 +80,7 @@ impl Config {
         }
     }
 
-    /// The size above which a broadcast is refused. Statements have a fixed size and always fit.
+    /// Returns the maximum size of a broadcast. The lower bound lets every signed statement fit.
     pub(super) fn max_gossip_bytes(&self) -> usize {
         self.limits.gossip_bytes.max(512)
     }
@@ -153,8 +152,8 @@ pub enum Input {
     WallClock(UnixMillis),
     /// A new version of this node's own entry, signed.
     Publish(Bytes),
-    /// This node leaves the network. The catalog broadcasts a farewell and sends it to the peers
-    /// that monitor this node.
+    /// This node leaves the network. The catalog broadcasts a leave message, and also sends it
+    /// directly to the peers that monitor this node.
     Leave,
     /// A signed entry that the program obtained out of band.
     Feed(Bytes),
@@ -252,9 +251,8 @@ pub enum Output {
         /// The reason.
         reason: Refusal,
     },
-    /// The network knows an entry or a farewell that this node has signed and that is at least as
-    /// new as its current entry. Publish a version above this one, with the current date. Never
-    /// caused by anything without this node's signature.
+    /// A peer holds an entry or leave message, signed by this node, that outranks this node's
+    /// current entry. Publish the entry again with a higher version and the current date.
     Superseded(Version),
     /// The clocks of this node and a peer differ so much that timestamps are refused. Both sides
     /// report this once per peer. Either clock may be wrong.

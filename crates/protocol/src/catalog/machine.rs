@@ -365,8 +365,8 @@ impl<A: Authority> Catalog<A> {
     fn leave(&mut self, now: Instant, out: &mut Outputs) {
         let Some(own) = self.own() else { return };
         let (peer, version) = (self.config.me, own.record.version);
-        // Never predate the last announcement, so that a peer that refused the announcement as
-        // future-dated refuses the leave message too.
+        // Date the leave message no earlier than the last announcement. A peer that refused the
+        // announcement as future-dated then refuses the leave message too.
         let issued = self.wall(now).max(own.latest.issued);
         let text = Farewell::statement(&self.config.network, &peer, version, issued);
         let signature = self.authority.sign(&text);
@@ -430,10 +430,10 @@ impl<A: Authority> Catalog<A> {
         Some(announcement)
     }
 
-    /// Makes the periodic announcement, which comparisons spread within a few seconds.
+    /// Signs the periodic announcement. Peers normally receive it through catalog comparisons.
     ///
-    /// It is also broadcast if peers may have purged this node since the last one. In a small
-    /// network it is always broadcast, because peers may have a shorter `purge_after`.
+    /// The announcement is also broadcast if peers may have purged this node in the meantime. Small
+    /// networks always broadcast it, because peers may have a shorter `purge_after`.
     fn announce_alive(&mut self, now: Instant, out: &mut Outputs) {
         let before = self.own().map(|own| own.latest.issued);
         let Some(announcement) = self.announce(now, Purpose::Alive) else {
@@ -565,8 +565,8 @@ impl<A: Authority> Catalog<A> {
         }
         while let Some((peer, visible)) = self.store.purge_one(self.wall(now)) {
             if let Some(version) = visible {
-                // In a partial view, a peer off the rings can expire although it is alive, because
-                // its announcements are not forwarded to this node.
+                // With a partial view, this node is not forwarded the announcements of peers
+                // outside its rings. Such a peer may be alive, so do not report it as silent.
                 let departure = if self.crowd.is_on && !self.detector.rings.contains(&peer) {
                     Departure::Stranger
                 } else {

@@ -12,7 +12,7 @@ use {
 pub enum Gossip {
     /// A complete signed entry that is new or has changed.
     Entry(Bytes),
-    /// A new entry that is too large to broadcast, or the refutation of a suspicion.
+    /// Announces an entry that is too large to broadcast, or refutes a suspicion.
     Announcement(Announcement),
     /// A peer leaves.
     Farewell(Farewell),
@@ -45,22 +45,21 @@ pub enum Message {
         opener: bool,
         /// Key ranges in ascending order. The first begins at the lowest key.
         ranges: Vec<Range>,
-        /// The ages of the opener's announcements, if it sends a single fingerprint.
+        /// The ages of the announcements known to the initiator. Sent with a single fingerprint.
         ages: Option<AgeWindow>,
     },
     /// The comparison is over.
     End {
         /// The session of the comparison.
         session: u32,
-        /// Whether the sender had more to send than fits into one answer. Then the receiver should
-        /// compare again.
+        /// Whether the sender's reply was truncated, so that the receiver should compare again.
         more: bool,
     },
-    /// Newer announcements, and requests for others.
+    /// Delivers and requests announcements.
     Announcements {
         /// Announcements that are newer than the receiver's.
         fresh: Vec<CompactAnnouncement>,
-        /// Peers of which the receiver has a newer announcement.
+        /// The peers whose latest announcements the sender requests.
         wanted: Vec<KeyPrefix>,
     },
     /// Complete entries that the receiver lacks or has requested.
@@ -107,7 +106,7 @@ pub struct Carried {
     pub latest: Option<Dated>,
 }
 
-/// The part of an [`Announcement`] that does not follow from its entry.
+/// The fields of an [`Announcement`] that cannot be derived from the announced entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dated {
     /// When the announcement was signed.
@@ -140,16 +139,16 @@ pub struct Request {
     pub version: Version,
 }
 
-/// The entries from the end of the previous range up to, but not including, the end of this one.
+/// A range of keys in a comparison. It starts where the previous range ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Range {
     /// The first key after the range, or `None` for the end of the key space.
     pub end: Option<NodeKey>,
-    /// What the sender has in the range.
+    /// The sender's entries in the range.
     pub content: RangeContent,
 }
 
-/// What a sender has in a range.
+/// Describes the sender's entries in a range of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RangeContent {
     /// The range needs no further comparison in this round.
@@ -161,14 +160,13 @@ pub enum RangeContent {
         /// Computed from the peer, version and digest of each entry.
         fingerprint: [u8; 16],
     },
-    /// Exactly these entries.
+    /// The complete list of entries.
     Items(Vec<Item>),
 }
 
 /// The ages of the sender's announcements for consecutive entries, in the order of their keys.
 ///
-/// Both sides agree on what a position means only if the fingerprints of all their entries are
-/// equal.
+/// Entries are identified by position, so the ages apply only if both sides have the same entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgeWindow {
     /// The position of the first of these entries.
@@ -178,7 +176,7 @@ pub struct AgeWindow {
     pub ages: Bytes,
 }
 
-/// The first bytes of a key. If several keys match, the receiver tries the signature against them.
+/// The first bytes of a node's key. If several keys match, the signature identifies the right one.
 pub type KeyPrefix = [u8; 4];
 
 /// An [`Announcement`] for a receiver that already has the entry.

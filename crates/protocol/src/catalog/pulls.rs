@@ -48,8 +48,8 @@ struct Pull {
 }
 
 impl Pull {
-    /// Returns the node to ask next: the source or, on every third attempt for an announced entry,
-    /// its author `peer`.
+    /// Returns the node to ask next, normally `source`. For an announced entry, every third attempt
+    /// goes to the entry's author, `peer`.
     const fn next_asked(&self, peer: NodeKey, (source, claim): Account) -> NodeKey {
         match claim {
             Claim::Announced if self.attempts % 3 == 2 => peer,

@@ -15,7 +15,7 @@ use {
     mosaik_primitives::{Digest, time::Instant},
 };
 
-/// A suspect heard from this recently is probably alive, and is sent the suspicion to refute.
+/// If a suspect was heard from within this time, it is sent the suspicion so that it can refute it.
 const ALIVE_WITHIN: Duration = Duration::from_millis(700);
 
 /// How an entry or statement reached this node.
@@ -230,7 +230,7 @@ impl<A: Authority> Catalog<A> {
         route: Route,
         out: &mut Outputs,
     ) {
-        // The peer is still down if the announcement predates its failure.
+        // Skip a peer that is still marked down, because its announcement predates the failure.
         let Some(slot) = self.store.up().get(peer) else {
             return;
         };
@@ -242,8 +242,8 @@ impl<A: Authority> Catalog<A> {
         if let Some(announcement) = announcement.filter(|_| refuted) {
             self.flood(route.from, peer, &Gossip::Announcement(announcement), out);
         }
-        // Rebroadcast a change received directly from its author, which may have had no gossip
-        // neighbours when it broadcast the change itself.
+        // Rebroadcast a change that came directly from its author. The author's own broadcast may
+        // have been lost for lack of gossip neighbours.
         let firsthand = !route.broadcast && route.from == Some(*peer);
         let tells = firsthand && self.is_small();
         if tells && matches!(merged, Merged::Discovered | Merged::Updated) {
@@ -416,7 +416,7 @@ impl<A: Authority> Catalog<A> {
             }
             return Err(Refusal::Superseded);
         }
-        // Accept down reporters too, so that two nodes that marked each other down can recover.
+        // Accept reporters that are marked down, or two nodes could keep each other down forever.
         let reporter_known = self.store.up().contains_key(&suspicion.reporter)
             || self.store.down().contains_key(&suspicion.reporter);
         if !reporter_known {
@@ -427,8 +427,8 @@ impl<A: Authority> Catalog<A> {
         }
         if peer == self.config.me {
             let from = route.from.filter(|_| !route.broadcast);
-            // A version newer than ours can only be genuine if it stems from an earlier run whose
-            // clock was ahead. Ask the sender for the signed entry as proof.
+            // The suspicion names a version that this run never announced. It may stem from an
+            // earlier run whose clock was ahead, so request the signed entry as proof.
             if named > known {
                 if let Some(from) = from.filter(|_| suspicion.version > known.0) {
                     self.pull_own(from, suspicion.version, out);
@@ -454,9 +454,9 @@ impl<A: Authority> Catalog<A> {
         Ok(())
     }
 
-    /// Holds a suspicion that names a newer version or incarnation than is known, and asks the
-    /// sender for the suspect's signed statement. Without this proof, a reporter could invent a
-    /// version that the suspect cannot refute.
+    /// Defers a suspicion message that names an unknown version or incarnation of the suspect, and
+    /// requests signed proof that it exists. Otherwise, a malicious peer could invent a version
+    /// that the suspect cannot refute.
     fn await_proof(
         &mut self,
         now: Instant,

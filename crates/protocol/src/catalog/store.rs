@@ -21,7 +21,7 @@ use {
     },
 };
 
-/// A peer's latest known announcement. If there is none, the entry's timestamp without a signature.
+/// A peer's latest known announcement. Until one arrives, holds the timestamp of the peer's entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Latest {
     pub(super) issued: UnixMillis,
@@ -521,7 +521,7 @@ impl Store {
         Some((peer, visible))
     }
 
-    /// Finds an entry that is still future-dated `purge_after` after the clock was set back.
+    /// Finds an entry that is still future-dated, once the clock change is `purge_after` old.
     fn purge_ahead(&mut self, wall: UnixMillis) -> Option<(UnixMillis, NodeKey)> {
         self.set_back_at.filter(|at| self.is_purged(wall, *at))?;
         let newest = self.by_age.iter().rev();

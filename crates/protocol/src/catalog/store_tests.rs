@@ -56,7 +56,7 @@ fn version(seq: u8) -> Version {
     }
 }
 
-/// Builds an entry. Varying `len` for the same `seq` simulates a peer that equivocates.
+/// Builds an entry. Varying `len` simulates a peer that signs different entries with one version.
 fn record(peer: u8, seq: u8, len: u8) -> Record {
     // The timestamp is signed, so the same entry must always get the same timestamp.
     let issued = UnixMillis(WALL.0 - 1_000 + u64::from(seq));

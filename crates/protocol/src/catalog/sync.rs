@@ -29,7 +29,6 @@ pub(super) const WINDOW: usize = 2_048;
 const PACE_MIN: Duration = Duration::from_millis(250);
 /// One in this many comparisons picks any connected peer instead of a ring neighbour.
 const LINKED_EVERY: usize = 8;
-/// How long a partner has to answer.
 pub(super) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Limits on the running and the queued comparisons requested with `Input::SyncWith`.
 const MAX_REQUESTED: usize = 8;
@@ -414,8 +413,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Stops all comparisons from waiting for the entry of `peer` once no pull for it is pending.
-    /// While a network forms, most entries arrive by broadcast before the partner sends them.
+    /// Lets comparisons finish without the entry of `peer`, unless a pull for it is still pending.
+    /// This is needed because an entry often arrives by broadcast before the partner sends it.
     pub(super) fn awaited_no_more(&mut self, peer: &NodeKey, out: &mut Outputs) {
         if self.pulls.is_waiting_for(peer) {
             return;

@@ -96,8 +96,8 @@ impl<A: Authority> Catalog<A> {
         for carried in entries {
             match self.take_entry(now, Route::direct(from), carried, out) {
                 Ok((_, Merged::Refreshed)) => {}
-                // Only topic peers speed up syncing: a large network never runs out of other
-                // entries.
+                // Sync sooner only for the entry of a topic peer. In a large network, unrelated
+                // entries arrive all the time.
                 Ok((peer, _)) if self.belongs_on_rings(&peer) => self.syncs.hurry(now),
                 Ok(_) => {}
                 Err(reason) => self.refuse(Some(from), reason, out),

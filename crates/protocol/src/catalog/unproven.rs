@@ -1,4 +1,4 @@
-//! Holds suspicions that name a version or incarnation that this node has not seen yet.
+//! Defers suspicion messages that name a version or incarnation that this node has not seen yet.
 //!
 //! A reporter could invent a version that the suspect never announced and so cannot refute. An
 //! honest reporter may also just be better informed, so such a report waits briefly for the
@@ -14,7 +14,6 @@ use {
     std::collections::BTreeMap,
 };
 
-/// Maximum number of pending reports.
 const MAX_REPORTS: usize = 1_024;
 /// Maximum number of pending reports from one reporter.
 const PER_REPORTER: usize = 16;
@@ -40,7 +39,7 @@ pub(super) struct Unproven(BTreeMap<(NodeKey, NodeKey), Waiting>);
 pub(super) enum Kept {
     /// The report is new and was stored.
     New,
-    /// A report was already pending, but this one has a new sender or names a newer state.
+    /// A matching report was pending, but the sender is new or the version or incarnation is newer.
     Again,
     /// The report was already pending, and no further sender should be asked for proof.
     Known,

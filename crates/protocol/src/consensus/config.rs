@@ -15,7 +15,7 @@ pub mod limits {
     pub const MEMBERS: usize = 1_024;
     /// Voters a configuration may ask for.
     pub const VOTERS: u32 = 31;
-    /// In-memory voters that a member keeps track of: those before and after a change.
+    /// In-memory voters that a member tracks: enough for both the old and the new membership.
     pub const VOLATILE: usize = 2 * VOTERS as usize;
     /// Ancestors that a lineage remembers. Older ones are treated like any other fork.
     pub const ANCESTORS: usize = 64;
@@ -73,8 +73,7 @@ pub struct Config {
     pub preference: Preference,
     /// This process, if the member keeps its state in memory. `None` for a durable member.
     pub process: Option<ProcessId>,
-    /// Seed of this member's randomness: jitter of timers and the lineage of a genesis. Two
-    /// members should not share one.
+    /// Seed for timer jitter and for the ids of new lineages. It should differ between members.
     pub seed: u64,
     /// Time between heartbeats. Default: 500 ms.
     pub heartbeat_interval: Duration,
@@ -89,14 +88,13 @@ pub struct Config {
     pub election_timeout_jitter: Duration,
     /// How long fresh members wait for peers before bootstrapping a group. Default: 3 s.
     pub bootstrap_delay: Duration,
-    /// How long all discovered members must be connected for an early bootstrap. Default: 200 ms.
+    /// How long all discovered members must stay connected to bootstrap early. Default: 200 ms.
     pub settle_delay: Duration,
     /// How long a proposal may wait for its outcome. Default: 2 s.
     pub forward_timeout: Duration,
     /// How long a strong read may wait before it fails. Default: 2 s.
     pub query_timeout: Duration,
-    /// Minimum number of voters that must accept a genesis before the group has a leader. Part of
-    /// the group's identity. Default: 1.
+    /// Minimum number of voters needed to bootstrap. Part of the group's identity. Default: 1.
     pub min_voters: u32,
     /// Maximum number of voters; further members stay learners. Part of the group's identity.
     /// Default: 5.

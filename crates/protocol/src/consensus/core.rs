@@ -59,14 +59,13 @@ pub(super) enum Role {
 pub struct Restored {
     /// The latest hard state; `None` for a member that never ran.
     pub hard_state: Option<HardState>,
-    /// The meta of the latest snapshot, whose data the state machine starts from.
+    /// The metadata of the latest snapshot, from which the state machine was restored.
     pub snapshot: Option<SnapshotMeta>,
-    /// The entries of the log, in order and without gaps, following the snapshot or overlapping
-    /// it. Entries that cannot follow are left over from a crash and dropped.
+    /// The log entries, in order and without gaps. They follow or overlap the snapshot. Entries
+    /// that conflict with the snapshot are left over from a crash, and are dropped.
     pub entries: Vec<Entry>,
-    /// A fingerprint of the store's location, which changes when the store is copied or restored. A
-    /// copy may hold less than its member acknowledged. 0 means unknown, and the store is then
-    /// assumed to be complete.
+    /// A fingerprint of the store's location, used to detect a copied or restored store, which may
+    /// lack acknowledged entries. If 0 (unknown), the store is assumed to be complete.
     pub place: u64,
     /// Identifies the backup or restore that created the store, or 0 if none did.
     pub backup: u64,
@@ -113,7 +112,7 @@ pub struct Core {
     pub(super) stopping: Option<Stopping>,
     /// When to repeat a join or leave request.
     pub(super) ask_at: Instant,
-    /// The current incarnations of peers that the log lists with an older one.
+    /// For each peer whose incarnation in the membership is outdated, its current incarnation.
     pub(super) later: BTreeMap<PeerKey, u64>,
     pub(super) survey: Survey,
     pub(super) leaderless: Option<Box<Leaderless>>,
@@ -468,15 +467,15 @@ fn restore_log(
         log.append(entry, &body);
         log.evict(index.min(commit), cache);
         if index <= commit {
-            // No proposal waits for commands committed before this start.
+            // Prune the deduplication window: no proposal waits for commands from before the start.
             log.forget_operations(log.end().commands);
         }
     }
     Ok((log, diverges))
 }
 
-/// Returns the base of the stored log, if it reaches the snapshot without gaps. In a compacted log
-/// the first entry serves as the base, because its predecessor's term is no longer known.
+/// Returns where the stored log starts, if it reaches the snapshot without gaps. A compacted log
+/// uses its first entry as the starting mark, because the preceding entry's term is unknown.
 fn base_below(log: &Log, entries: &[Entry]) -> Result<Option<Mark>, StartError> {
     let end = log.base();
     let count = entries.partition_point(|entry| entry.index <= end.at.index);

@@ -71,11 +71,11 @@ counter! {
 }
 
 impl Term {
-    /// Terms in one epoch: more elections than a group ever holds.
+    /// The number of terms per epoch, chosen so that elections alone never reach the next epoch.
     const EPOCH: u64 = 1_000_000;
 
-    /// Returns how often the group has continued from a copy that may have lacked acknowledged
-    /// commands.
+    /// Returns the epoch, which increases whenever the group continues from a log that may lack
+    /// acknowledged commands.
     pub const fn epoch(self) -> u64 {
         self.0 / Self::EPOCH
     }
@@ -122,8 +122,8 @@ key! {
     GroupKeyId
 }
 key! {
-    /// Identity of one genesis of a group. Members of different lineages never mix logs.
-    /// All zeroes stands for "none" on the wire and is no lineage.
+    /// Identifies one Raft history of a group. Members of different lineages never mix logs. The
+    /// all-zero value means "no lineage".
     Lineage
 }
 
@@ -183,7 +183,7 @@ impl Position {
         index: LogIndex::ZERO,
     };
 
-    /// Returns the entry of `term` at `index`.
+    /// Creates a position from a term and an index.
     pub const fn new(term: Term, index: LogIndex) -> Self {
         Self { term, index }
     }

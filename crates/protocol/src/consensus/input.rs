@@ -85,7 +85,7 @@ pub enum Input {
     SnapshotFailed(Position),
     /// A link to this peer, on which both sides have proven the group's key, is up.
     LinkUp(PeerKey),
-    /// The last link to this peer is lost, or the group has ended there.
+    /// The last link to this peer is lost, or the peer no longer runs the group.
     LinkDown(PeerKey),
     /// The peers, other than this node, that discovery shows in this group. Speeds formation up.
     Discovered(Vec<PeerKey>),
@@ -102,11 +102,10 @@ pub enum Input {
     Recover,
     /// Ask the leader, once, to remove this member. A member that still runs joins again.
     Remove(Member),
-    /// Whether an authenticated member refuses this node. A refused node does not bootstrap a
-    /// group.
+    /// Whether an authenticated member refuses to admit this node, which prevents a bootstrap.
     Refused(bool),
-    /// Whether a peer that discovery shows in the group is certainly alive, and not known to be a
-    /// stranger. Until it is heard, this member waits longer before it begins a lineage.
+    /// Whether a discovered peer of the group is connected, but has neither sent a hello nor been
+    /// rejected. While this is `true`, the member waits longer before it starts a lineage.
     Connecting(bool),
     /// The process is about to exit. An in-memory member leaves. A durable member keeps its data,
     /// and also its vote unless it is one of two durable voters. Ends with [`Event::Left`].
@@ -115,10 +114,10 @@ pub enum Input {
     Process {
         /// The voter.
         member: Member,
-        /// Whether its process still exists. `false` must be certain.
+        /// Whether the process still exists. Report `false` only if it has certainly exited.
         running: bool,
     },
-    /// [`Output::SetAside`] is done.
+    /// The driver has saved the copy of the store that [`Output::SetAside`] requested.
     SetAside,
 }
 
@@ -216,7 +215,7 @@ pub enum Outcome {
         /// The leader's term.
         term: Term,
     },
-    /// Committed. Comes after the [`Output::Apply`] that holds it.
+    /// The commands are committed. Emitted after the [`Output::Apply`] that contains them.
     Committed {
         /// Index of the first command.
         first: Index,
@@ -269,13 +268,13 @@ pub enum Event {
     Membership(Membership),
     /// The member belongs to this lineage from now on.
     Lineage(Lineage),
-    /// This member starts a new lineage from its log, because the old one lost its majority or was
-    /// sealed for a winner that disappeared. The state machine is unchanged. [`Event::Lineage`]
+    /// This member starts a new lineage from its log. The old lineage lost its majority, or lost a
+    /// merge whose winner then vanished. The state machine is unchanged. [`Event::Lineage`]
     /// follows.
     Continued {
-        /// The lineage left.
+        /// The previous lineage.
         from: Lineage,
-        /// The lineage that starts where the other one's log ended.
+        /// The new lineage, which starts at the end of this member's log.
         into: Lineage,
         /// Whether the log certainly holds everything that the old lineage has committed.
         complete: bool,
@@ -283,9 +282,9 @@ pub enum Event {
     /// This member moves to a continuation that another member started. The state machine is
     /// unchanged. [`Event::Lineage`] follows.
     Followed {
-        /// The lineage left.
+        /// The previous lineage.
         from: Lineage,
-        /// Its descendant.
+        /// The new lineage, which continues `from`.
         into: Lineage,
         /// As in [`Event::Continued`].
         complete: bool,
@@ -301,16 +300,16 @@ pub enum Event {
     },
     /// This member has left a lineage that lost a merge. The state machine is reset.
     Merged {
-        /// The lineage left.
+        /// The lineage that lost the merge.
         from: Lineage,
         /// The lineage to join.
         into: Lineage,
-        /// Commands that were committed in the lineage left.
+        /// The number of commands committed in `from`.
         commands: Index,
-        /// Of these, how many this member proposed to the other lineage.
+        /// The number of commands that this member resubmitted to `into`.
         resubmitted: u64,
-        /// Of these, how many were not proposed because the policy is to discard them,
-        /// this member only reads, or a restore has taken them back.
+        /// The number of commands dropped, because the merge policy discards them, this member is
+        /// read-only, or a restore rolled them back.
         dropped: u64,
     },
     /// Another lineage of the group was found but cannot be merged, for example because the policy
@@ -330,9 +329,9 @@ pub enum Event {
     },
     /// The group cannot commit for the given reason. `None` means that the stall has ended.
     Stalled(Option<Stall>),
-    /// This in-memory voter stops, and no linked member holds all of its commands.
+    /// This in-memory voter is stopping, and no connected member has a full copy of its commands.
     LastCopy,
-    /// The other members removed this one. It asks to be taken back.
+    /// This member was removed from the group, and asks to join again.
     Removed,
     /// This member has left the group, as asked.
     Left,

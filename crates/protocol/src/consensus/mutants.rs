@@ -231,9 +231,9 @@ std::thread_local! {
     static PLANTED: core::cell::Cell<Option<&'static str>> = const { core::cell::Cell::new(None) };
 }
 
-/// Switches the fault `name` on for this thread, and every other off. `None` switches all off.
+/// Enables only the mutant `name` on this thread. `None` disables all mutants.
 ///
-/// Panics when there is no such fault.
+/// Panics if there is no such mutant.
 #[cfg(feature = "mutants")]
 pub fn plant(name: Option<&str>) {
     let name = name.map(|name| {
@@ -245,7 +245,7 @@ pub fn plant(name: Option<&str>) {
     PLANTED.set(name);
 }
 
-/// Whether any fault is switched on.
+/// Returns whether a mutant is enabled on this thread.
 pub(super) fn any_planted() -> bool {
     #[cfg(feature = "mutants")]
     return PLANTED.get().is_some();

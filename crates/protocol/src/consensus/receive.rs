@@ -32,8 +32,8 @@ impl Core {
                 incarnation,
                 surely,
             } => {
-                // Compare with the log's term: a later leader that admitted this member would have
-                // left an entry. The member's own term may be inflated by failed elections.
+                // Trust the report only if its term is at least that of the last log entry. Do not
+                // use this member's current term, which failed elections may have inflated.
                 let known = if mutant!("futile-term-shuts-out") {
                     self.storing.hard().term
                 } else {
@@ -167,7 +167,6 @@ impl Core {
         }
     }
 
-    /// Builds this member's hello.
     pub(super) fn hello(&self, answer: bool) -> Box<Hello> {
         let leader = match &self.role {
             Role::Leader(leader) => Some(self.me()).filter(|_| leader.is_ready(self.commit)),

@@ -9,7 +9,7 @@ use {
     mosaik_primitives::time::{Instant, UnixMillis},
 };
 
-/// While ahead of the wall clock, the leader's time loses one second in this many.
+/// While the leader's time is ahead of the wall clock, it runs slower by `1 / SLOWDOWN`.
 const SLOWDOWN: u64 = 8;
 
 /// A wall-clock time and the monotonic instant at which it was taken.

@@ -20,7 +20,6 @@ use {
     core::time::Duration,
 };
 
-/// Maximum number of forward messages in flight.
 const MAX_FORWARDS_IN_FLIGHT: usize = 16;
 
 impl Core {
@@ -50,8 +49,8 @@ impl Core {
         self.gathering.is_some() || self.rival.is_some()
     }
 
-    /// Returns whether the uncommitted backlog allows another entry of commands. The `entries`
-    /// limit is lower for local proposals, which can wait and be batched, than for forwarded ones.
+    /// Returns whether another entry of commands may be appended. `entries` limits the uncommitted
+    /// entries. Callers pass a lower limit for local proposals, which can wait and be batched.
     pub(crate) fn has_capacity(&self, entries: usize) -> bool {
         !self.is_suspended()
             && self.log.last_index().distance(self.commit) < entries as u64
@@ -251,7 +250,7 @@ impl Core {
         }
     }
 
-    /// Sends verdicts for already seen operations, one message per consecutive run.
+    /// Tells `from` the status of operations that it has resent, one message per consecutive run.
     fn answer_known(&mut self, from: Member, first: u64, count: u64, out: &mut Outputs) {
         let origin = Origin::Member(from);
         let verdict = |core: &Self, seq| match core.log.window().seen(&origin, seq) {

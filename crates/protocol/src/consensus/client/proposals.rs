@@ -21,8 +21,7 @@ pub(crate) fn command_bytes(commands: &[Bytes]) -> usize {
     commands.iter().map(|command| command.len() + 8).sum()
 }
 
-/// The low bits of a sequence number, which count within one process run. The start counter fills
-/// the rest.
+/// The number of low bits of a sequence number that count operations. The high bits count restarts.
 pub(crate) const SEQUENCES_BITS: u32 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,8 +155,8 @@ impl Proposals {
         }
     }
 
-    /// Completes the proposals that were sent as unknown, and renumbers the rest for the new
-    /// lineage.
+    /// Prepares for a new lineage: proposals that were already sent end with `Outcome::Unknown`,
+    /// and the rest get new sequence numbers.
     pub(crate) fn change_lineage(&mut self, out: &mut Outputs) {
         let mut kept = VecDeque::new();
         while let Some(mut pending) = self.remove_front() {
@@ -224,8 +223,8 @@ impl Proposals {
             let outcome = match window.settled(&origin, pending.first, emitted) {
                 Seen::New => return,
                 Seen::At(first) => Outcome::Committed { first },
-                // A later proposal is committed, so this lineage will not append this one. But a
-                // member that holds it may still resubmit it to another lineage.
+                // A later proposal has overtaken this proposal. The outcome is still unknown,
+                // because a member with a copy of it may resubmit it to another lineage in a merge.
                 Seen::Skipped | Seen::Forgotten => Outcome::Unknown,
             };
             let pending = self.remove_front().expect("there is one");
@@ -291,7 +290,7 @@ impl Proposals {
         }
     }
 
-    /// Counts the trailing unanswered proposals, which is used to limit the messages in flight.
+    /// Returns how many of the most recently sent proposals still await the leader's answer.
     pub(crate) fn waiting(&self) -> usize {
         let sent = self.pending.range(..self.sent);
         sent.rev()

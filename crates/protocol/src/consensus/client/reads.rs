@@ -243,8 +243,8 @@ impl Core {
 
     /// Returns whether the request alone confirms leadership, so that no heartbeat round is needed.
     ///
-    /// The sender was still in this term after its reads began, and this member still is. If the
-    /// two are a majority, as with up to three voters, no later leader existed at that time.
+    /// The request shows that the sender was still in this term after its reads began. If the
+    /// sender and this leader form a majority, no newer leader can have existed at that time.
     fn is_vouched_for(&self, from: Member, term: Term) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;

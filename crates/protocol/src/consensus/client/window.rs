@@ -25,7 +25,7 @@ pub enum Seen {
     New,
     /// In the log at this command index.
     At(Index),
-    /// Not in the log and never will be, because later operations of its origin are.
+    /// Not in the log and never will be, because a later operation of its origin was appended.
     Skipped,
     /// Too old to tell whether it was appended or skipped.
     Forgotten,

@@ -44,7 +44,7 @@ pub(crate) struct Following {
     pub(crate) acked: LogIndex,
     /// The leader awaits an acknowledgement.
     pub(crate) ack_due: bool,
-    /// The leader's latest strength report, and the number of reports received.
+    /// The fault tolerance that the leader last reported, and the number of such reports.
     pub(crate) strength: (Strength, u32),
 }
 
@@ -78,7 +78,7 @@ impl Candidate {
 }
 
 impl Core {
-    /// Silence after which a leader's heartbeat counts as late.
+    /// Returns how long the leader may be silent before its heartbeat counts as late.
     fn late_after(&self) -> Duration {
         self.config.heartbeat_interval + self.config.heartbeat_jitter + self.retry_interval() / 2
     }
@@ -256,7 +256,7 @@ impl Core {
     fn ask_for_pre_votes(&mut self, out: &mut Outputs) {
         if !self.is_voter() || self.is_observer() {
             if matches!(self.role, Role::Candidate(_)) {
-                // No longer a voter. As a candidate, its retry deadline would stay expired forever.
+                // This member lost its vote. Stop campaigning, or the retry timer would spin.
                 self.role = Role::Follower;
                 self.reset_election_timer();
             }
@@ -312,7 +312,7 @@ impl Core {
             return;
         }
         if !candidate.is_pre() && !self.storing.hard_stored() {
-            // The vote requests still wait for the store. A new term would only delay them further.
+            // Keep the term: the vote requests wait for a write, and a new term would need another.
             let retry_at = self.now + self.retry_interval();
             if let Role::Candidate(candidate) = &mut self.role {
                 candidate.retry_at = retry_at;
@@ -337,7 +337,7 @@ impl Core {
         self.abandon_if_blocked(out);
     }
 
-    /// Counts the votes; a candidate's own counts once it is stored.
+    /// Counts the votes. The candidate's own vote counts only once it is persisted.
     pub(crate) fn tally(&mut self, out: &mut Outputs) {
         let Role::Candidate(candidate) = &self.role else {
             return;
@@ -365,7 +365,7 @@ impl Core {
         }
     }
 
-    /// A founder's log must hold the genesis before its own acceptance counts.
+    /// Returns whether the first log entry, if any, is persisted, so that a founder's vote counts.
     fn own_genesis_stored(&self) -> bool {
         self.storing.durable() >= LogIndex(1).min(self.log.last_index())
     }
@@ -416,7 +416,7 @@ impl Core {
         }
     }
 
-    /// Reasserts or checks the leader after `from` has campaigned against it.
+    /// Reacts to a campaign: a leader sends heartbeats, and an idle follower pings its leader.
     fn defend_leader(&mut self, from: Member, out: &mut Outputs) {
         self.wake();
         if let Some((leader, mut cx)) = self.leading() {

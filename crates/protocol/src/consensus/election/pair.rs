@@ -1,10 +1,9 @@
-//! Two voters: their latest leader is the tie-breaker, and may continue without the other.
+//! In a group of two voters, the latest leader is the tie-breaker: it may continue alone.
 //!
-//! Every commit and election of a pair needs both voters. Only a leader can change that, and the
-//! partner cannot lead without the tie-breaker's vote. So the tie-breaker holds everything that the
-//! lineage will ever commit without it. The role is part of the hard state, and no message leaves
-//! before a change of the hard state is stored: the role is given up durably before a vote for the
-//! partner, or an entry that adds a third voter, reaches anyone.
+//! This is safe because every commit and election needs both voters, so the tie-breaker holds every
+//! committed entry. It gives up the role when it votes for its partner or adds a third voter. The
+//! role is part of the hard state, and messages wait until the hard state is stored, so no peer
+//! sees that vote or membership entry before the role is durably given up.
 
 use crate::consensus::{
     core::{Core, Role},
@@ -34,7 +33,7 @@ impl Core {
             progress.matched >= self.commit
                 && self.now.since(progress.heard) < self.retry_interval()
         });
-        // A partner of an earlier version sends no profile, and could not follow a continuation.
+        // Require the partner's profile. Older versions send none, and cannot join a continuation.
         let report = self
             .survey
             .reports

@@ -1,4 +1,4 @@
-//! Rules for leading and abandoning a lineage whose log holds only the genesis.
+//! Rules for leading and abandoning a lineage whose log holds only its first entry, the genesis.
 //!
 //! Accepting a genesis is only a vote for its founder. A member with no other entry has
 //! acknowledged nothing that others rely on, so it can start over in a new incarnation.
@@ -58,7 +58,7 @@ impl Core {
             let Some(known) = self.foreign.get(&voter.peer) else {
                 return false;
             };
-            // The voter may have changed its incarnation unnoticed.
+            // Also match a later incarnation, because the voter may have restarted unnoticed.
             let is_later = known.member.incarnation > voter.incarnation
                 && !mutant!("founder-waits-for-the-gone");
             (is_later || known.member == **voter) && lineage(&known.lineage)

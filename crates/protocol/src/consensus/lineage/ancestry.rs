@@ -44,7 +44,7 @@ impl Branch {
     /// Returns the entries that two branches of one lineage certainly have in common.
     pub(crate) fn common(&self, other: &Self) -> Prefix {
         if self.last.term == other.last.term {
-            // Both are prefixes of the log of that term's leader.
+            // The same leader wrote both logs, so the shorter is a prefix of the longer.
             return self.whole().min(other.whole());
         }
         let certain = |one: &Self, other: &Self| {
@@ -70,7 +70,7 @@ pub struct Ancestry {
 }
 
 impl Ancestry {
-    /// Returns the root of `own`, the lineage that has this ancestry.
+    /// Returns the first lineage in the chain of ancestors, or `own` if there are no ancestors.
     pub(crate) fn root_of(&self, own: Lineage) -> Lineage {
         if self.root.is_none() { own } else { self.root }
     }
@@ -81,14 +81,13 @@ impl Ancestry {
             .find(|branch| branch.lineage == ancestor)
     }
 
-    /// Returns the ancestry of a lineage that continues from `tip`, whose lineage has this
-    /// ancestry.
+    /// Returns the ancestry for a new lineage: this ancestry, with `tip` added as the parent.
     pub(crate) fn continued_from(&self, tip: Branch) -> Self {
         let inherited = self.branches.iter().map(|branch| {
             if branch.last.index <= tip.last.index {
                 return *branch;
             }
-            // The member has not caught up to where its own lineage began.
+            // This member holds only part of the ancestor's log, so cut the branch off at `tip`.
             let committed = branch.committed.min(tip.whole());
             Branch {
                 lineage: branch.lineage,

@@ -1,7 +1,7 @@
-//! When a group that has lost its majority continues by itself, and from whose log (ADR 12).
+//! Decides when a group that has lost its majority continues, and from whose log (ADR 12).
 //!
-//! Silence alone never lets a minority of the voters continue. How the new lineage begins is in
-//! `recovery`, and how the other members follow it is in `descent`.
+//! A timeout alone never lets a minority of the voters continue. The `recovery` module starts the
+//! new lineage, and `descent` moves the other members to it.
 
 use {
     crate::consensus::{
@@ -19,27 +19,27 @@ use {
 /// Why a member may continue without the missing voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Grounds {
-    /// It is the tie-breaker of two voters.
+    /// The member is the tie-breaker (the latest leader) of a group with two voters.
     TieBreaker,
-    /// Every missing voter kept its state in memory and has provably ended.
+    /// Every missing voter kept its state in memory, and its process is known to have exited.
     Ended,
     /// Every voter that is left runs from a copy of its data (ADR 8).
     Copies,
-    /// Only readers are left, so this newcomer would otherwise found an empty group.
+    /// Only readers hold the state. A new writer continues from it instead of starting empty.
     Readers,
 }
 
-/// A continuation takes no commands until the members that were in reach have joined it. Otherwise
-/// a short-lived writer could take its acknowledged writes with it.
+/// The peers that must join a new lineage before it accepts commands. Without this wait,
+/// acknowledged writes could be lost when a short-lived leader exits.
 #[derive(Debug)]
 pub(crate) struct Gathering {
     peers: Vec<PeerKey>,
-    /// When to stop waiting for them. The wait for `min_voters` has no limit.
+    /// When to stop waiting for `peers`. The wait for `min_voters` voters never times out.
     pub(crate) until: Instant,
 }
 
 impl Core {
-    /// Returns whether the membership gives this node no vote and no prospect of one.
+    /// Returns whether `peer` is neither a voter nor a learner.
     pub(crate) fn is_outsider(&self, peer: PeerKey) -> bool {
         let mut members = self.log.membership().members();
         members.all(|(member, standing)| member.peer != peer || standing == Standing::Observer)
@@ -78,7 +78,7 @@ impl Core {
         {
             return Some(Grounds::Ended);
         }
-        // An explicit restore overrules voters that hold their state only in memory.
+        // After a restore from a backup, do not wait for voters that keep their state in memory.
         let is_overruled = |voter: &Member| history.restored_at != 0 && self.fate(voter).is_some();
         if membership.voters().len() >= self.config.min_voters as usize
             && membership.voters().iter().all(|voter| {
@@ -102,7 +102,7 @@ impl Core {
             .grounds()
             .filter(|_| self.is_cut_off() && !self.is_observer());
         let is_new = self.log.membership().standing(&self.me()).is_none();
-        // A copy in progress passes through memberships that give no grounds.
+        // Keep copying once started, because `grounds` can be `None` for a partly copied log.
         let has_begun = self
             .leaderless
             .as_ref()
@@ -115,8 +115,8 @@ impl Core {
         if let Some(source) = self.better_copy().filter(|_| needs_copy && !skips) {
             self.copy_from(source, out);
         } else if self.log.last_index().is_zero() {
-            // The members with the state left before sending any of it. A durable member that a
-            // leader has contacted may be a voter without knowing it, so it keeps waiting.
+            // Give up the lineage if the peers with its log left before sending any entry. A
+            // durable member that a leader has contacted keeps waiting: it may already be a voter.
             let may_forget = recovering
                 || has_begun
                 || self.config.process.is_some()
@@ -146,7 +146,7 @@ impl Core {
     /// Returns whether the sole voter announced its exit with a log that equals this member's.
     fn holds_final_log(&self) -> bool {
         let last = self.log.last();
-        // Before the branch point, the membership is still that of the parent lineage.
+        // Require an entry of this lineage, or the membership would still be the parent lineage's.
         let parent = self.storing.hard().history.ancestry.branches.first();
         parent.is_none_or(|parent| parent.last.index < last.index)
             && matches!(self.log.membership().voters(), [only] if self.fate(only) == Some(Fate::Ended(last)))
@@ -182,7 +182,7 @@ impl Core {
         }
     }
 
-    /// Returns whether this is the one writer, of those in reach, that begins the new lineage.
+    /// Returns whether this member outranks all reachable writers, and so starts the new lineage.
     fn has_best_log(&self) -> bool {
         let restored = self.storing.hard().history.restored_at != 0;
         let own = (
@@ -201,7 +201,7 @@ impl Core {
             })
     }
 
-    /// As the first leader of a continuation: opens it for commands once the others have joined.
+    /// As a new lineage's first leader: accepts commands once the awaited peers have joined.
     pub(crate) fn gather(&mut self, out: &mut Outputs) {
         let (Some(gathering), Role::Leader(leader)) = (&self.gathering, &self.role) else {
             return;

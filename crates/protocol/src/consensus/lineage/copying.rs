@@ -1,7 +1,7 @@
-//! Copying the log of a peer while the lineage has no leader, so as to continue from the best copy.
+//! Copies a peer's log while there is no leader, so that the group continues from the best log.
 //!
-//! The source may be a reader. A member copies only a log that is more up to date than its own, and
-//! acknowledges nothing, so it keeps every committed entry and no quorum counts the copy.
+//! The source may be a reader. No committed entry is lost, because a member copies only a log that
+//! is more up to date than its own. Copied entries are not acknowledged, so no quorum counts them.
 
 use {
     crate::consensus::{
@@ -29,7 +29,7 @@ pub(crate) struct Copying {
 impl Core {
     /// Returns the trusted peer with the most up-to-date log, if that is ahead of this member's.
     pub(crate) fn better_copy(&self) -> Option<Member> {
-        // Catching up would undo the restore.
+        // A member restored from a backup copies nothing, because that would undo the restore.
         if self.storing.hard().history.restored_at != 0 && !mutant!("restore-catches-up") {
             return None;
         }
@@ -82,7 +82,7 @@ impl Core {
     fn fetch_copy(&mut self, index: LogIndex, to: Member, after: Position, out: &mut Outputs) {
         self.fetches
             .give_up(|purpose| matches!(purpose, Purpose::Copy(other, _) if other.peer == to.peer));
-        // If the store is too busy, the peer asks again.
+        // If too many reads are pending, the request is dropped and the peer retries.
         self.fetches.ask(
             index,
             Purpose::Copy(to, after),
@@ -92,7 +92,7 @@ impl Core {
         );
     }
 
-    /// Sends the entries that follow `prev`, which the log holds.
+    /// Sends the entries after `prev`. The log must contain `prev`.
     fn send_copy(&mut self, to: Member, prev: Position, out: &mut Outputs) {
         let next = prev.index.next();
         if next < self.log.first_cached() {

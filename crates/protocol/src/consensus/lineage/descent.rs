@@ -1,4 +1,4 @@
-//! Lineages with a common past: following a continuation, and giving way to a restore.
+//! Moves a member to a lineage that continues its own, or that was restored from a backup.
 //!
 //! Two lineages that have each committed commands of their own are left to `merge`.
 
@@ -18,7 +18,7 @@ use {
 /// How another lineage is related to this member's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Kinship {
-    /// The other's generation compared with this one's. Unrelated lineages count as equal.
+    /// `Greater` if the other lineage stems from a later restore. Unrelated lineages are `Equal`.
     pub(crate) generation: Ordering,
     /// Whether the other lineage continues this one.
     pub(crate) descends: bool,
@@ -26,7 +26,7 @@ pub(crate) struct Kinship {
     complete: bool,
     /// The part of this member's log that the other lineage certainly holds.
     pub(crate) shared: Prefix,
-    /// The commands that both have inherited. Their leaders compute the same number.
+    /// The number of commands that both lineages inherited. Both leaders compute the same value.
     pub(crate) inherited: Index,
 }
 
@@ -73,7 +73,7 @@ impl Core {
             kinship.descends = true;
             kinship.complete = branch.complete;
         } else if let Some(branch) = ours.branch_of(lineage) {
-            // The ancestor may still replace the entries that it has not committed.
+            // The other lineage is an ancestor. Count only its committed entries, which are final.
             let committed = Prefix {
                 index: profile.commit,
                 commands: hello.committed,
@@ -95,10 +95,10 @@ impl Core {
         kinship
     }
 
-    /// Without a leader: moves to a lineage that continues or supersedes this one. Returns whether
-    /// there is one, in which case this member must not continue by itself.
+    /// Moves a leaderless member to a lineage that continues or supersedes its own. Returns `true`
+    /// if such a lineage exists, in which case the member must not start another.
     pub(crate) fn follow_successor(&mut self, out: &mut Outputs) -> bool {
-        // Voters that still have a quorum elect a leader, and the two leaders then merge.
+        // Stay if the voters can still elect a leader. The two leaders will then merge.
         if self.is_voter() && !self.is_cut_off() {
             return false;
         }
@@ -134,7 +134,7 @@ impl Core {
         true
     }
 
-    /// Returns whether this member can move to a descendant with its state, and lose nothing by it.
+    /// Returns whether this member can join a descendant lineage without losing committed commands.
     pub(crate) fn can_follow(&self, hello: &Hello, kinship: &Kinship) -> bool {
         let is_led = hello
             .leader
@@ -165,7 +165,7 @@ impl Core {
             .iter()
             .take_while(|branch| branch.complete);
         let complete = unbroken.any(|branch| branch.lineage == from);
-        // The log still names the old voters. As a new member, this one cannot form their quorum.
+        // Take a new incarnation, so as not to count as one of the old voters that the log lists.
         let hard = self.storing.change();
         hard.member.incarnation += 1;
         hard.vote = None;
@@ -174,7 +174,7 @@ impl Core {
         self.storing.drop_held();
         if self.log.last_index() > shared.index {
             self.truncate(shared.index.next(), out);
-            // A crash must not leave the old tail under the new lineage.
+            // Persist the truncation first, so a crash cannot leave old entries in the new lineage.
             self.storing.flush(out);
         }
         let term = self.log.last().term;

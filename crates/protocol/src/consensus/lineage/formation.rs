@@ -1,9 +1,9 @@
 //! How fresh members, which have no lineage yet, join or bootstrap one.
 //!
-//! A fresh member joins any lineage that it meets. If fresh members meet only each other, the
-//! lowest of those that hear each other proposes a genesis naming them all, after a delay. It
-//! becomes leader once a majority of the named voters, and at least `min_voters`, have accepted.
-//! Accepting a genesis is a persisted vote in term 1 and makes the member part of that lineage.
+//! A fresh member joins any lineage that it meets. If fresh members meet only each other, the one
+//! with the lowest id waits briefly, then proposes a genesis: a first log entry that names them
+//! all. It becomes leader once a majority of the named voters, and at least `min_voters`, have
+//! accepted. Accepting is a persisted vote in term 1 and makes the member part of that lineage.
 
 use {
     crate::consensus::{
@@ -222,7 +222,7 @@ impl Core {
         }
     }
 
-    /// A node that has just been admitted needs time to hear of the group before it may found one.
+    /// Records whether peers refuse this node. Admission restarts the bootstrap delay.
     pub(crate) fn on_refused(&mut self, refused: bool) {
         if let Role::Fresh(fresh) = &mut self.role
             && self.refused
@@ -432,12 +432,12 @@ impl Core {
         if matches!(self.role, Role::Fresh(_)) {
             self.on_hello_while_fresh(from, lineage, hello, out);
         } else if lineage.is_none() {
-            // A restarted member asks to join by itself. But if only the genesis exists, the
-            // incarnation named there will never accept it.
+            // The sender may be a restarted voter, whose old incarnation will never accept the
+            // genesis. Record that, so that the first election does not wait for its vote.
             self.note_replaced(from, out);
         } else if lineage != self.lineage() {
             if self.following.leader == Some(from) && self.kinship(lineage, hello).descends {
-                // The leader itself has continued the group in another lineage.
+                // Stop following the leader, because it has moved on to a successor lineage.
                 self.become_follower(self.storing.hard().term, None, out);
             }
             if let Some(state) = &mut self.leaderless {
@@ -533,21 +533,21 @@ impl Core {
         }
     }
 
-    /// Handles a hello from the same lineage. If the sender has a leader and this member has none,
-    /// it may have been removed without knowing, so it asks to join. Joining is idempotent.
+    /// Handles a hello from the same lineage. If only the sender knows a leader, this member may
+    /// have been removed unnoticed, so it asks to join. Joining is idempotent.
     fn on_hello_of_own(&mut self, from: Member, hello: &Hello, out: &mut Outputs) {
         let unsealed = self
             .seal_in_log()
             .is_none_or(|(index, _)| index > self.commit);
         if matches!(self.role, Role::Retired(_)) && unsealed && hello.leader == Some(from) {
-            // This member retired for lack of a leader, and has now found one.
+            // Cancel the merge, which began only because this lineage seemed to have no leader.
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);
         }
         let leads = [self.following.leader, hello.leader].contains(&Some(from));
         if self.following.quiet && leads {
-            // Leaders greet non-members, so this member may have been removed and would then stay
-            // quiescent forever. If it is still a member, heartbeats will follow.
+            // A hello from the leader may mean that this member was removed. Restart the election
+            // timer to find out: the leader sends heartbeats only to members.
             self.following.quiet = false;
             self.following.heard = self.now;
             self.reset_election_timer();

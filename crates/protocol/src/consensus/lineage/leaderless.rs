@@ -19,11 +19,11 @@ pub struct Stall {
     pub missing: Vec<Member>,
     /// The number of voters.
     pub voters: usize,
-    /// How many more writers let the group continue by itself; 0 if new writers do not help.
+    /// How many more writers must start for the group to continue; 0 if new writers do not help.
     pub writers_needed: usize,
     /// How many of the missing voters run again as new members, from a copy or an empty store.
     pub restarted: usize,
-    /// Set if the cause is another generation of the group, not missing voters.
+    /// Set if the stall is a conflict with a side restored from a backup, not a lack of voters.
     pub generations: Option<Generations>,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Leaderless {
     pub(crate) copying: Option<Copying>,
     /// An operator has asked to recover, and the best copy is being fetched first.
     pub(crate) recovering: bool,
-    /// `Some` once the driver was asked to set the data aside: whether it has done so.
+    /// Whether the driver has completed `Output::SetAside`, or `None` if that was not requested.
     pub(crate) set_aside: Option<bool>,
 }
 
@@ -64,8 +64,8 @@ impl Core {
         state.map_or(Duration::ZERO, |state| self.now.since(state.since))
     }
 
-    /// Returns whether this exact incarnation is able to vote here: as this member, or as a
-    /// reachable peer in the same lineage.
+    /// Returns whether this incarnation can vote and is either this member or a reachable peer in
+    /// the same lineage.
     pub(crate) fn is_present(&self, voter: &Member) -> bool {
         if *voter == self.me() {
             return !self.is_observer();
@@ -109,7 +109,7 @@ impl Core {
         }
         self.update_survey(out);
         if self.storing.is_busy() {
-            // A new lineage must not be stored before the log that it begins with.
+            // Check again soon: the log must be fully stored before a new lineage builds on it.
             if let Some(state) = &mut self.leaderless {
                 state.look_at = now + interval / 32;
             }

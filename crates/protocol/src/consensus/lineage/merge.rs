@@ -48,8 +48,8 @@ pub(crate) struct Foreign {
 /// A lineage's rank in a merge. The greater one wins.
 type Weight = (bool, bool, Index, u32, Reverse<Lineage>);
 
-/// Ranks a lineage. A compacted log ranks higher because it cannot be resubmitted, unless only the
-/// `inherited` commands, which both lineages hold, were compacted.
+/// Ranks a lineage. A compacted log ranks higher, because its commands cannot be resubmitted.
+/// Compaction of the `inherited` commands does not count, because both lineages have them.
 fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
     let profile = hello.profile.as_ref();
     (
@@ -135,7 +135,7 @@ impl Core {
             return;
         }
         if member.peer == self.config.peer {
-            // A relayed hello from an earlier incarnation of this node.
+            // Ignore a relayed hello from an earlier incarnation of this node.
             return;
         }
         if self.foreign.len() < limits::MEMBERS || self.foreign.contains_key(&member.peer) {
@@ -173,8 +173,7 @@ impl Core {
         self.give_way_if_due(member, lineage, hello, out);
     }
 
-    /// Decides whether to yield to another lineage's leader. Runs on leaders and leaderless
-    /// members.
+    /// As leader, or without one: decides whether this lineage loses a merge with another.
     fn give_way_if_due(
         &mut self,
         member: Member,
@@ -191,14 +190,14 @@ impl Core {
             ..
         } = kinship;
         let leads = self.is_leader();
-        // A merge of two generations would undo the restore.
+        // Never merge a restored group with its original, because that would undo the restore.
         if hello.sealed || generation.is_ne() || !leads && self.can_follow(hello, &kinship) {
             return;
         }
         let silence = self.now.since(self.following.heard);
         let heavier = weight(lineage, hello, inherited)
             > weight(self.lineage(), &self.hello(false), inherited);
-        // Earlier versions name only their parent lineage.
+        // Older versions send no ancestry, so also check the parent in `hello.continues`.
         let goes_on = descends && self.is_cut_off()
             || hello.continues == self.lineage() && self.is_outlived();
         // A non-voter can leave without affecting elections in this lineage.
@@ -228,14 +227,14 @@ impl Core {
         } else if leads {
             self.seal(lineage, member, out);
         } else if hopeless || waited_enough && !self.must_stay(shared) {
-            // A member with a compacted log waits longer: it can rarely resubmit, but can still
-            // vote.
+            // A member with a compacted log retires only if `hopeless`. It can rarely resubmit its
+            // commands, and its vote may still help to elect a leader.
             self.retire(lineage, Some(member), out);
         }
     }
 
-    /// Updates the contact for resubmission. Switches to any open lineage if the winner has gone
-    /// silent.
+    /// Updates the peer that commands are resubmitted to. If the merge's winner has gone silent,
+    /// switches to any unsealed lineage that has a leader.
     fn on_foreign_while_retired(&mut self, member: Member, lineage: Lineage, hello: &Hello) {
         let (now, death_timeout) = (self.now, self.config.death_timeout());
         let kinship = self.kinship(lineage, hello);
@@ -256,17 +255,16 @@ impl Core {
         retired.winner = lineage;
         retired.contact = retired.contact.filter(|_| !lost && !leads).or(Some(member));
         if other {
-            // The new winner lacks the earlier batches, and accepts operations only in order.
+            // Start over, because the new winner lacks the earlier batches and needs them in order.
             retired.heard = now;
             retired.start_over(start, lacking);
         } else if retired.next <= start.index || retired.lacks_commands() && lacking.is_none() {
-            // The common past was not known when this member retired.
+            // The hello shows that the winner already has more of the log, so skip that part.
             retired.start_over(start, lacking);
         }
     }
 
-    /// Returns the log prefix that is not resubmitted, because the winner has it or it is
-    /// compacted.
+    /// Returns the log prefix to skip when resubmitting: the shared or compacted entries.
     fn hand_over_after(&self, shared: Prefix) -> Prefix {
         let base = self.log.base();
         shared.max(Prefix {
@@ -275,8 +273,8 @@ impl Core {
         })
     }
 
-    /// Returns a query for the operations that this member has compacted. Other members must
-    /// resubmit those before this one can resubmit the rest.
+    /// Builds a query that asks whether the winner has the commands that this member has compacted.
+    /// Other members must resubmit those commands before this member can send the rest.
     fn lacking(&self, shared: Prefix) -> Option<Resubmit> {
         let base = self.log.base();
         self.must_stay(shared).then(|| Resubmit {
@@ -391,7 +389,7 @@ impl Core {
             .unwrap_or_default();
         let start = self.hand_over_after(shared);
         let discard = !self.hands_over();
-        // In a sealed lineage, the writers resubmit the commands that the readers drop.
+        // Do not count a reader's commands as dropped after a seal: the writers resubmit them.
         let is_kept = !discard || sealed && self.config.merge != MergePolicy::Discard;
         let retired = Retired {
             winner,

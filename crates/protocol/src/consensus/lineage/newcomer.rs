@@ -9,7 +9,7 @@ use crate::consensus::{
 };
 
 impl Core {
-    /// Returns the linked peers whose state prevents a bootstrap.
+    /// Returns the reports of linked peers that already hold the group's state.
     fn holders(&self) -> impl Iterator<Item = &Report> {
         let reports = self.survey.reports.values().map(|report| &**report);
         reports.filter(|report| report.has_state() && !is_orphan(report))
@@ -32,8 +32,8 @@ impl Core {
             || !is_told_to && self.holders().next().is_some() && !mutant!("found-beside-state")
     }
 
-    /// Returns the lineage to copy, if no reachable lineage has a leader and the best one has lost
-    /// its majority.
+    /// Returns the most up-to-date lineage among the peers, for this new member to copy. Returns
+    /// `None` if a peer knows a leader, or if that lineage can still elect one.
     pub(crate) fn lineage_to_copy(&self) -> Option<Lineage> {
         if self.holders().any(|report| report.hello.leader.is_some())
             || mutant!("found-beside-state")
@@ -54,8 +54,9 @@ impl Core {
         profile.cut_off.then_some(report.lineage)
     }
 
-    /// Enters a leaderless lineage to copy it, or reports a stall if no leader can admit this
-    /// member.
+    /// Runs on a new member whose peers already hold the group's state. If they have lost their
+    /// majority, joins them to copy their log. Otherwise, reports a stall if they stay without a
+    /// leader, or if a restore from a backup has left them with two leaders.
     pub(crate) fn wait_beside_state(&mut self, out: &mut Outputs) {
         let Role::Fresh(fresh) = &self.role else {
             return;

@@ -34,8 +34,7 @@ impl Core {
         }
     }
 
-    /// Starts the new lineage. `complete` means that this log has every entry the old one
-    /// committed.
+    /// Starts the new lineage. `complete` means that this member's log has every committed entry.
     pub(crate) fn continue_alone(&mut self, complete: bool, out: &mut Outputs) {
         if self.lineage().is_none() || self.log.last_index().is_zero() {
             return;
@@ -55,7 +54,7 @@ impl Core {
             complete,
             ..self.tip()
         };
-        // Earlier versions know no epochs, and would derive other fencing tokens from the same log.
+        // Start a new epoch only if all peers support it, or they would disagree on fencing tokens.
         let knows_epochs = self
             .survey
             .reports

@@ -1,8 +1,8 @@
 //! Resubmits a lineage's commands to the winner of a merge.
 //!
 //! Each batch is sent after the winner has committed the previous one, and commands keep their
-//! operation ids. Members query a batch before sending it, so usually only the first one transfers
-//! it. The old log is kept until the end, so a crash loses nothing.
+//! operation ids. Members first ask whether the winner has a batch, so usually only one member
+//! sends it. The old log is kept until the end, so a crash loses nothing.
 
 use {
     crate::consensus::{
@@ -245,8 +245,7 @@ impl Core {
         let fits = counted == resubmit.commands.len() as u64
             && counted <= limits::ENTRY_COMMANDS as u64
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
-        // Readers of earlier versions also resubmit. Report their batches as done without appending
-        // them.
+        // Readers must not write, but older versions resubmit. Confirm and drop their batches.
         let report = self.survey.reports.get(&from.peer);
         let reads_only =
             report.is_some_and(|report| !report.votes() && report.hello.profile.is_none());
@@ -334,7 +333,7 @@ impl Core {
             return;
         }
         if !leading {
-            // The sender may still believe that an earlier incarnation of this node is its leader.
+            // Ignore a redirect to this node: the sender means an earlier incarnation of it.
             let leader = leader.filter(|leader| leader.peer != me);
             retired.contact = leader.or(retired.contact);
             return;

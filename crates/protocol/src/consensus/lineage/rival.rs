@@ -1,4 +1,4 @@
-//! Two generations of a group that both have a leader (ADR 12).
+//! Handles a restored group and its original (two generations) that both have a leader (ADR 12).
 //!
 //! A merge would undo the restore, and following the restore would let a backup that was started by
 //! mistake roll a working group back. An operator has to discard one side, so neither side accepts
@@ -16,7 +16,7 @@ use {
     mosaik_primitives::time::Instant,
 };
 
-/// The leaders of two generations that block each other.
+/// The leaders of a restored group and of its original, which block each other's writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generations {
     /// The leader of the side that began with the later restore.
@@ -39,7 +39,7 @@ impl Core {
     /// Records the hello of another lineage's leader, if that lineage is of another generation.
     pub(crate) fn note_rival(&mut self, leader: Member, lineage: Lineage, hello: &Hello) {
         let generation = self.kinship(lineage, hello).generation;
-        // With several rivals, the report stays with the first one until that one is gone.
+        // Track one rival at a time: ignore others while the current rival still responds.
         let has_other = self.rival.as_ref().is_some_and(|known| {
             known.lineage != lineage && self.now.since(known.heard) < self.config.election_timeout
         });
@@ -58,7 +58,7 @@ impl Core {
     /// Probes the rival, which may be idle, and forgets it once it has stopped leading.
     pub(crate) fn rival_tick(&mut self, out: &mut Outputs) {
         let now = self.now;
-        // Long enough for the other side to replace its leader.
+        // Give the other side enough time to elect a new leader before forgetting it.
         let timeout = self.config.election_timeout * 2;
         self.rival.take_if(|rival| now.since(rival.heard) > timeout);
         if let Some(rival) = self.rival.as_mut().filter(|rival| now >= rival.probe_at) {
@@ -70,13 +70,13 @@ impl Core {
         }
     }
 
-    /// Whether `joiner` is a newcomer that must stay outside until only one generation is left.
+    /// Returns whether to refuse `joiner`: new members must wait while a rival leader exists.
     pub(crate) fn must_wait_for_rival(&self, joiner: &Member) -> bool {
         let report = self.survey.reports.get(&joiner.peer);
         self.rival.is_some() && report.is_none_or(|report| report.lineage.is_none())
     }
 
-    /// As a newcomer: the generations in reach that block each other.
+    /// Returns the two leaders, if both a restored group and its original are reachable.
     pub(crate) fn rivals_in_reach(&self) -> Option<Generations> {
         let sides = || {
             self.in_reach().filter_map(|report| {
@@ -94,7 +94,7 @@ impl Core {
         Some(Generations { restored, earlier })
     }
 
-    /// Updates the stall of a member that has a leader.
+    /// Reports a stall while a rival leader exists, or else clears it. `own` is this side's leader.
     pub(crate) fn report_rival(&mut self, own: Member, out: &mut Outputs) {
         let Some(rival) = &self.rival else {
             return self.set_stall(None, out);

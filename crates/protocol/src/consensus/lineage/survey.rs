@@ -1,4 +1,4 @@
-//! What a member knows about its peers: their latest hellos, and which voters have ended.
+//! Tracks the latest hello of each peer, and which in-memory voters have exited.
 //!
 //! None of this counts towards a quorum. It decides only whether a new lineage may begin.
 
@@ -39,8 +39,8 @@ impl Report {
         self.hello.preference != Preference::Observer
     }
 
-    /// Returns whether the peer's lineage has had a leader. After a restart, only the log shows
-    /// that.
+    /// Returns whether the peer's lineage has ever had a leader. The log length is checked too,
+    /// because a restart can reset `formed`.
     pub(crate) fn has_state(&self) -> bool {
         !self.lineage.is_none() && (self.hello.formed || self.hello.last.index > LogIndex(1))
     }
@@ -49,9 +49,9 @@ impl Report {
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) reports: BTreeMap<PeerKey, Box<Report>>,
-    /// Silent voters whose process ran on this machine when the driver last looked.
+    /// Unresponsive voters whose process was still running on this machine at the last check.
     pub(crate) running: BTreeSet<Member>,
-    /// The membership index at the last update of the volatile voters. `None` forces an update.
+    /// The membership index for which `update_survey` last ran. `None` forces it to run again.
     noted: Option<LogIndex>,
     ask_at: Instant,
     /// See [`Input::Connecting`](crate::consensus::Input::Connecting).
@@ -92,8 +92,8 @@ impl Core {
         self.survey.noted = None;
     }
 
-    /// Returns the hellos that are recent enough to describe their senders. A member without a
-    /// leader keeps asking, so it has one from every peer in reach.
+    /// Returns the reports of peers that sent a hello recently. A leaderless member polls its
+    /// peers, so its reports cover every reachable peer.
     pub(crate) fn in_reach(&self) -> impl Iterator<Item = &Report> {
         let since = self.leaderless.as_ref().map(|state| state.since);
         self.survey
@@ -118,8 +118,7 @@ impl Core {
             .filter(|report| report.lineage == self.lineage())
     }
 
-    /// Returns whether every peer that is linked or that discovery shows has been heard, or has
-    /// ended.
+    /// Returns whether every linked or discovered peer has either sent a hello or exited.
     pub(crate) fn has_heard_everyone(&self) -> bool {
         let volatile = self.storing.hard().history.volatile.iter();
         let ended = volatile
@@ -134,9 +133,9 @@ impl Core {
         self.links.is_subset(&known) && self.discovered.is_subset(&known)
     }
 
-    /// Returns how long to wait for peers before beginning a lineage. An unheard peer gets more
-    /// time, and much more if it is certainly alive. The wait is bounded, so strangers cannot block
-    /// a group.
+    /// Returns how long to wait for peers before starting a lineage. The wait is longer if a peer
+    /// has sent no hello yet, especially a connected peer. It is bounded, so that non-members
+    /// cannot block the group.
     pub(crate) fn peer_wait(&self) -> core::time::Duration {
         let factor = if self.has_heard_everyone() {
             1
@@ -148,7 +147,7 @@ impl Core {
         self.config.bootstrap_delay.saturating_mul(factor)
     }
 
-    /// Returns the voter's fate, or `None` unless it is known to keep its state in memory.
+    /// Returns whether an in-memory voter has exited. `None` if it is not known to be in-memory.
     pub(crate) fn fate(&self, voter: &Member) -> Option<Fate> {
         fate_in(&self.storing.hard().history.volatile, voter)
     }
@@ -157,14 +156,14 @@ impl Core {
         matches!(self.fate(voter), Some(Fate::Ended(_)))
     }
 
-    /// Brings the hard state in line with the hellos and the membership.
+    /// Updates the persisted ancestry and list of in-memory voters from the peers' hellos.
     pub(crate) fn update_survey(&mut self, out: &mut Outputs) {
         let index = Some(self.log.membership_index());
         if core::mem::replace(&mut self.survey.noted, index) == index || self.lineage().is_none() {
             return;
         }
         self.learn_ancestry();
-        // A change that is not committed may be rolled back.
+        // Include the committed membership, because the latest one may still be rolled back.
         let committed = self.log.membership_at(self.commit).into_iter();
         let memberships = committed.chain([self.log.membership()]);
         let voters: BTreeSet<_> = memberships.flat_map(Membership::counted).copied().collect();
@@ -184,7 +183,7 @@ impl Core {
         if volatile != self.storing.hard().history.volatile {
             self.storing.change().history.volatile = volatile;
             if self.is_leader() {
-                // A short-lived voter may end before the other members have met it.
+                // Share the list now: a short-lived voter may exit before other members meet it.
                 for peer in self.links.clone() {
                     self.say_hello(Member::new(peer, 0), false, out);
                 }
@@ -219,7 +218,7 @@ impl Core {
         let reports = self.survey.reports.values();
         let hearsay = reports.filter_map(|report| fate_in(&report.trusted()?.volatile, voter));
         let fate = hearsay.chain(own_word).chain(self.fate(voter)).max()?;
-        // An in-memory node with a later incarnation no longer has the voter's state.
+        // If the node has restarted with a later incarnation, its in-memory state is gone.
         let mut current = direct.map(|report| report.member).into_iter().chain([me]);
         if current.any(|now| now.peer == voter.peer && now.incarnation > voter.incarnation) {
             return Some(fate.max(Fate::Ended(Position::ZERO)));

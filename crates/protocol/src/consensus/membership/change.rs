@@ -54,8 +54,8 @@ impl Leader {
             })
     }
 
-    /// Admits pending joins. A new incarnation replaces the old one, which may remove a voter, so
-    /// at most one such join is admitted per change.
+    /// Admits pending joins. A restarted node replaces its old incarnation, which may be a voter.
+    /// Each membership change removes at most one voter in this way.
     fn with_joins(&self, cx: &Cx<'_>) -> Option<Membership> {
         let now = cx.log.membership();
         let mut next = now.clone();
@@ -64,7 +64,7 @@ impl Leader {
                 Preference::Observer => Standing::Observer,
                 _ => Standing::Learner,
             };
-            // An observer that asks to vote is already listed with the same incarnation.
+            // Refuse outdated incarnations. Allow the listed one, so an observer can ask to vote.
             let newest = next.members().all(|(old, _)| {
                 old.peer != member.peer || old.incarnation < member.incarnation || old == member
             });
@@ -125,11 +125,11 @@ impl Leader {
             .collect();
         let voters = now.voters();
         let dead_voters = dead.iter().filter(|member| voters.contains(member)).count();
-        // Removing one of an odd number of voters does not shrink the quorum. A voter that was kept
-        // counts as soon as it returns. A removed one must catch up first, and another failure in
-        // that time could cost the majority.
+        // Remove dead voters only if that shrinks the quorum; removing one of an odd number does
+        // not. A voter that is kept counts again as soon as it returns, whereas a removed voter
+        // must first catch up.
         let gains = voters.len().is_multiple_of(2) || dead_voters > 1;
-        // An in-memory voter that has ended never comes back.
+        // Also remove an in-memory voter whose process has exited, because it cannot return.
         let volatile = &cx.storing.hard().history.volatile;
         let has_ended = |voter: &Member| {
             voters.len() > cx.config.min_voters as usize
@@ -159,14 +159,12 @@ impl Leader {
         now.learners().iter().find(caught_up).copied()
     }
 
-    /// Makes a learner that has caught up a voter.
     fn with_promotion(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
         if Self::is_full(now, cx) {
             return None;
         }
         let learner = self.caught_up(now, cx)?;
-        // Wait if a voter has been silent since the learner joined: the learner may have to replace
-        // it.
+        // Wait until the voters have responded, in case the learner must replace a dead voter.
         let first = self.peers.get(&learner)?.first_round;
         let answers = |voter: &Member| {
             let progress = self.peers.get(voter);
@@ -188,7 +186,7 @@ impl Leader {
             .peers
             .get(&transfer.to)
             .is_some_and(|p| p.matched == last);
-        // A message held back for the store could be sent after the log has grown.
+        // Wait for the hard state, or the message could be held back until the log has grown again.
         if !transfer.told
             && cx.storing.hard_stored()
             && (ready || mutant!("transfer-without-catch-up"))
@@ -250,7 +248,7 @@ impl Core {
             .values()
             .any(|progress| progress.first_round > leader.round)
         {
-            // A new learner is promoted only after all voters have answered this round.
+            // Send heartbeats now: a new learner is promoted only after the voters have responded.
             leader.heartbeat(false, &mut cx, out);
         }
         self.announce_membership(out);
@@ -293,11 +291,11 @@ impl Core {
 
     pub(crate) fn on_leave_request(&mut self, from: Member, member: Member, out: &mut Outputs) {
         if member.peer == self.me().peer {
-            // A delayed request from an earlier incarnation of this node, which has already left.
+            // Ignore a delayed request from an earlier incarnation of this node.
             return;
         }
         if let Role::Leader(leader) = &mut self.role {
-            // If both want to go, the leader stays until the other has left.
+            // Cancel any leadership transfer to the member that is leaving.
             leader.transfer.take_if(|transfer| transfer.to == member);
             if self.log.membership().standing(&member).is_none() {
                 if self.log.membership_index() <= self.commit && leader.is_ready(self.commit) {
@@ -369,7 +367,7 @@ impl Core {
             && self.log.membership().standing(&self.me()) == Some(Standing::Observer)
     }
 
-    /// Periodically asks the leader to end this member's observer standing.
+    /// Periodically asks the leader to let this observer become a voter.
     pub(crate) fn ask_to_vote(&mut self, out: &mut Outputs) {
         let Some(leader) = self.following.leader else {
             return;
@@ -381,7 +379,7 @@ impl Core {
         }
     }
 
-    /// A leader says that this member is not in its membership.
+    /// Handles a leader's notice that this member is no longer in the group.
     pub(crate) fn on_removed(&mut self, from: Member, out: &mut Outputs) {
         if self.is_leaving() {
             self.left(out);
@@ -407,7 +405,7 @@ impl Core {
         }
     }
 
-    /// A leader that has committed its own removal stops leading.
+    /// Steps down once this leader's own removal is committed.
     pub(crate) fn step_down_when_removed(&mut self, out: &mut Outputs) {
         let index: LogIndex = self.log.membership_index();
         if index > self.commit || self.log.membership().standing(&self.me()).is_some() {

@@ -78,7 +78,7 @@ impl Core {
         out.push(Output::Event(Event::Reborn { was, now }));
         let empty = self.log.last_index().is_zero() || self.has_only_genesis();
         if !self.lineage().is_none() && empty {
-            // The log holds at most a genesis, which names the previous incarnation.
+            // Start over: the log has at most its first entry, which names the old incarnation.
             self.forget_lineage(out);
         }
     }
@@ -133,7 +133,7 @@ impl Core {
         }
         let is_member = self.log.membership().standing(&self.me()).is_some();
         if is_member && !surely && !mutant!("member-believes-those-behind") {
-            // A lagging peer may remember an earlier incarnation that had a higher number.
+            // Ignore an unconfirmed report, because the peer's membership may be outdated.
             return;
         }
         if !matches!(self.role, Role::Retired(_)) {
@@ -160,7 +160,7 @@ impl Core {
         }) && !mutant!("copy-ousts-original")
     }
 
-    /// Compares the sender's incarnation with the one in the membership.
+    /// Checks the sender's incarnation against the membership, and notifies an outdated sender.
     pub(crate) fn compare_incarnations(
         &mut self,
         from: Member,

@@ -40,8 +40,8 @@ impl Core {
             .iter()
             .filter(|voter| **voter != me && self.fate(voter).is_none())
             .collect();
-        // With two durable voters, resign so that the other can commit alone. With three, any two
-        // can restart the group.
+        // One of two durable voters gives up its vote, so that the other can commit alone. Three or
+        // more keep their votes, so that any majority of them can restart the group.
         let resigns = matches!(durable[..], [other] if self.links.contains(&other.peer))
             && self.is_voter()
             && self.following.leader.is_some()
@@ -61,7 +61,7 @@ impl Core {
         });
         self.ask_at = self.now;
         self.wake();
-        // A pausing leader of two voters stays the tie-breaker: its partner could not lead alone.
+        // Transfer leadership, unless one of two voters pauses: the other could not lead alone.
         if intent != Intent::Pause || self.log.membership().voters().len() > 2 {
             self.on_transfer(None);
         }
@@ -98,8 +98,8 @@ impl Core {
         }
     }
 
-    /// As the last leader: whether every linked member has the whole log, and none is about to join
-    /// or to take over.
+    /// Returns whether the last leader may exit: every linked member has the whole log, and no
+    /// member is about to join or to take over.
     fn has_handed_over(&self, intent: Intent) -> bool {
         let Role::Leader(leader) = &self.role else {
             return true;
@@ -127,7 +127,7 @@ impl Core {
         self.stop("left the group", out);
     }
 
-    /// Tells the peers that this voter's state ends here, so that they need not wait for it.
+    /// Tells the peers that this voter and its state are gone for good, so that they stop waiting.
     pub(crate) fn say_farewell(&mut self, out: &mut Outputs) {
         let is_last = self.is_leader() && self.log.membership().voters().len() == 1;
         let for_good = self

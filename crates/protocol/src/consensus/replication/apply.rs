@@ -136,7 +136,7 @@ impl Core {
         }
     }
 
-    /// Emits entries read from the store, numbering their commands on from the last emitted entry.
+    /// Emits entries read from the store. Command indices continue from the last emitted entry.
     fn apply_fetched(&mut self, entries: &[Entry], out: &mut Outputs) {
         let Some(first) = entries.first() else {
             self.fetches.again_at = Some(self.now + self.retry_interval());

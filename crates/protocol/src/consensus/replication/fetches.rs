@@ -24,7 +24,7 @@ pub(crate) enum Purpose {
     Peer(Member),
     /// To propose them to another lineage.
     Resubmit,
-    /// To answer a peer that asked for a copy of the entries after this one.
+    /// To send them to a peer that is copying the log after this position.
     Copy(Member, Position),
     /// The read was cancelled.
     Nothing,
@@ -98,8 +98,7 @@ impl Fetches {
         }
     }
 
-    /// Completes the read at `from`. Returns its purposes and whether it belongs to the current
-    /// log.
+    /// Completes the read at `from`. Returns its purposes, and `false` if the read is stale.
     pub(crate) fn answered(&mut self, from: LogIndex) -> (Vec<Purpose>, bool) {
         let mut wanted = Vec::new();
         self.asked.retain(|(at, purpose)| {
