@@ -58,8 +58,8 @@ impl KeySet {
     /// Parses a key set (JWKS), or a single key as [`VerifyingKey::from_text`] does. Keys in a set
     /// that have another purpose or an unsupported type are skipped.
     ///
-    /// A policy's signature covers the set's name but not its keys. The name is therefore public
-    /// and must be the same on all nodes.
+    /// A policy's fingerprint ([`Jwt::signature`](crate::Jwt::signature)) covers the set's name but
+    /// not its keys. The name is therefore public and must be the same on all nodes.
     pub fn new(name: &str, jwks: &str) -> Result<Self, KeySetError> {
         let keys = read(jwks)?;
         Ok(Self {

@@ -27,7 +27,7 @@ pub struct Leeway {
 }
 
 impl Default for Leeway {
-    /// One minute each.
+    /// Allows one minute before the start time and one minute after the expiry.
     fn default() -> Self {
         let minute = TimeDelta::minutes(1);
         Self {
@@ -61,7 +61,7 @@ pub struct Jwt {
 }
 
 impl Jwt {
-    /// The class of tickets that are JSON Web Tokens.
+    /// The ticket class that identifies a ticket as a JSON Web Token.
     pub const CLASS: UniqueId = Digest::from_bytes([
         0x45, 0x86, 0xea, 0xfa, 0xb5, 0x0d, 0x29, 0xf2, 0xad, 0x52, 0x12, 0xe0, 0x8f, 0x84, 0xd0,
         0xa7, 0x89, 0xcd, 0x6a, 0x56, 0x5c, 0xe8, 0xd3, 0x44, 0x65, 0x2b, 0x1b, 0x7b, 0x60, 0x97,
@@ -111,7 +111,7 @@ impl Jwt {
 
     /// Adds a revocation list, which can be updated at run time.
     ///
-    /// The list is not part of the policy's signature, so each node can have its own.
+    /// The list does not affect [`Jwt::signature`], so each node can have its own.
     #[must_use]
     pub fn with_revocations(mut self, revocations: Revocations) -> Self {
         self.revocations.push(revocations);

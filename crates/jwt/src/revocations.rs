@@ -100,8 +100,8 @@ pub enum RevocationsError {
     TooMany(usize),
 }
 
-/// Splits off a trailing `issued before TIME`. Any other trailing time is an error, because it
-/// would become part of the name and the entry would silently match nothing.
+/// Splits off a trailing `issued before TIME`. A trailing time without those keywords is an error,
+/// because it would be read as part of the target's name, which would then match nothing.
 fn split_time(text: &str) -> Result<(&str, Option<DateTime<Utc>>), &'static str> {
     fn split(text: &str) -> Option<(&str, &str)> {
         text.trim_end().rsplit_once(char::is_whitespace)
@@ -181,7 +181,7 @@ impl Revocations {
 
     /// Parses one revocation per line, skipping empty lines and lines that start with `#`.
     ///
-    /// A trailing comment is an error, because it could be part of the name.
+    /// A comment after an entry is an error, because `#` could also be part of the target's name.
     pub fn parse(text: &str) -> Result<Vec<Revocation>, RevocationsError> {
         let text = mosaik_primitives::text::strip_bom(text);
         let lines = (1..).zip(text.lines().map(str::trim));

@@ -33,10 +33,10 @@ pub(crate) type Side = usize;
 
 /// Maps a key and its optional side prefix to a method call on one or both builders.
 pub(crate) enum Rule {
-    /// A requirement on the prefixed side, enforced by the other side's builder. Without a prefix,
-    /// both sides enforce it.
+    /// A requirement that the side named before the key must meet, so the call goes to the other
+    /// side's builder. Without a side prefix, it goes to both builders.
     Enforced(&'static str),
-    /// Applies to the prefixed side, or to both sides without a prefix.
+    /// Applies to the side named before the key, or to both sides if none is named.
     Named(&'static str),
     /// Applies only to the given side. A prefix naming the other side is an error.
     Only(Side, &'static str),
@@ -70,7 +70,6 @@ pub(crate) struct Declaration<What> {
 }
 
 impl Grammar {
-    /// Looks up a side by name.
     fn side(&self, name: &Ident) -> syn::Result<Side> {
         let [first, second] = self.sides;
         let found = self.sides.iter().position(|side| name == side);
@@ -140,12 +139,11 @@ impl<What: Parse> Declaration<What> {
 }
 
 impl<What> Declaration<What> {
-    /// Generates the definition of the declared struct.
     pub(crate) fn definition(&self) -> TokenStream {
         generics::definition(&self.attrs, &self.vis, &self.name, &self.generics)
     }
 
-    /// The `#[cfg]` attributes, which the implementations need as well.
+    /// Returns the `#[cfg]` attributes, which must be repeated on each generated `impl`.
     pub(crate) fn cfgs(&self) -> Vec<&Attribute> {
         generics::cfgs(&self.attrs)
     }

@@ -1,4 +1,4 @@
-//! The type that a declaration expands to.
+//! Generates the struct that a declaration expands to.
 
 use {
     proc_macro2::TokenStream,
@@ -6,7 +6,7 @@ use {
     syn::{Attribute, GenericParam, Generics, Ident, Visibility},
 };
 
-/// `struct Name;`, or a struct with a `PhantomData` of its generic parameters.
+/// Generates `struct Name;`, or a struct with a `PhantomData` of its generic parameters.
 pub(crate) fn definition(
     attrs: &[Attribute],
     vis: &Visibility,
@@ -51,8 +51,7 @@ fn phantom_params(generics: &Generics) -> TokenStream {
     }
 }
 
-/// The `#[cfg]` attributes. The implementations need them as well, so that they disappear together
-/// with the type.
+/// Returns the `#[cfg]` attributes, which must be repeated on each generated `impl`.
 pub(crate) fn cfgs(attrs: &[Attribute]) -> Vec<&Attribute> {
     attrs
         .iter()

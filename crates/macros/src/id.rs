@@ -6,8 +6,7 @@ use {
     syn::{LitStr, parse::Parser},
 };
 
-/// The bytes of an identifier: exactly 64 hexadecimal characters are decoded, any other text is
-/// hashed.
+/// Decodes `text` if it is exactly 64 hexadecimal digits, and hashes it otherwise.
 fn bytes_of(text: &str) -> [u8; 32] {
     // `from_hex` also rejects input that is not exactly 64 characters long.
     match blake3::Hash::from_hex(text) {

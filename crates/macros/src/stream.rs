@@ -54,7 +54,7 @@ fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
     let network = Ident::new("network", Span::mixed_site());
     let opened = Ident::new("opened", Span::mixed_site());
     let when = Ident::new("when", Span::mixed_site());
-    // The mutex is never locked: it makes the future `Sync` for datums that are only `Send`.
+    // The mutex below is never locked. It makes the future `Sync` even if the datum is only `Send`.
     let whole = quote!(<Self as #facade::streams::#trait_name>);
     quote! {
         #(#cfgs)*

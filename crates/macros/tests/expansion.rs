@@ -95,9 +95,9 @@ pub mod streams {
         ) -> impl Future<Output = Self::Consumer> + Send + Sync + 'static;
     }
 
-    /// `Sync` only if `D` is.
+    /// A mock producer, which is `Sync` only if `D` is.
     pub struct Producer<D>(pub Option<UniqueId>, PhantomData<D>);
-    /// `Sync` only if `D` is.
+    /// A mock consumer, which is `Sync` only if `D` is.
     pub struct Consumer<D>(pub Option<UniqueId>, PhantomData<D>);
     #[derive(Clone)]
     pub struct When;
@@ -164,7 +164,7 @@ pub mod streams {
             methods!(require_ticket online_when with_max_consumers with_buffer_size disconnect_lagging);
             common!();
 
-            /// Always fails with `AlreadyExists`; generated code must return that producer.
+            /// Always fails with `AlreadyExists`, to test that the existing producer is reused.
             pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
                 Err(BuilderError::AlreadyExists(Producer(
                     self.0.id,
@@ -391,7 +391,7 @@ fn one_sided_definitions_have_one_side() {
     let opened = <OnlyProducer as StreamProducer>::producer(&Network);
     let same = <OnlyConsumer as StreamConsumer>::consumer(&Network);
     assert_eq!(opened.0, same.0);
-    // Would be ambiguous if the other side's trait were implemented.
+    // These calls resolve to `Absent`, and would not compile if the macro generated both sides.
     OnlyProducer::consumer();
     OnlyConsumer::producer();
     assert_eq!(
@@ -529,7 +529,7 @@ fn functions_of_one_side_or_without_a_name_are_what_they_say() {
     let handler = Answered::handler(&Network, |n, _| async move { Ok::<_, ()>(n) });
     let by_types = [core::any::type_name::<Answered>(), "u8", "u8"];
     assert_eq!(handler.unwrap().0, Digest::from_parts(&by_types));
-    // Would be ambiguous if the other side's trait were implemented.
+    // This call would be ambiguous if the macro had also generated the caller side.
     Answered::caller();
     assert_eq!(Wanted::<u8>::caller(&Network).0, Digest::from("wanted"));
 }

@@ -1,7 +1,6 @@
-//! The macros that declare what a program shares: identifiers, streams, functions and collections.
+//! Macros that declare identifiers, streams, functions and collections.
 //!
-//! They pass `$crate` on to the procedural macros, so that what they expand to finds this crate
-//! under whatever name a program knows it.
+//! Each passes `$crate` to a procedural macro, so that the expansion works if the crate is renamed.
 
 /// A [`UniqueId`](crate::UniqueId) from a string literal, computed at compile time: exactly 64
 /// hexadecimal characters are decoded, all other text is hashed with blake3.
@@ -52,12 +51,12 @@ macro_rules! id {
 /// | `criteria` | `Criteria` | the consumer |
 /// | `backoff` | a backoff policy | the consumer |
 ///
-/// The side in front of `require` and `require_ticket` says who must satisfy it; the other side
-/// enforces it.
+/// A side prefix on `require` or `require_ticket` names the side that must meet the requirement.
+/// The other side enforces it.
 ///
 /// The type implements [`StreamProducer`](crate::streams::StreamProducer) and
-/// [`StreamConsumer`](crate::streams::StreamConsumer). Opening a producer that exists already on
-/// this node hands out the existing one.
+/// [`StreamConsumer`](crate::streams::StreamConsumer). If this node already has a producer for the
+/// stream, opening another returns the existing producer.
 #[macro_export]
 macro_rules! stream {
     ($($input:tt)*) => {
@@ -80,9 +79,9 @@ macro_rules! stream {
 /// ```
 ///
 /// Grammar: `[#[attr]]* vis [handler|caller] Name[<generics>] = Request -> Answer [, "id" | id_expr]
-/// [, [handler|caller] key: expr]*`. The answer can be a `Result<Answer, Error>`, written just so.
-/// Without an id, the function is named by its type and those of request and answer. `handler` or
-/// `caller` in front of the name declares that side only.
+/// [, [handler|caller] key: expr]*`. A fallible function returns `Result<Answer, Error>`, without a
+/// path or alias. The default id derives from the type names of `Name`, `Request` and `Answer`.
+/// `handler` or `caller` in front of the name declares that side only.
 ///
 /// | key | value | set on |
 /// |---|---|---|
@@ -116,13 +115,13 @@ macro_rules! function {
 /// ```
 ///
 /// Grammar: `[#[attr]]* vis [reader|writer] Name[<generics>] = Collection, "id" | id_expr
-/// [, [writer] require_ticket: validator]*`. Nodes need a ticket that each of the validators accepts; with
-/// `writer`, only those that write do.
+/// [, [writer] require_ticket: validator]*`. Each validator must accept one of a node's tickets.
+/// With the `writer` prefix, the requirement applies only to writers.
 ///
 /// The type implements [`CollectionReader`](crate::collections::CollectionReader) and
-/// [`CollectionWriter`](crate::collections::CollectionWriter). With `reader` or `writer` in front of the
-/// name, it implements only that one: other crates can only read, or only write. The crate that
-/// declares the collection can do both.
+/// [`CollectionWriter`](crate::collections::CollectionWriter). With `reader` or `writer` before the
+/// name, it implements only the matching trait, so other crates can only read or only write. The
+/// declaring crate can do both.
 #[macro_export]
 macro_rules! collection {
     ($($input:tt)*) => {

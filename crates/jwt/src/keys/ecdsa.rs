@@ -15,7 +15,7 @@ macro_rules! ecdsa {
         pub struct $public([u8; $point]);
 
         impl $public {
-            /// Creates a key from a compressed point. An invalid point rejects all signatures.
+            /// Creates a key from a compressed point. If the point is invalid, nothing verifies.
             pub const fn new(key: [u8; $point]) -> Self {
                 Self(key)
             }
@@ -56,8 +56,8 @@ macro_rules! ecdsa {
         impl VerifyingAlgorithm for Point<$curve::ecdsa::VerifyingKey> {
             fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
                 let signature = $curve::ecdsa::Signature::from_slice(signature);
-                // Both (r, s) and (r, -s) are valid and issuers produce either, but some curve
-                // libraries accept only the low `s`.
+                // Normalize `s`, because issuers produce both valid forms, (r, s) and (r, -s), but
+                // some curve libraries accept only the form with the lower `s`.
                 let signature = signature.map(|signature| signature.normalize_s());
                 let key = self.0.as_ref().zip(signature.ok());
                 key.is_some_and(|(key, signature)| key.verify(message, &signature).is_ok())

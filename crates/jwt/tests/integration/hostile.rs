@@ -232,7 +232,7 @@ fn public() -> EdDsaBytes {
     )
 }
 
-/// Anyone can forge signatures for a low-order public key.
+/// A low-order public key must reject all tokens, because anyone can forge its signatures.
 #[test]
 fn a_weak_key_checks_nothing() {
     let neutral = {

@@ -7,7 +7,7 @@ use {
 
 const PEER: [u8; 32] = [7; 32];
 
-/// RFC 8410, section 10.3, and the public key of section 10.1.
+/// The example secret key from RFC 8410, section 10.3. Its public key (section 10.1) follows.
 const PEM: &str = "-----BEGIN PRIVATE KEY-----\r\n\
     MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\r\n\
     -----END PRIVATE KEY-----\r\n";

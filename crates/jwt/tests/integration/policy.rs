@@ -245,7 +245,7 @@ fn key_sets_are_taken_as_they_are_saved_or_refused_by_what_is_wrong() {
     );
     let many = vec![key; MAX_KEYS + 1];
     assert_eq!(read(&many).err(), Some(KeySetError::TooMany(MAX_KEYS + 1)));
-    // As `openssl pkey -pubout` writes it.
+    // A single public key, in the PEM format of `openssl pkey -pubout`.
     let pem = "-----BEGIN PUBLIC KEY-----\r\nMCowBQYDK2VwAyEA11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=\r\n\
                -----END PUBLIC KEY-----\r\n";
     assert!(KeySet::new("a", pem).expect("a key").ids().is_empty());

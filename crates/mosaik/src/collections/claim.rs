@@ -41,7 +41,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// ```
     ///
     /// After a recovery that may have lost commands, existing entries cannot be claimed for the
-    /// duration of `lease`, because a lost claim could still be active.
+    /// duration of `lease`, because a worker could still hold a claim whose record was lost.
     ///
     /// An undecodable entry is released, and the call fails with [`Error::Encoding`].
     ///
@@ -58,7 +58,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         });
         let has_free = || self.shared.store.read().state.has_free();
         if !has_free() {
-            // The replica may be stale. Check with a read, so idle workers do not wake each other.
+            // Catch up and check again. A claim command would wake all other idle workers.
             self.shared.refreshed().await?;
             if !has_free() {
                 return Ok(None);
@@ -77,7 +77,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
                 item.map(|item| (item.clone(), content.state.token(claim)))
             };
             let Some((item, number)) = found else {
-                // The lease has already expired.
+                // The new claim has already expired, so try again.
                 continue;
             };
             let shared = self.shared.clone();
@@ -98,7 +98,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         }
     }
 
-    /// Returns whether free entries are blocked until claims lost in a recovery have expired.
+    /// Returns whether free entries are blocked because a claim from before a recovery may be held.
     fn is_waiting_out(&self, lease: Duration) -> bool {
         self.shared.is_waiting_out(lease) && self.shared.store.read().state.has_free()
     }
@@ -157,7 +157,7 @@ fn settle<P: OrderedKey>(
 #[must_use = "others can claim the entry when its claim is dropped"]
 pub struct Claim<P: OrderedKey, K: Key, V: Value> {
     shared: Replicated<Queue<P>>,
-    /// The command that created the claim.
+    /// The log index of the command that created the claim.
     command: u64,
     token: Token,
     entry: (P, K, V),

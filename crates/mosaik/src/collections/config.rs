@@ -9,8 +9,8 @@ use {
     std::sync::Arc,
 };
 
-/// Settings of a collection. Nodes with different settings open different collections, except that
-/// only some [`ConsensusConfig`] settings must match.
+/// Settings of a collection. Nodes must use the same settings to open the same collection, although
+/// some [`ConsensusConfig`] settings may differ.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
     pub(super) sync: SyncConfig,
@@ -75,7 +75,7 @@ impl CollectionConfig {
     }
 }
 
-/// Warns of the consequence `what` if `consensus` allows a split brain.
+/// Logs a warning if `consensus` allows a split brain. `what` describes the consequence.
 pub(super) fn warn_if_split_brain_possible(consensus: &ConsensusConfig, what: &str) {
     if consensus.min_voters < 2 {
         tracing::warn!(

@@ -6,18 +6,18 @@ use super::{
     state::{Item, State},
 };
 
-/// A write that was made on the losing side of a fork and conflicts with the winning side. None of
-/// it was applied. Write it again if it should prevail.
+/// A write that was discarded when two diverged copies of a collection merged, because it conflicts
+/// with the winning copy. No part of it was applied. Repeat the write if you still need it.
 ///
 /// Both lists may be empty if the losing side no longer knew which entries the write affected.
-/// Entries that this program cannot decode are left out. For a vector, each entry has the first
-/// index that the write named, or 0.
+/// Entries that this program cannot decode are left out. For a vector, every entry's index is the
+/// write's first index argument, or 0 if the write had none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Displaced<T> {
     /// The version of the merged collection at which the write was refused.
     pub version: Version,
-    /// The entries that the write had stored, with the values that it gave them.
+    /// The entries that the write had inserted or updated, with their new values.
     pub written: Vec<T>,
     /// The entries that the write had removed. Except in a vector, they have the values that the
     /// winning side kept.
@@ -25,7 +25,7 @@ pub struct Displaced<T> {
 }
 
 impl<S: State> Replicated<S> {
-    /// Returns the latest displaced writes. `read` decodes an item.
+    /// Returns the latest writes that merges discarded. `read` decodes an item.
     pub(super) fn displaced<T>(
         &self,
         read: impl Fn(&Self, u64, &Item) -> Option<T>,

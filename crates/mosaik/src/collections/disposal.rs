@@ -1,4 +1,4 @@
-//! [`Disposal`]: lets a durable node forget a lock without its fencing tokens going backwards.
+//! [`Disposal`]: lets a node erase a lock from disk without its fencing tokens going backwards.
 
 use {
     super::{
@@ -18,7 +18,7 @@ use {
 /// How far ahead of the current token the floor is raised, to save disk writes.
 const RESERVED_TOKENS: u64 = 1 << 10;
 
-/// A lock's use of its node's [`TokenFloor`].
+/// Keeps a lock's tokens increasing after it is erased, using the node's stored [`TokenFloor`].
 #[derive(Clone)]
 pub(super) struct Disposal {
     floor: Arc<TokenFloor>,
@@ -37,7 +37,7 @@ impl Disposal {
     /// has no token floor.
     pub(super) fn new<S: State>(network: &Network, shared: &Replicated<S>) -> Option<Self> {
         let floor = network.groups().token_floor()?;
-        // With a higher `min_voters`, the stored state is needed to prevent a split brain.
+        // Never erase a lock with a higher `min_voters`: its stored state prevents a split brain.
         if shared.group.config().consensus().min_voters == 1 {
             let (store, floor) = (Arc::clone(&shared.store), Arc::clone(&floor));
             shared.group.dispose_if(move |last| {
@@ -51,7 +51,7 @@ impl Disposal {
         Some(Self { floor, inherited })
     }
 
-    /// Raises the lock's tokens above the floor if the clock is behind it. Call before acquiring.
+    /// Ensures that new tokens exceed the floor, even if the clock is slow. Call before acquiring.
     pub(super) async fn lift<S: State>(&self, shared: &Replicated<S>) -> Result<(), Error<()>> {
         let now = UNIX_EPOCH.elapsed().map_or(0, millis);
         if now > self.inherited / TOKENS_PER_MS

@@ -19,9 +19,9 @@ use {
 pub enum Error<T> {
     /// No leader accepted the write in time. It will never be applied.
     ///
-    /// If the collection is stalled, the text names the missing voters and the remedy, provided that
-    /// you format the error where you receive it (on the same thread, within 5 s).
-    /// [`GroupStatus::stall`](crate::groups::GroupStatus::stall) has them as data.
+    /// If the collection is stalled, the error message names the missing voters and the remedy,
+    /// provided that it is formatted within 5 s on the thread that received the error.
+    /// [`GroupStatus::stall`](crate::groups::GroupStatus::stall) provides the same details.
     #[error("Offline{}", Hint)]
     Offline(T),
     /// A key or value cannot be encoded, or cannot be decoded from its own encoding.
@@ -93,7 +93,6 @@ impl<T> Error<T> {
         }
     }
 
-    /// Maps the contained item.
     pub(super) fn map<U>(self, of: impl FnOnce(T) -> U) -> Error<U> {
         match self {
             Self::Offline(item) => Error::Offline(of(item)),

@@ -33,13 +33,13 @@ macro_rules! handle {
                 self.shared.mismatch()
             }
 
-            /// Returns the writes that merges could not carry over, oldest first. The collection
-            /// keeps the latest 65,536 of them, up to 24 MiB, and every replica returns them.
+            /// Returns the conflicting writes that merges discarded, oldest first. Every replica
+            /// keeps the latest 65,536 of them, up to 24 MiB.
             pub fn displaced(&self) -> std::vec::Vec<$crate::collections::Displaced<$entry>> {
                 self.shared.displaced(Self::entry)
             }
 
-            /// Returns the number of writes that merges could not carry over, including those that
+            /// Returns the total number of writes that merges discarded, including old writes that
             /// `displaced` no longer returns.
             pub fn displaced_count(&self) -> u64 {
                 self.shared.store.read().reports.total

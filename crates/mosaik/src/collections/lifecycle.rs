@@ -50,7 +50,7 @@ deletion! {
 impl<S: Delete> Replicated<S> {
     pub(super) async fn leave(&self) -> Result<(), ManageError> {
         if self.group.is_voter().await? {
-            // Leaving needs a majority, or the others would keep counting this node as a voter.
+            // Confirm a majority first. Without one, the others would keep counting this voter.
             self.confirm_majority().await?;
             if self.status().voters().count() == 1 && self.len() > 0 {
                 return Err(ManageError::LastVoter);
@@ -83,7 +83,7 @@ impl<S: Delete> Replicated<S> {
             return Err(ManageError::CannotVote);
         }
         self.group.recover_stalled().await?;
-        // The content is complete once the new leader has applied its log.
+        // Wait until the new leader has applied its log, so that the content is complete.
         let confirmed = self.confirm_majority().await;
         confirmed.map_err(|_| ManageError::Unknown)
     }
@@ -119,7 +119,7 @@ macro_rules! lifecycle {
         /// collection again joins it as a new member.
         ///
         /// A voter can leave only while the group has a majority, and the last voter only if the
-        /// collection is empty. Voters must leave one at a time for that check to protect them.
+        /// collection is empty. These checks are reliable only if voters leave one at a time.
         pub async fn leave(&self) -> Result<(), $crate::groups::ManageError> {
             self.shared.leave().await
         }
@@ -135,12 +135,12 @@ macro_rules! lifecycle {
             self.shared.delete().await
         }
 
-        /// Continues a [stalled]($crate::collections::When::stalled) collection with this node as
-        /// its only voter, and resolves once it accepts writes. Fails if it has a leader.
+        /// Resumes a [stalled]($crate::collections::When::stalled) collection with this node as the
+        /// only voter, and waits until writes are accepted. Fails if there is a leader.
         ///
         /// **Writes that only the missing voters had are lost.** If those voters are still running
-        /// elsewhere, the collection exists twice until the sides merge. Call this on one node
-        /// only, and only when you know that they are gone for good.
+        /// elsewhere, the collection exists twice until the copies merge. Call this on one node
+        /// only, and only when the missing voters are gone for good.
         pub async fn recover(&self) -> Result<(), $crate::groups::ManageError> {
             self.shared.recover().await
         }

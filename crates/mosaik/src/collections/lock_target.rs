@@ -21,7 +21,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// Returns the lock id that its fencing tokens carry.
+    /// Returns the lock's id, as stored in its fencing tokens.
     pub(super) fn id(&self) -> Digest {
         match self {
             Self::Single(shared, _) => *shared.id(),

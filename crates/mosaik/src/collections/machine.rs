@@ -57,25 +57,25 @@ impl Datum for Packed {
     }
 }
 
-/// Larger commands are applied to a copy of the content, to avoid blocking readers.
+/// Commands above this size are applied to a copy of the content, to avoid blocking readers.
 const LARGE: usize = 256 << 10;
 
 /// The content of a collection on this node. The group's task changes it, and programs read it.
 #[derive(Debug)]
 pub(crate) struct Store<S> {
     content: RwLock<Content<S>>,
-    /// Changes only while the content is locked.
+    /// Recent changes, for watchers. Modified only while `content` is locked.
     history: Mutex<History>,
-    /// Locked before the content, and held while the content changes.
+    /// Replaced items, for merges. Lock this before `content`, and hold it while `content` changes.
     journal: Mutex<Journal>,
-    /// The number of displaced writes that were logged.
+    /// The number of writes discarded by merges that have already been logged.
     reported: AtomicU64,
     /// Whether there has been a watcher. Set while the content is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
-    /// Set once the group has a name.
+    /// Set once the group's id is known.
     metrics: OnceLock<Metrics>,
-    /// Notified of changes while the content is locked.
+    /// The schedule of clock ticks. Updated while `content` is locked.
     pub(crate) time: Time,
 }
 
@@ -125,7 +125,7 @@ impl<S: State> Store<S> {
         self.read().state.clone()
     }
 
-    /// Applies `change` and starts a new history epoch.
+    /// Applies `change` and resets the history, so that watchers receive the full content again.
     fn restart(&self, change: impl FnOnce(&mut Content<S>) -> Option<Content<S>>) {
         let mut journal = self.journal.lock();
         let mut content = self.content.write();
@@ -142,7 +142,7 @@ impl<S: State> Store<S> {
         self.applied.send_replace(());
     }
 
-    /// Applies a command, and adds what it found to `findings`.
+    /// Applies a command, and adds the items that it replaced or depended on to `findings`.
     fn apply(&self, command: &[u8], cx: Cx, findings: &mut Findings) {
         let mut content = self.content.write();
         let is_watched = self.is_watched.load(Ordering::Relaxed);
@@ -159,7 +159,7 @@ impl<S: State> Store<S> {
             before = Some(core::mem::replace(&mut *content, next));
         }
         core::mem::swap(&mut notes.findings, findings);
-        // A watcher may have subscribed while the content was unlocked.
+        // Check again, because a watcher may have subscribed while the content was unlocked.
         let is_watched = self.is_watched.load(Ordering::Relaxed);
         if is_watched {
             self.history.lock().add(cx.index, notes);
@@ -295,7 +295,7 @@ impl<S: State> StateMachine for Machine<S> {
     fn apply_batch(&mut self, commands: impl IntoIterator<Item = Packed>, ctx: &dyn ApplyContext) {
         let since = ctx.committed_time().duration_since(UNIX_EPOCH);
         let at = since.map_or(0, |since| since.as_millis() as u64);
-        // The context describes the command most recently taken from the iterator.
+        // Read `ctx` for each command, because it advances together with the iterator.
         let mut commands = commands.into_iter().map(|Packed(command)| {
             let cx = Cx {
                 index: ctx.committed().index().as_u64(),

@@ -38,7 +38,7 @@
 //!
 //! - [`Version::applied`] tells whether the write had an effect. A missing key, an index out of
 //!   range or an unexpected value is not an error.
-//! - [`When::reaches`] waits until any node's replica reflects the write.
+//! - [`When::reaches`], called on any node, waits until that node's replica reflects the write.
 //!
 //! `changes()` is a stream of everything that happens to a collection: see [`Update`].
 //!
@@ -61,9 +61,9 @@
 //! [`Map::delete`], which every collection has.
 //!
 //! # Merging
-//! Nodes that cannot see each other can each start the same collection. When they meet, the writes of
-//! one side are carried over to the other. A write that conflicts is not applied: it is logged, and
-//! `displaced()` returns it with its values, see [`Displaced`]. Locks and claims of that side end.
+//! Partitioned nodes can each start the same collection. When they connect, the losing side's
+//! writes are applied to the winning side, and the losing side's locks and claims end. A
+//! conflicting write is discarded and logged, and `displaced()` returns it, see [`Displaced`].
 //!
 //! # Types
 //! Collections store any type that serde can serialise. A later version of a program can rename a
@@ -129,7 +129,7 @@ pub use {
     when::When,
 };
 
-/// The id of a collection. Text is hashed.
+/// The id of a collection. A name converts to an id by hashing.
 pub type StoreId = crate::primitives::UniqueId;
 
 /// Marks handles that can write.

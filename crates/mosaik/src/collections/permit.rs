@@ -1,7 +1,7 @@
 //! [`Permit`]: whether this node's tickets let it write.
 //!
-//! The other members enforce access. This local check fails fast, where a rejected write would
-//! otherwise look like an outage.
+//! The other members enforce access. This local check only provides a prompt, clear error: without
+//! it, a rejected write would look like an outage.
 
 use {
     crate::{
@@ -14,7 +14,7 @@ use {
     std::{sync::Arc, time::Instant},
 };
 
-/// How long a check is cached. Tickets can become invalid, but validation costs more than a write.
+/// How long a successful ticket check is cached, since validation costs more than a write.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 
 pub(super) struct Permit {

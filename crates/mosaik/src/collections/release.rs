@@ -9,7 +9,7 @@ use {
 
 /// Retry delay after a rejected command.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Long enough for an election. After this, the lease is left to expire.
+/// How long to retry before leaving the lease to expire. Long enough to outlast an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Retries an idempotent command until it commits. The first attempt is submitted eagerly.

@@ -45,7 +45,7 @@ pub(super) struct Opening {
 
 impl Opening {
     pub(super) fn new(store: StoreId, config: CollectionConfig) -> Self {
-        // Nodes with different ticket requirements form separate groups.
+        // Mix the ticket requirements into the secret, so that nodes must agree on them.
         let tickets = config.tickets.iter().chain(&config.writer_tickets);
         let signatures = tickets.map(TicketValidator::signature);
         let secret = signatures.fold(store, |secret, one| secret.derive(one));
@@ -144,7 +144,7 @@ impl<S: State> Replicated<S> {
         // If the collection is already open, share its existing store.
         let store = group.view().unwrap_or(store);
         store.measure(network.network_id(), group.id());
-        // Peers use this name in mismatch reports.
+        // Publish the description, so that peers can name it when they report a type mismatch.
         network.discovery().name_stream(&description);
         let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let ticker = Ticker::of(network, &store, &group);

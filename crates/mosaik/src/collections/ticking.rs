@@ -45,9 +45,9 @@ impl Due {
 /// A collection's tick schedule and ticker.
 #[derive(Debug, Default)]
 pub(crate) struct Time {
-    /// Receivers are woken only when the deadline moves earlier.
+    /// The next tick's deadline. Receivers are woken only when it moves earlier.
     due: watch::Sender<Option<Due>>,
-    /// Shared by all handles.
+    /// The tick task, which all handles share.
     ticker: Mutex<Weak<Ticker>>,
 }
 
@@ -71,7 +71,7 @@ impl Time {
 }
 
 impl<S: State> Replicated<S> {
-    /// Returns whether a lease of this length from an earlier epoch could still be active.
+    /// Returns whether a node could still hold a lease of this length from before a recovery.
     pub(super) fn is_waiting_out(&self, lease: Duration) -> bool {
         let content = self.store.read();
         content
@@ -81,7 +81,7 @@ impl<S: State> Replicated<S> {
     }
 }
 
-/// Returns whether a tick is needed to start the wait for an earlier epoch's leases.
+/// Returns whether `term` follows a recovery, so that a tick must start the expiry of old leases.
 fn begins_epoch<S: State>(store: &Store<S>, term: Term) -> bool {
     let is_new = |timers: &Timers| timers.is_new_epoch(term.as_u64());
     S::HAS_LEASES && store.read().state.timers().is_some_and(is_new)
@@ -126,7 +126,7 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
         match next {
             None if !begins_epoch(&store, group.status().term) => tokio::select! {
                 _ = earlier => {}
-                // This node may lead again in another epoch.
+                // Check again after an outage, because a recovery requires a tick.
                 () = group.when().offline(), if S::HAS_LEASES => group.when().online().await,
             },
             Some(next) if next.is_later(group.status().term) => {

@@ -23,7 +23,7 @@ impl<T: Clone + Datum + Sync> Value for T {}
 ///
 /// Keys are compared by their encoding, which for most types agrees with `Eq`.
 ///
-/// `Hash`, `Eq` and decoding run while the collection is locked, and must not use it.
+/// `Hash`, `Eq` and decoding must not access the collection, because they run while it is locked.
 pub trait Key: Value + Hash + Eq {}
 
 impl<T: Value + Hash + Eq> Key for T {}
@@ -103,7 +103,6 @@ impl Encoded {
         self.push(value, MAX_VALUE_BYTES).map(|()| self)
     }
 
-    /// Appends `value`, if any.
     pub(super) fn option<V: Value>(self, value: Option<&V>) -> Result<Self, Refusal> {
         match value {
             Some(value) => self.value(value),

@@ -37,8 +37,8 @@ pub enum Update<T> {
         /// The changes, in order. There is at least one.
         changes: Vec<Change<T>>,
     },
-    /// The collection cannot continue, so the content may be out of date. Reported again if the cause
-    /// changes. Only with [`Changes::with_stalls`].
+    /// The collection cannot commit writes, so the content may be out of date. Sent again if the
+    /// cause changes. Requires [`Changes::with_stalls`].
     Stalled {
         /// The version of the previous update.
         version: Version,
@@ -64,7 +64,7 @@ impl<T> Update<T> {
     }
 }
 
-/// A change to an entry. A vector's entry is its index at the time of the change and its value.
+/// A change to an entry. For a vector, `T` is `(index, value)`, with the index as of the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change<T> {
@@ -95,7 +95,7 @@ const MAX_SKIPPED: usize = 256;
 pub struct Changes<T> {
     next: Next<T>,
     when: groups::When,
-    /// Yields each change of the stall. Set by `with_stalls`.
+    /// Yields an item when a stall begins, changes or ends. Set by `with_stalls`.
     stalls: Option<stream::BoxStream<'static, Option<Stall>>>,
     /// The version of the latest update.
     version: Version,

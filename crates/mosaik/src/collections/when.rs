@@ -50,10 +50,9 @@ impl When {
     /// Resolves when the collection is ready for writes, and this replica reflects every write that
     /// had already returned on any node.
     ///
-    /// For a voting writer, this also resolves once the members have [refused](When::refused) it for
-    /// `bootstrap_delay`, so that its first write fails with
-    /// [`Error::NotAllowed`](super::Error::NotAllowed) instead of the program hanging here. Such a
-    /// replica does not have the members' content.
+    /// If the members [refuse](When::refused) a voting writer's tickets for `bootstrap_delay`, this
+    /// also resolves, although the replica has not caught up. The first write then fails with
+    /// [`Error::NotAllowed`](super::Error::NotAllowed), so the program does not hang here.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let this = self.clone();
         async move {
@@ -95,7 +94,7 @@ impl When {
         async move {
             loop {
                 this.group.online().await;
-                // A node that can write may still lag behind other nodes' writes.
+                // Wait for a read barrier, because an online replica may still lag behind.
                 if (this.read_barrier)().await {
                     return;
                 }

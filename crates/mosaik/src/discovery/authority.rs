@@ -29,7 +29,7 @@ type Recent = VecDeque<(Digest, Arc<SignedPeerEntry>)>;
 pub(super) struct Keys {
     secret: SecretKey,
     network: NetworkId,
-    /// The catalog reports accepted entries as bytes. This cache avoids verifying them twice.
+    /// Recently verified entries, cached because the catalog machine returns only their bytes.
     recent: Arc<Mutex<Recent>>,
     heads: Mutex<HeadCache>,
     life: Life,
@@ -63,7 +63,7 @@ impl HeadCache {
     }
 }
 
-/// The last seen entry signed by another incarnation of this node.
+/// The most recently seen entry that another process signed with this node's key.
 type Foreign = Arc<Mutex<Option<Arc<SignedPeerEntry>>>>;
 
 /// Gives access to the entries that [`Keys`] has verified.
@@ -156,7 +156,7 @@ impl Authority for Keys {
         if let Some(known) = find(&self.recent.lock(), &Digest::hash(entry)) {
             return known.topics();
         }
-        // A copy of this entry has already been verified.
+        // Skip the signature check, because a copy of this entry has already been verified.
         codec::decode_bounded::<(PeerEntry, IrohSignature)>(entry, usize::MAX)
             .map_or_else(|_| Vec::new(), |(entry, _)| entry.topics())
     }
@@ -181,7 +181,7 @@ impl Verified {
         recent.push_back((digest, entry));
     }
 
-    /// Takes the entry signed by another incarnation, if one arrived since the last call.
+    /// Takes the entry that another process signed with this node's key, if one has arrived.
     pub(super) fn take_other_life(&self) -> Option<Arc<SignedPeerEntry>> {
         self.other_life.lock().take()
     }

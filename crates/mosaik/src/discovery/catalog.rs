@@ -19,7 +19,7 @@ pub struct Catalog {
     local_id: PeerId,
     network_id: NetworkId,
     local: Arc<SignedPeerEntry>,
-    /// Copy-on-write, shared between snapshots.
+    /// The remote peers' signed entries. Snapshots share the map until it is modified.
     signed: Arc<BTreeMap<PeerId, Arc<SignedPeerEntry>>>,
     unsigned: Arc<BTreeMap<PeerId, Arc<PeerEntry>>>,
 }

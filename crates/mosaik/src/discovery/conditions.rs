@@ -114,7 +114,7 @@ macro_rules! conditions {
                 self.is_met_by(&self.watched.borrow())
             }
 
-            /// The opposite condition, which is met when this one is not.
+            /// Returns the negation of this condition.
             #[must_use]
             pub const fn unmet(mut self) -> Self {
                 self.negated = !self.negated;

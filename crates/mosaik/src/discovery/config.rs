@@ -22,8 +22,8 @@ pub struct Config {
     pub bootstrap_peers: Vec<EndpointAddr>,
     /// Tags of the local peer. Default: none.
     pub tags: Vec<Tag>,
-    /// The longest time that a silent peer stays in the catalog. A peer that announces itself less
-    /// often is repeatedly removed and rediscovered. Default: 5 min.
+    /// How long a silent peer stays in the catalog. A peer with a longer announce interval is
+    /// repeatedly removed and rediscovered. Default: 5 min.
     pub purge_after: Duration,
     /// How far an entry's timestamp may be ahead of the local clock. Default: 50 s.
     pub max_time_drift: Duration,
@@ -36,8 +36,8 @@ pub struct Config {
     pub no_dht_bootstrap: bool,
     /// Mean interval between round-trip measurements of a peer, with 50% jitter. Default: 30 s.
     pub rtt_probe_interval: Duration,
-    /// Producers, consumers and callers ignore peers with a longer round-trip time. Such peers stay
-    /// in the catalog, and unmeasured peers are used. Default: `None`.
+    /// The maximum round-trip time of peers that producers, consumers and callers use. Slower peers
+    /// stay in the catalog, and peers without a measurement are allowed. Default: `None`.
     pub max_rtt: Option<Duration>,
     /// How long closing the network waits for the leave message to be sent. Default: 500 ms.
     pub graceful_departure_window: Duration,
@@ -105,7 +105,7 @@ impl Config {
     }
 }
 
-/// Bounds memory use, since each event holds a whole entry.
+/// The upper limit of `events_backlog`. It bounds memory use, since each event holds a whole entry.
 const MAX_EVENTS_BACKLOG: usize = 1 << 20;
 
 /// Builds a [`Config`].
@@ -131,14 +131,14 @@ impl ConfigBuilder {
         self
     }
 
-    /// Adds one peer, or any number, to [`Config::bootstrap_peers`].
+    /// Adds one or more peers to [`Config::bootstrap_peers`].
     #[must_use]
     pub fn with_bootstrap<V>(mut self, peers: impl IntoIterOrSingle<EndpointAddr, V>) -> Self {
         self.0.bootstrap_peers.extend(peers.iterator());
         self
     }
 
-    /// Adds one tag, or any number, to [`Config::tags`].
+    /// Adds one or more tags to [`Config::tags`].
     #[must_use]
     pub fn with_tags<V>(mut self, tags: impl IntoIterOrSingle<Tag, V>) -> Self {
         self.0.tags.extend(tags.iterator());
@@ -211,11 +211,11 @@ impl ConfigBuilder {
         self
     }
 
-    /// Uses a DHT of your own in place of BitTorrent's, with any preset. `nodes` are some of its nodes, each as
-    /// `host:port`.
+    /// Uses a private DHT instead of BitTorrent's, with any preset. `nodes` lists its bootstrap
+    /// nodes as `host:port`.
     ///
-    /// For tests, and for private networks: a node publishes its private and loopback addresses there too, and
-    /// dials those that it finds. Therefore never name nodes of a public DHT.
+    /// Intended for tests and private networks. Never pass nodes of a public DHT, because this mode
+    /// also publishes and dials private and loopback addresses.
     #[must_use]
     pub fn with_private_dht<N: Into<String>>(mut self, nodes: impl IntoIterator<Item = N>) -> Self {
         let nodes = nodes.into_iter().map(|node| node.into().trim().to_owned());

@@ -43,7 +43,7 @@ const MAX_NODES_TO_JOIN_AT_ONCE: usize = 8;
 const JOIN_AFTER: Duration = Duration::from_secs(1);
 const JOIN_SPREAD_PER_NODE: Duration = Duration::from_millis(40);
 const JOIN_SPREAD_MAX: Duration = Duration::from_secs(10);
-/// Mean interval between asking a peer for its copy of this node's entry, to detect duplicates.
+/// Mean interval between checks for another process that uses this node's key.
 const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// Timeout of the initial duplicate identity check, for nodes that wait for its result.
 const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -71,7 +71,7 @@ pub(super) struct Driver {
     pub(super) lost: VecDeque<EndpointAddr>,
     /// Gossip neighbour candidates, contacted when the join timer fires.
     pub(super) wanted: Vec<PeerId>,
-    /// Queues suspected duplicate identities to be contacted.
+    /// Queues the addresses of processes suspected of using this node's key, to be contacted.
     pub(super) calls: mpsc::Sender<EndpointAddr>,
 }
 
@@ -141,8 +141,8 @@ impl Driver {
                 }
                 Ok(()) = connectivity.changed() => {
                     timers.hurry_rejoin();
-                    // Existing connections are probably dead even if they look open. Any peer that
-                    // is reached again announces this node to the rest.
+                    // Contact a few peers again, because a network change probably broke the
+                    // connections. Any peer that responds announces this node to the others.
                     for peer in self.some_peers() {
                         self.transport.who_am_i(peer);
                     }
@@ -193,16 +193,16 @@ impl Driver {
                 }
                 Action::Join(peer) => self.want(peer, timers),
                 Action::Call(address) => {
-                    // Safe to drop if the queue is full: the duplicate will be reported again.
+                    // Ignore a full queue, because the duplicate identity will be reported again.
                     let _ = self.calls.try_send(address);
                 }
-                // Direct messages are already dispatched; broadcasts may still be queued.
+                // Acknowledge through the gossip queue, since only broadcasts can still be pending.
                 Action::Acknowledge(done) => self.gossip.acknowledge(done),
             }
         }
     }
 
-    /// Asks an initial peer for its copy of this node's entry.
+    /// Asks `peer` for its copy of this node's entry, to detect another process with the same key.
     fn start_duplicate_check(&self, peer: PeerId, timers: &mut Timers) {
         timers
             .duplicate_check
@@ -289,7 +289,7 @@ impl Driver {
     fn neighbor(&mut self, change: Neighbor) {
         match change {
             Neighbor::Up(peer) => {
-                // Broadcasts sent before the first neighbour connected were lost.
+                // Announce this node again, since broadcasts without a neighbour reached nobody.
                 if self.neighbors.is_empty()
                     && let Some(bytes) = self.state.introduction()
                 {
@@ -324,7 +324,6 @@ impl Driver {
                     self.link_down(&peer, LinkLoss::Closed);
                 }
             }
-            // Gossip may still list the peer as a neighbour.
             LinkEvent::Lost(peer) => {
                 self.linked.remove(&peer);
                 if let Some(entry) = self.state.snapshot().get(&peer) {
@@ -435,12 +434,12 @@ impl Timers {
     }
 }
 
-/// Uniform in `0.0..1.0`, in steps that are fine enough for delays.
+/// Returns a uniform random number in `0.0..1.0`, with 20 bits of precision.
 fn random_unit() -> f64 {
     random_below(1 << 20) as f64 / f64::from(1 << 20)
 }
 
-/// A number below `bound`, which must not be zero. Not for secrets.
+/// Returns a random number below `bound`, which must not be zero. Not for cryptographic use.
 pub(super) fn random_below(bound: usize) -> usize {
     let random = mosaik_primitives::Digest::random();
     let (bytes, _) = random

@@ -33,8 +33,8 @@ struct Latest {
 pub(crate) struct Fence(Digest, Latest);
 
 impl Fences {
-    /// Admits `token` unless a later one of its lock was seen. `command` must increase with each
-    /// call.
+    /// Accepts `token` unless a newer token of the same lock has been seen. `command` is the log
+    /// index, and must increase with each call.
     pub(crate) fn admit(&mut self, token: Token, command: u64) -> bool {
         let known = self.latest.get(&token.lock);
         if known.is_some_and(|latest| latest.token > token.number) {

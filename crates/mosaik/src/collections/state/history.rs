@@ -40,9 +40,9 @@ pub(crate) type Step = (u64, Arc<[ItemChange]>);
 /// Records the effects of a command.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
-    /// `None` if there are no watchers.
+    /// The changes to report to watchers, or `None` if there are no watchers.
     changes: Option<Vec<ItemChange>>,
-    /// The previous and expired items, which a later merge needs.
+    /// The items that the command replaced or that expired, kept for a later merge.
     pub(crate) findings: Findings,
 }
 

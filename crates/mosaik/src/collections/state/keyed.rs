@@ -189,7 +189,7 @@ impl<K: Kind> Keyed<K> {
     }
 
     fn set_ttl(&mut self, key: Raw<'_>, ttl: Option<u64>, notes: &mut Notes) {
-        // A merge must be able to tell a renewal from a write that shortens the time.
+        // Record a renewal as a read, so that a merge can tell it from a shortened TTL.
         if ttl.is_some() && ttl >= self.timers.left(key.0) {
             self.note_read(key, notes);
         }

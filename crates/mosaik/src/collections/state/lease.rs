@@ -10,7 +10,6 @@ use {
 };
 
 pub(super) const ATTEMPT_ID_BYTES: usize = 16;
-/// Length of a node id.
 pub(super) const HOLDER_ID_BYTES: usize = 32;
 
 /// An operation on a lock. New operations are added at the end.

@@ -28,7 +28,7 @@ pub(crate) enum ListOperation<'a> {
 pub(crate) struct List(pub(crate) Vector<Item>);
 
 impl List {
-    /// `index` must not exceed the length.
+    /// Inserts `item` at `index`, which must not exceed the length.
     fn insert(&mut self, index: usize, item: Item, notes: &mut Notes) {
         notes.put(index as u64, None, notes.keep(&item));
         self.0.insert(index, item);

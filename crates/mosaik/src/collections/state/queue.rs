@@ -37,14 +37,14 @@ pub(crate) enum QueueOperation<'a> {
     Clear,
     Insert(#[serde(borrow)] Pushed<'a>),
     Extend(#[serde(borrow)] Vec<Pushed<'a>>),
-    /// Has no effect if the key is absent.
+    /// Changes an entry's priority. Has no effect if the key is absent.
     SetPriority {
         #[serde(borrow)]
         key: Raw<'a>,
         #[serde(borrow)]
         priority: Raw<'a>,
     },
-    /// Has no effect if the key is absent.
+    /// Changes an entry's value. Has no effect if the key is absent.
     SetValue {
         #[serde(borrow)]
         key: Raw<'a>,
@@ -83,7 +83,7 @@ pub(crate) enum QueueOperation<'a> {
     },
 }
 
-/// Orders equal priorities: the command that set the priority, and the entry's offset in it.
+/// Breaks ties in priority: the log index that set the priority, then the position in that batch.
 type Since = (u64, u32);
 
 /// An entry's sort key.
@@ -137,10 +137,10 @@ pub(crate) struct Queue<P> {
     capacity: u64,
 }
 
-/// Maximum entries scanned per claim while leases from an earlier epoch may still be active.
+/// Maximum entries scanned per claim while claims from before a recovery may still be held.
 const MAX_SCANNED: usize = 1_024;
 
-/// Decodes a priority. Every member rejects an undecodable one.
+/// Decodes a priority. Returns `None` if the user's decoder fails or panics.
 fn read<P: OrderedKey>(bytes: &[u8]) -> Option<P> {
     let read = catch_unwind(AssertUnwindSafe(|| P::decode(bytes).ok()));
     read.ok().flatten()
@@ -219,7 +219,7 @@ impl<P: OrderedKey> Queue<P> {
         let free = self.free.as_ref().unwrap_or(&self.order);
         let first = match self.timers.waiting_since(lease) {
             None => free.get_min().cloned(),
-            // Entries pushed in this epoch cannot have a claim that the recovery lost.
+            // Offer only entries pushed since the recovery. A worker may still hold an older one.
             Some(start) => free
                 .iter()
                 .take(MAX_SCANNED)

@@ -27,7 +27,7 @@ const NAME_BYTES: usize = 256;
 pub(crate) struct Schema {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) name: String,
-    /// `None` if the type has a custom encoding.
+    /// The type's structure, or `None` if it has a custom encoding.
     shape: Option<Arc<Shape>>,
     wire: Vec<u8>,
 }
@@ -123,7 +123,7 @@ impl Schemas {
         self.0.iter()
     }
 
-    /// Returns the first incompatible type declared before `ours`, and why. Earlier types win.
+    /// Returns the first type declared before `ours` that is incompatible with it, and the reason.
     pub(crate) fn mismatch(&self, ours: &Schema) -> Option<(&Schema, String)> {
         let before = |one: &&Arc<Schema>| one.fingerprint != ours.fingerprint;
         let mut earlier = self.0.iter().take_while(before);

@@ -27,12 +27,12 @@ const PREFETCH_MIN_ITEMS: usize = 4 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct Content<S> {
     pub(crate) state: S,
-    /// The last command that was applied.
+    /// The log index of the last applied command.
     pub(crate) version: u64,
     pub(crate) refused: Refused,
     pub(crate) schemas: Schemas,
     pub(crate) fences: Fences,
-    /// Excluded from the digest, because snapshots from older versions have no reports.
+    /// Merge conflicts. Excluded from the digest, because older mosaik versions do not save them.
     pub(crate) reports: Reports,
 }
 
@@ -51,11 +51,11 @@ pub(crate) enum Command<'a, O> {
     Guarded(Fingerprint, O),
     /// An operation from the losing side of a merge that is reported but not applied.
     Displaced(Fingerprint, O),
-    /// Makes future fencing tokens exceed this one, after a merge or when a lock is recreated.
+    /// Makes future fencing tokens exceed the given value, after a merge or on recreating a lock.
     RaiseTokens(u64),
 }
 
-/// An optional extension of [`Head`] in the same part. Older versions neither write nor read it.
+/// Optional header fields that directly follow [`Head`]. Older mosaik versions ignore them.
 #[derive(Serialize, Deserialize)]
 struct Appendix {
     epoch: Option<Epoch>,
@@ -108,7 +108,6 @@ impl<S: State> Content<S> {
         }
     }
 
-    /// Resets to the initial state.
     pub(crate) fn clear(&mut self) {
         self.state.clear();
         self.reports = Reports::default();
@@ -176,7 +175,7 @@ impl<S: State> Content<S> {
 
     /// Returns whether the command with this index had an effect; `None` if that is not known.
     pub(crate) fn had_effect(&self, index: u64) -> Option<bool> {
-        // An index beyond this version belongs to another history.
+        // An index beyond `self.version` comes from a diverged log, so its outcome is unknown.
         let is_past = index <= self.version;
         is_past.then(|| self.refused.had_effect(index)).flatten()
     }
@@ -195,7 +194,6 @@ impl<S: State> Content<S> {
         try_serialize(&head).map(Into::into).map_err(damaged)
     }
 
-    /// Writes a snapshot.
     pub(crate) fn save(&self, out: &mut dyn Write) -> io::Result<()> {
         fn part(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
             out.write_all(&(bytes.len() as u32).to_le_bytes())?;
@@ -300,7 +298,7 @@ impl<S: State> Content<S> {
 }
 
 pub(crate) fn encode<O: Serialize>(command: &Command<'_, O>) -> Result<Vec<u8>, EncodeError> {
-    // A buffer that grows with each part would be copied several times.
+    // Compute the size first, to avoid reallocating the buffer while encoding.
     let len = postcard::experimental::serialized_size(command)?;
     postcard::to_extend(command, Vec::with_capacity(len))
 }

@@ -63,7 +63,7 @@ fn hash<Q: Hash + ?Sized>(seed: u64, key: &Q) -> u64 {
 
 /// Maximum average number of items per bucket. Small enough for a linear scan.
 const MAX_LOAD: usize = 8;
-/// Larger buckets, caused by hash collisions, use binary search.
+/// Buckets with more items than this, which result from hash collisions, use binary search.
 const MAX_LINEAR_SCAN: usize = 64;
 /// Maximum number of items to preallocate for.
 const MAX_RESERVED: usize = 4 << 20;
@@ -82,7 +82,7 @@ type Bucket = Vec<Slot>;
 /// A hash table of items. Keys are compared by their encoded bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
-    /// Never empty.
+    /// There is always at least one bucket.
     buckets: Pages<Bucket>,
     len: usize,
     hasher: KeyHasher,

@@ -28,7 +28,7 @@ pub(crate) const TOKENS_PER_MS: u64 = 1 << 10;
 /// Minimum advance of the token base per epoch, in milliseconds, even if the clock is behind.
 const EPOCH_SKIP_MS: u64 = 1 << 10;
 
-/// Returns the part of `time` that is guaranteed despite one clock jump.
+/// Returns the minimum real duration of a timer set to `time`, if the leader's clock jumps once.
 pub(crate) fn guaranteed(time: Duration) -> Duration {
     let leap = (time / STEP_DIVISOR as u32).max(Duration::from_millis(MIN_STEP_LIMIT_MS));
     time.saturating_sub(leap)
@@ -45,8 +45,8 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timer {
     pub(crate) due: u64,
-    /// The command that granted the lease, or 0 if there is no holder. For an entry of a map or a
-    /// set: the earliest deadline that a merge may move it to, or 0 if a merge may not move it.
+    /// For a lease: the log index that granted it, or 0 if there is no holder. For a map or set
+    /// entry: the earliest value to which a merge may lower `due`, or 0 if `due` is fixed.
     pub(crate) given: u64,
 }
 
@@ -76,12 +76,12 @@ pub(crate) struct Clock {
     seen: u64,
     /// The term of the latest command.
     term: u64,
-    /// The token base: the committed time of the first command, unless it was raised since.
+    /// The base of fencing tokens. Starts as the first command's commit time, and can be raised.
     begun: u64,
 }
 
-/// The period since a recovery that may have lost commands. Lost commands may have granted leases,
-/// so new leases wait for those to expire and get higher tokens.
+/// The period since a recovery that may have lost commands. Nodes may still hold leases granted by
+/// those commands, so new leases are delayed until the old ones expire, and get higher tokens.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Epoch {
     /// The index of the epoch's first command.
@@ -94,7 +94,7 @@ pub(crate) struct Epoch {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timers {
     clock: Clock,
-    /// `None` in epoch 0, and in collections without leases.
+    /// The period since the last recovery. `None` in epoch 0, and in collections without leases.
     pub(super) epoch: Option<Epoch>,
     by_key: OrdMap<Arc<[u8]>, Timer>,
     /// Keys ordered by deadline.
@@ -122,8 +122,8 @@ impl Timers {
         self.put(key.into(), Timer { due, given });
     }
 
-    /// Lets [`Self::shorten`] move an entry's deadline, but not to before that of `replaced`.
-    /// A renewal also keeps that deadline if it is the later one.
+    /// Allows [`Self::shorten`] to lower an entry's deadline, with the deadline of `replaced` as
+    /// the lower bound. If `is_renewal` is set, also extends the deadline to at least that bound.
     pub(super) fn allow_shortening(
         &mut self,
         key: &[u8],
@@ -143,7 +143,7 @@ impl Timers {
         }
     }
 
-    /// Shortens an entry's time to live to `left` milliseconds, as far as that is allowed.
+    /// Shortens an entry's TTL to `left` milliseconds, within the bound set by `allow_shortening`.
     pub(super) fn shorten(&mut self, key: &[u8], left: u64) {
         if let Some(timer) = self.get(key) {
             let wanted = self.clock.now.saturating_add(left);
@@ -152,8 +152,8 @@ impl Timers {
         }
     }
 
-    /// Returns the token granted by command `given`. Tokens grow even if the collection is
-    /// recreated.
+    /// Returns the fencing token of the lease granted at log index `given`. Tokens include the
+    /// creation time, so they keep increasing if the collection is recreated.
     pub(crate) const fn token(&self, given: u64) -> u64 {
         let begun = self.clock.begun.saturating_mul(TOKENS_PER_MS);
         begun.saturating_add(given)
@@ -169,7 +169,7 @@ impl Timers {
         Term(term).epoch() > Term(self.clock.term).epoch()
     }
 
-    /// Returns the epoch's first command if an earlier lease of `lease` ms could still be active.
+    /// Returns the epoch's first log index if a pre-recovery lease of `lease` ms may still be held.
     pub(crate) fn waiting_since(&self, lease: u64) -> Option<u64> {
         let epoch = self.epoch.filter(|epoch| epoch.age < lease)?;
         Some(epoch.start)

@@ -92,8 +92,8 @@ impl Lock {
         Self::new_with_config(network, store_id, CollectionConfig::default())
     }
 
-    /// Opens a lock, with settings. With [`CollectionConfig::without_vote`], a process can use or watch
-    /// a lock that others keep alive.
+    /// Opens a lock with custom settings. With [`CollectionConfig::without_vote`], this node can
+    /// use or watch the lock, but other nodes must provide the quorum.
     pub fn new_with_config(
         network: &Network,
         store_id: impl Into<StoreId>,
@@ -202,7 +202,7 @@ impl Attempt {
             if self.target.is_free() || self.target.token(self.name().0).is_some() {
                 match self.acquire().await {
                     Ok(Some(held)) => return Ok(Guard::new(self, held)),
-                    // The lock looks free, but a lease lost in a recovery may still be active.
+                    // The lock looks free, but may still have a holder from before a recovery.
                     Ok(None) if shared.is_waiting_out(self.lease) => {
                         tokio::time::sleep(RETRY_DELAY).await;
                         continue;
@@ -240,8 +240,8 @@ impl Attempt {
         }
         let asked = Instant::now();
         let held = self.request().await?;
-        // The lease counts from the request, which may have spent most of it waiting for a leader.
-        // Asking again renews it.
+        // Renew the lease if the request was slow, for example during an election, because the
+        // local deadline counts from when the request was sent.
         if held.is_some() && asked.elapsed() > self.lease / RENEWALS_PER_LEASE {
             return self.request().await;
         }
@@ -257,7 +257,7 @@ impl Attempt {
             lease: timers::millis(self.lease),
         });
         acquired.await?;
-        // The lease may have expired already.
+        // There is no token if the lease has already expired.
         let token = self.target.token(self.name().0);
         self.may_hold = token.is_some();
         if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
@@ -309,7 +309,7 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if self.may_hold {
-            // The release is queued behind any pending request.
+            // The release runs after any pending acquire request, so it undoes that request too.
             release_in_background(self.target.tasks(), self.release());
         }
     }
@@ -347,7 +347,7 @@ impl Guard {
 
     /// Returns `true` if the lease is still valid, as far as this node knows.
     pub fn is_held(&self) -> bool {
-        // After a process pause, the renewal task may not have noticed the expiry yet.
+        // Check the deadline too: after a process pause, the renewal task may not have run yet.
         self.held.has_changed().is_ok() && Instant::now() < *self.held.borrow()
     }
 

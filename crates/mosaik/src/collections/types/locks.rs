@@ -18,10 +18,10 @@ use {
     core::time::Duration,
 };
 
-/// Any number of named locks that share one group, such as one for each order.
+/// A set of named locks that share one group, for example one lock per customer order.
 ///
-/// Each name behaves like a [`Lock`](crate::collections::Lock), with the same leases, fencing tokens and need for
-/// `min_voters`. Acquiring one takes a single commit, and a free name takes no space.
+/// Each name behaves like a [`Lock`](crate::collections::Lock), including its leases, tokens and
+/// need for `min_voters`. Acquiring a lock takes a single commit, and a free lock takes no space.
 ///
 /// ```no_run
 /// use mosaik::collections::Locks;

@@ -126,7 +126,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.shared.value(item.schema(), item.value())
     }
 
-    /// Returns the remaining TTL as of the latest write, or `None` if `key` is absent or has none.
+    /// Returns the remaining TTL as of the latest write, if `key` exists and has a TTL.
     pub fn ttl<Q>(&self, key: &Q) -> Option<Duration>
     where
         K: Borrow<Q>,
@@ -228,7 +228,7 @@ impl<K: Key, V: Value> Map<K, V, WRITER> {
         self.shared.submit(key.clone(), operation)
     }
 
-    /// Replaces the value of `key` with `change(current)` and returns it. `None` means absent.
+    /// Sets `key` to `change(current)` and returns the new value. `None` stands for no entry.
     ///
     /// `change` is called again after a concurrent write to the key. If the future is dropped, the
     /// last attempt may still take effect.

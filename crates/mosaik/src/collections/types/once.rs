@@ -36,8 +36,8 @@ use {
 /// # }
 /// ```
 ///
-/// **With the default settings, two writers that cannot see each other can each write a value.** One
-/// of the two is replaced when they meet, see [`CollectionConfig::with_consensus`].
+/// **With the default settings, two partitioned writers can each write a value.** Only one value
+/// survives when the partition heals, see [`CollectionConfig::with_consensus`].
 ///
 /// See [the module](crate::collections) for what all collections have in common.
 pub struct Once<T: Value, const IS_WRITER: bool = WRITER> {

@@ -168,13 +168,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.shared.key(Queued::of(&item)?.priority)
     }
 
-    /// Returns the entry with the lowest priority. Ties go to the earliest assigned.
+    /// Returns the entry with the lowest priority. On a tie, the first to get that priority wins.
     pub fn get_min(&self) -> Option<(P, K, V)> {
         let first = self.shared.store.read().state.first().cloned();
         first.and_then(|item| Self::entry(&self.shared, 0, &item))
     }
 
-    /// Returns the entry with the highest priority. Ties go to the earliest assigned.
+    /// Returns the entry with the highest priority. On a tie, the first to get that priority wins.
     pub fn get_max(&self) -> Option<(P, K, V)> {
         let first = self.shared.store.read().state.first_of_highest().cloned();
         first.and_then(|item| Self::entry(&self.shared, 0, &item))

@@ -92,8 +92,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.shared.find::<T, Q>(value).is_some()
     }
 
-    /// Returns the remaining TTL as of the latest write, or `None` if `value` is absent or has
-    /// none.
+    /// Returns the remaining TTL as of the latest write, if `value` is present and has a TTL.
     pub fn ttl<Q>(&self, value: &Q) -> Option<Duration>
     where
         T: Borrow<Q>,
@@ -168,8 +167,7 @@ impl<T: Key> Set<T, WRITER> {
         self.shared.submit(value, operation)
     }
 
-    /// Resets a value's TTL; `None` clears it. [`Version::applied`] tells whether the value
-    /// existed.
+    /// Resets a value's TTL; `None` clears it. [`Version::applied`] tells if the value existed.
     pub fn set_ttl(
         &self,
         value: &T,

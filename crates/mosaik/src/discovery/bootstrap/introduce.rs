@@ -52,7 +52,7 @@ impl Introducer {
             loop {
                 introducer.reach(&address, usize::MAX, first.take()).await;
                 if !introducer.state.knows(&address.id) {
-                    // The peer responded, but its entry was rejected, as with clock skew.
+                    // Back off: the peer responded, but its entry was rejected (clock skew, say).
                     tokio::time::sleep(RETRY_MAX).await;
                 }
                 // If the address is this node's own, this waits until shutdown.
@@ -80,7 +80,7 @@ impl Introducer {
     pub(in crate::discovery) fn found(&self, address: EndpointAddr, by: FoundBy) -> bool {
         let peer = address.id;
         let mut pending = self.pending.lock();
-        // An attacker can fill the DHT with fake peers, so reserve half for other sources.
+        // Limit DHT peers to half of the capacity, because an attacker can publish fake ones.
         let limit = if by == FoundBy::Dht {
             MAX_PENDING / 2
         } else {
@@ -162,7 +162,7 @@ impl Introducer {
         self.state.attempts.ended(&peer, None);
         self.state.feed(entry);
         let synced = self.state.sync_with(&peer).await;
-        // Join after the sync, because the join delay depends on the network's size.
+        // Join gossip after the sync, because the join delay depends on the number of known peers.
         self.state.want_neighbor(peer);
         match synced {
             Ok(true) => {

@@ -96,7 +96,7 @@ pub(in crate::discovery) fn start(links: &Links, introducer: &Introducer) {
     });
 }
 
-/// Checks for a multicast route without sending anything. Having an address does not imply one.
+/// Checks for a multicast route without sending packets. A host can have an address but no route.
 fn has_route() -> bool {
     let is_routable = |from: SocketAddr, to: SocketAddr| {
         let socket = UdpSocket::bind(from);
@@ -180,8 +180,8 @@ impl AddressLookup for Service {
     }
 }
 
-/// Delays settling until mDNS peers have had time to respond, or the catalog contains a peer that
-/// has run long enough to know them.
+/// Keeps initial discovery open until mDNS peers have had time to respond. Ends early if the
+/// catalog contains a peer that has run long enough to know the other local peers.
 fn await_responses(introducer: &Introducer) -> impl Future<Output = ()> + Send + 'static {
     let step = introducer.settling.begin();
     let mut catalog = introducer.state.watch();
@@ -196,7 +196,7 @@ fn await_responses(introducer: &Introducer) -> impl Future<Output = ()> + Send +
     }
 }
 
-/// A DNS-SD service name has at most 15 characters (RFC 6335, section 5.1).
+/// Derives the DNS-SD service name, which is limited to 15 characters (RFC 6335, section 5.1).
 fn service_name(network: &Digest) -> String {
     format!("mosaik{}", &network.to_string()[..8])
 }

@@ -44,7 +44,6 @@ impl Settling {
         Step(Arc::clone(&self.steps))
     }
 
-    /// Records a successful catalog sync.
     pub(in crate::discovery) fn synced(&self) {
         self.synced.store(true, Ordering::Relaxed);
     }

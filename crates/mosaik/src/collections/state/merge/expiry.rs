@@ -1,8 +1,8 @@
-//! Carries the elapsed part of a time to live (TTL) over to the winner.
+//! Preserves each entry's remaining time to live (TTL) across a merge.
 //!
-//! A carried write starts its TTL again, because later carried writes may depend on the entry. The
-//! last write that used the entry then shortens the TTL to what the losing side had left, which is
-//! zero if the entry had expired.
+//! A write that is replayed on the winning side first gets its full TTL, because later replayed
+//! writes may depend on the entry. The last write that uses the entry then shortens the TTL to the
+//! time that remained on the losing side, which is zero if the entry had expired.
 
 use {
     super::{Journal, Rules, Trailer},
@@ -11,7 +11,7 @@ use {
     std::collections::HashMap,
 };
 
-/// An entry with a TTL that a carried write sets or uses.
+/// The TTL of an entry that a write from the losing side sets or depends on.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ttl {
     key: Vec<u8>,
@@ -31,14 +31,14 @@ impl Trailer {
     }
 }
 
-/// An entry expires before the command with the same index runs, hence the order.
+/// An event in an entry's life. `Expired` sorts first, because expiry runs before each command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Expired,
     Used,
 }
 
-/// On the losing side: when each entry with a TTL was used and when it expired.
+/// The log indices at which entries with a TTL were used or expired on the losing side.
 pub(super) struct Timeline<'a, S> {
     content: &'a Content<S>,
     journal: &'a Journal,
@@ -96,7 +96,7 @@ impl<'a, S: State> Timeline<'a, S> {
     }
 }
 
-/// On the winning side: an entry as it was before a carried write.
+/// An entry of the winning side, saved before a write from the losing side is applied.
 pub(crate) struct Before {
     ttl: Ttl,
     item: Option<Item>,
@@ -108,7 +108,7 @@ impl<S: State> Content<S> {
         self.state.timers()?.get(key)
     }
 
-    /// Records the entries whose TTLs `trailer` lists. Call this before applying its command.
+    /// Saves the entries whose TTLs `trailer` lists. Call before applying the trailer's command.
     pub(crate) fn before_carried(&self, trailer: &[u8]) -> Vec<Before> {
         let ttls = Trailer::read(trailer).unwrap_or_default().ttls.into_iter();
         ttls.map(|ttl| Before {
@@ -119,8 +119,8 @@ impl<S: State> Content<S> {
         .collect()
     }
 
-    /// Shortens the TTLs that carried writes have started. If the winner held the same value, its
-    /// own deadline is the limit, because it may have renewed the entry during the fork.
+    /// Shortens TTLs to the time that remained on the losing side. If the winning side already held
+    /// the same value, it may have renewed the entry, so its deadline is the lower bound.
     pub(crate) fn shorten_ttls(&mut self, entries: Vec<Before>) {
         for Before { ttl, item, timer } in entries {
             let Some(now) = S::Merge::item(&self.state, &ttl.key) else {
@@ -131,7 +131,7 @@ impl<S: State> Content<S> {
                 return;
             };
             if ttl.is_renewal && is_same && timer.is_none() {
-                // The winner made the entry permanent.
+                // Undo the renewal, because the winning side made the entry permanent.
                 timers.remove(&ttl.key);
             } else if timers.get(&ttl.key) != timer {
                 timers.allow_shortening(&ttl.key, timer.filter(|_| is_same), ttl.is_renewal);

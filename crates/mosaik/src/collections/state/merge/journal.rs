@@ -1,19 +1,19 @@
 //! [`Journal`]: the items that the commands in the log replaced or removed.
 //!
-//! It is local to a node and is not saved. Items move here instead of being dropped, so a write
-//! copies and hashes nothing for it.
+//! The journal is local to a node and is not saved. Old items are moved here instead of being
+//! dropped, so recording them needs no copying or hashing.
 
 use {
     crate::collections::state::Item,
     std::collections::{HashMap, HashSet, VecDeque},
 };
 
-/// Bytes that a journal holds. Beyond that, it forgets the oldest commands.
+/// Maximum size of a journal. The oldest commands are evicted first.
 const BYTES: usize = 32 << 20;
-/// Bytes that an item takes besides its own.
+/// Estimated memory overhead per item, in bytes.
 const OVERHEAD: usize = 48;
 
-/// What one command found.
+/// The existing items that one command replaced, removed or depended on.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) found: Vec<Item>,
@@ -25,7 +25,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Records `len` items that are removed at once, unless no journal could hold them.
+    /// Records `len` removed items, or marks the findings incomplete if there are too many.
     pub(crate) fn extend<'a>(&mut self, len: usize, items: impl Iterator<Item = &'a Item>) {
         if len > BYTES / OVERHEAD {
             self.is_incomplete = true;
@@ -45,19 +45,19 @@ fn of_command(records: &Records, index: u64) -> impl Iterator<Item = &Item> {
         .map_while(move |(of, item)| (*of == index).then_some(item))
 }
 
-/// The findings of the latest commands.
+/// The [`Findings`] of the most recent commands.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
     found: Records,
     expired: Records,
     read: Records,
     bytes: usize,
-    /// Nothing is known about commands up to this one.
+    /// The journal has no records for commands up to and including this log index.
     forgotten: u64,
 }
 
 impl Journal {
-    /// An empty journal for a state of this version.
+    /// Creates an empty journal that starts after log index `version`.
     pub(crate) fn after(version: u64) -> Self {
         Self {
             forgotten: version,
@@ -65,7 +65,7 @@ impl Journal {
         }
     }
 
-    /// Takes the findings of the next command, and leaves them empty for reuse.
+    /// Moves the next command's `findings` into the journal, leaving the buffers empty for reuse.
     pub(crate) fn add(&mut self, index: u64, findings: &mut Findings) {
         for (records, items) in [
             (&mut self.found, &mut findings.found),
@@ -88,7 +88,7 @@ impl Journal {
         }
     }
 
-    /// Forgets the commands up to and including this one.
+    /// Discards the records up to and including log index `upto`.
     pub(crate) fn forget(&mut self, upto: u64) {
         self.forgotten = self.forgotten.max(upto);
         for records in [&mut self.found, &mut self.expired, &mut self.read] {
@@ -101,7 +101,7 @@ impl Journal {
         }
     }
 
-    /// What an applied command found, unless it is forgotten.
+    /// Returns the items that command `index` replaced or removed, or `None` if they were evicted.
     pub(super) fn found(&self, index: u64) -> Option<Vec<Item>> {
         (index > self.forgotten).then(|| of_command(&self.found, index).cloned().collect())
     }

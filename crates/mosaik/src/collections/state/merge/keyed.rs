@@ -1,7 +1,7 @@
-//! Merging maps and sets: a write to a map becomes a transaction that expects what it found.
+//! Merges maps and sets. A write to a map becomes a transaction that expects the previous values.
 //!
-//! The winner may still hold an entry that had expired on the losing side. A later write to that key
-//! is guarded: its trailer lists the expired entry, which then counts as absent.
+//! The winning side may still hold an entry that expired on the losing side. A later write to that
+//! key lists the expired entry in its trailer, so that the winning side treats the entry as absent.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -12,7 +12,7 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// The key of an edit, and the value that it leaves there.
+/// Returns an edit's key and new value, which is `None` for a removal.
 const fn result<'a>(edit: &Edit<'a>) -> Pair<'a> {
     match *edit {
         Edit::Insert(entry) => (entry.key, Some(entry.value)),
@@ -29,7 +29,7 @@ fn conditions<'a>(operation: &KeyedOperation<'a>) -> Vec<Pair<'a>> {
     }
 }
 
-/// The edits that an operation spells out.
+/// Returns the insertions and removals that an operation lists explicitly.
 fn edits<'a>(operation: &KeyedOperation<'a>) -> Vec<Edit<'a>> {
     match operation {
         KeyedOperation::Insert(entry) => vec![Edit::Insert(*entry)],
@@ -56,7 +56,7 @@ fn edits<'a>(operation: &KeyedOperation<'a>) -> Vec<Edit<'a>> {
     }
 }
 
-/// Makes a write to a map conditional on the values that it found.
+/// Converts a map write to a transaction that expects the previous values, given in `found`.
 fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOperation<'a> {
     let (mut expected, changes) = (conditions(operation), edits(operation));
     let mut before = BTreeMap::<&[u8], Vec<Raw<'a>>>::new();
@@ -66,7 +66,7 @@ fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOp
             .or_default()
             .push(Raw(item.value()));
     }
-    // A write that names a key twice also finds its own values, after the original one.
+    // If the write sets a key twice, `found` includes its own intermediate values. Drop those.
     let mut is_written = BTreeMap::new();
     for (key, value) in changes.iter().map(result) {
         if is_written.insert(key.0, value.is_some()) == Some(true) {
@@ -81,7 +81,7 @@ fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOp
     KeyedOperation::Transact { expected, changes }
 }
 
-/// Guards an operation that may have found a key absent because its entry had expired.
+/// Attaches the expired entries of the operation's keys, so that the winner treats them as absent.
 fn after_expiry<'a>(operation: KeyedOperation<'a>, past: Past<'_>) -> Carried<KeyedOperation<'a>> {
     let absent: Vec<_> = match &operation {
         KeyedOperation::Insert(entry) => vec![entry.key],
@@ -188,7 +188,7 @@ impl<K: Kind> Rules<Self> for Keyed<K> {
             .collect();
         match &mut operation {
             KeyedOperation::Add { key, .. } => written.push(*key),
-            // The conditions were checked above, with expired entries counting as absent.
+            // Drop the conditions on absent keys, which were checked above allowing for expiry.
             KeyedOperation::Transact { expected, .. } => {
                 expected.retain(|(_, value)| value.is_some());
             }

@@ -1,4 +1,4 @@
-//! Merging locks: whoever acquired one on the losing side loses it.
+//! Merges locks. A lock that was acquired on the losing side is revoked.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -10,7 +10,7 @@ impl Rules<Self> for Lease {
         matches!(operation, LeaseOperation::Acquire { .. })
     }
 
-    /// Renewals and releases name their attempt, so they only affect a holder from before the fork.
+    /// Forwards renewals and releases unchanged. They can only match a holder from before the fork.
     fn carry<'a>(
         operation: LeaseOperation<'a>,
         _: Past<'a>,
@@ -18,13 +18,13 @@ impl Rules<Self> for Lease {
         Some(Carried::new(Form::Plain, operation))
     }
 
-    /// The holder learns of the loss from its next renewal.
+    /// Reports nothing, because a holder notices a revoked lock when its next renewal fails.
     fn report(_: &Self, _: LeaseOperation<'_>, _: &Trailer, _: Cx) -> Option<Report> {
         None
     }
 }
 
-/// Each name merges like a single lock.
+/// Each named lock follows the same merge rules as a single lock.
 impl Rules<Self> for Leases {
     fn grants((_, operation): &(Name, LeaseOperation<'_>)) -> bool {
         Lease::grants(operation)

@@ -1,5 +1,5 @@
-//! Merging vectors: additions are repeated, and removals go by value, because positions differ
-//! between the sides.
+//! Merges vectors. Insertions are replayed, and removals match by value, because indices differ
+//! between the two sides.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -7,7 +7,7 @@ use {
     std::collections::BTreeMap,
 };
 
-/// The first position of each of `wanted` among `items`, in descending order. `None` if one is missing.
+/// Finds each `wanted` value in `items`. Returns the indices, highest first, if all are present.
 fn locate<'a>(items: impl Iterator<Item = (usize, &'a Item)>, wanted: &[Item]) -> Option<Vec<u64>> {
     let mut missing = BTreeMap::<&[u8], usize>::new();
     for item in wanted {

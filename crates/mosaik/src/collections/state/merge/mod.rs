@@ -1,10 +1,10 @@
-//! Merging by effect: carries the writes of one side of a fork over to the other (ADR 13).
+//! Merges two diverged copies of a collection by replaying the losing side's writes (ADR 13).
 //!
-//! The losing side [rewrites](rewrite) each command into one that is conditional on what it found,
-//! which the [`Journal`] remembers. The winning side applies it like any other command, and adds a
-//! [`Report`] if the condition does not hold. Each kind of collection has its own [`Rules`].
+//! The losing side [rewrites](rewrite) each command to expect the values that it replaced, which
+//! the [`Journal`] records. The winning side applies this *carried* command like any other, and
+//! adds a [`Report`] if the values differ. Each kind of collection has its own [`Rules`].
 //!
-//! Which commands are handed over, and that each arrives once, is left to consensus.
+//! The consensus layer selects the commands to transfer, and delivers each of them once.
 
 mod expiry;
 mod journal;
@@ -31,34 +31,34 @@ pub(crate) use {
     rewrite::{Rewriter, is_portable},
 };
 
-/// Follows a carried command in the log. Versions that do not merge by effect ignore it.
+/// Merge metadata appended to a command from the losing side. Older mosaik versions ignore it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Trailer {
-    /// The write did not depend on a value, so nothing is lost if its result is there already.
+    /// Whether the write was unconditional. If so, finding its result in place is not a conflict.
     is_blind: bool,
-    /// Items of the losing side that the condition or the report needs.
+    /// The losing side's previous items, used to detect and report conflicts.
     found: Vec<Item>,
-    /// Encoded after the other fields, unless empty.
+    /// The remaining TTLs. Encoded separately after the other fields, and omitted if empty.
     #[serde(skip)]
     ttls: Vec<expiry::Ttl>,
 }
 
-/// How the winner treats a carried operation.
+/// How the winning side of a merge handles an operation from the losing side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// As an ordinary operation, which expresses its own condition.
+    /// Apply it normally, because the operation itself contains any condition.
     Plain,
-    /// With [`Rules::apply_guarded`].
+    /// Apply it with [`Rules::apply_guarded`], which checks the items in the trailer.
     Guarded,
-    /// It is only reported.
+    /// Report it as a conflict without applying it.
     Displaced,
 }
 
-/// An operation on its way to the winner.
+/// An operation from the losing side of a merge, rewritten for the winning side.
 pub(crate) struct Carried<O> {
     form: Form,
     operation: O,
-    /// The type of its values, if that is not the original command's.
+    /// The schema of the operation's values, if it differs from that of the original command.
     schema: Option<Fingerprint>,
     trailer: Trailer,
 }
@@ -87,16 +87,16 @@ impl<O> Carried<O> {
 /// What the losing side knows about a command that had an effect.
 #[derive(Clone, Copy)]
 pub(crate) struct Past<'a> {
-    /// The items that it replaced or removed, in order. `None` if they are no longer known.
+    /// The items that the command replaced or removed, in order. `None` if no longer known.
     found: Option<&'a [Item]>,
-    /// Returns the item with this key that expired last before the command, unless the key was back.
+    /// Returns a key's last expired item as of the command, unless the command used a newer entry.
     expired: &'a dyn Fn(&[u8]) -> Option<Item>,
     /// Whether all members understand [`Form::Guarded`].
     can_guard: bool,
 }
 
 impl Past<'_> {
-    /// Guards an operation with what it found, or only reports it if that is not possible.
+    /// Makes an operation conditional on `self.found`, or marks it as a conflict if that fails.
     fn guard<O>(&self, operation: O) -> Carried<O> {
         let form = match self.found {
             Some(_) if self.can_guard => Form::Guarded,
@@ -126,8 +126,8 @@ pub(crate) trait Rules<S: State> {
     /// On the losing side: makes an operation conditional. `None` if there is nothing to carry over.
     fn carry<'a>(operation: S::Operation<'a>, past: Past<'a>) -> Option<Carried<S::Operation<'a>>>;
 
-    /// On the winning side: applies a guarded operation completely or not at all, and returns which.
-    /// The default is for kinds that never guard.
+    /// On the winning side: applies a guarded operation atomically, and returns whether it was
+    /// applied. Collections that never use [`Form::Guarded`] keep the default.
     fn apply_guarded(
         _state: &mut S,
         _operation: S::Operation<'_>,
@@ -174,7 +174,7 @@ impl<S: State> Content<S> {
         })
     }
 
-    /// Reports a carried command that had no effect.
+    /// Records a conflict report for a command from the losing side that had no effect.
     pub(super) fn report(&mut self, command: &[u8], cx: Cx) {
         let Ok((
             Command::Operate(schema, operation)
@@ -185,7 +185,7 @@ impl<S: State> Content<S> {
         else {
             return;
         };
-        // A command that is too large to take a trailer is reported without one.
+        // The trailer is missing if it would have made the command too large.
         let trailer = Trailer::read(trailer).unwrap_or_default();
         let cx = Cx { schema, ..cx };
         if let Some(report) = S::Merge::report(&self.state, operation, &trailer, cx) {

@@ -1,4 +1,4 @@
-//! Merging queues: pushes are repeated, finished jobs become removals, and claims end.
+//! Merges queues. Pushes are replayed, finished jobs are removed, and claims are revoked.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -9,7 +9,7 @@ use {
     std::collections::HashSet,
 };
 
-/// Key, priority and value. When a job was pushed differs between the sides, and is left out.
+/// A job's key, priority and value. Omits the push order, which differs between the two sides.
 type Job<'a> = (&'a [u8], &'a [u8], &'a [u8]);
 
 fn job(item: &Item) -> Option<Job<'_>> {

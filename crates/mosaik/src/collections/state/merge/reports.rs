@@ -1,7 +1,7 @@
-//! [`Reports`]: the writes that merges have displaced.
+//! [`Reports`]: the conflicting writes that merges have discarded.
 //!
-//! They are saved with the content, because the member that made a write may receive the winner's
-//! state instead of its commands.
+//! Reports are part of the snapshot, because the member that made a write may catch up from a
+//! snapshot and never apply the conflicting command itself.
 
 use {
     crate::collections::state::{Cx, Item},
@@ -11,19 +11,19 @@ use {
 };
 
 const KEPT: usize = 65_536;
-/// Bytes of their items. A single report that is larger is truncated.
+/// Maximum total size of the items in all reports. A single report above this size is truncated.
 const BYTES: usize = 24 << 20;
 
 fn size(item: &Item) -> usize {
     item.bytes().len() + size_of::<Item>()
 }
 
-/// One displaced write.
+/// A write that a merge discarded because of a conflict.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// The command that tried to carry it over.
+    /// The log index at which the winning side rejected the write.
     pub(crate) version: u64,
-    /// The index that a write to a vector named, or 0.
+    /// The index argument of a write to a vector, or 0 if there is none.
     pub(crate) position: u64,
     pub(crate) written: Vec<Item>,
     pub(crate) removed: Vec<Item>,
@@ -53,7 +53,7 @@ impl Report {
     }
 }
 
-/// The latest reports, and the number of all.
+/// The most recent reports, and a total count that includes evicted reports.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reports {
     pub(crate) latest: Vector<Arc<Report>>,

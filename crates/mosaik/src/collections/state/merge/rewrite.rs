@@ -1,4 +1,4 @@
-//! [`Rewriter`]: turns the commands of the losing side into those that the winner gets.
+//! [`Rewriter`]: rewrites the losing side's commands so that the winning side can apply them.
 
 use {
     super::{Carried, Form, Journal, Past, Rules, Trailer, expiry::Timeline},
@@ -9,7 +9,7 @@ use {
     bytes::Bytes,
 };
 
-/// Whether a version that does not merge by effect applies this command as this version does.
+/// Returns whether older mosaik versions, which ignore trailers, apply `command` identically.
 pub(crate) fn is_portable<S: State>(command: &[u8]) -> bool {
     match postcard::take_from_bytes::<Command<'_, S::Operation<'_>>>(command) {
         Ok((Command::Guarded(..) | Command::RaiseTokens(_), _)) => false,
@@ -18,7 +18,7 @@ pub(crate) fn is_portable<S: State>(command: &[u8]) -> bool {
     }
 }
 
-/// A private copy of the losing side's state.
+/// Rewrites commands for a merge, using a private copy of the losing side's state.
 #[derive(Clone)]
 pub(crate) struct Rewriter<S> {
     pub(crate) content: Content<S>,
@@ -33,8 +33,8 @@ impl<S: State> Rewriter<S> {
         self.journal.add(cx.index, &mut notes.findings);
     }
 
-    /// Rewrites consecutive commands one to one, starting at index `first`. Together they grow by
-    /// at most `room` bytes. Without `can_guard`, all results are [portable](is_portable).
+    /// Rewrites each of `commands`, which start at log index `first`. Their total size grows by at
+    /// most `room` bytes. If `can_guard` is false, all results are [portable](is_portable).
     pub(crate) fn rewrite(
         &self,
         first: u64,
@@ -53,7 +53,7 @@ impl<S: State> Rewriter<S> {
                 earlier.last().map(|(_, item)| item.clone())
             };
             room += command.len();
-            // If what it found is too large to send, it is treated as unknown.
+            // If the replaced items make the command too large, rewrite it without them.
             let mut attempts = [found.as_deref(), None].into_iter().map(|found| {
                 let past = Past {
                     found,
@@ -79,8 +79,8 @@ impl<S: State> Rewriter<S> {
         timeline: &Timeline<'_, S>,
     ) -> Vec<u8> {
         let (schema, operation, trailer) = match postcard::take_from_bytes(command) {
-            // The token was checked on this side. On the other it may belong to another history of
-            // the lock, and would shut out the rightful holders.
+            // Drop the fencing token, which this side has already checked. The winning side may
+            // have issued different tokens, and this token could block their holders' writes.
             Ok((
                 Command::Operate(schema, operation)
                 | Command::Fenced(_, schema, operation)
@@ -104,7 +104,7 @@ impl<S: State> Rewriter<S> {
                 }
                 carried
             }),
-            // An earlier merge displaced it, or its outcome is forgotten.
+            // Only report the write: an earlier merge rejected it, or its outcome is unknown.
             (_, trailer) => Some(Carried {
                 trailer: Trailer {
                     ttls: Vec::new(),
@@ -119,7 +119,7 @@ impl<S: State> Rewriter<S> {
         )
     }
 
-    /// A lease ends with the merge, but later tokens have to exceed the one that it had.
+    /// Builds a command that makes the winning side's future tokens exceed all tokens issued here.
     fn raise_tokens(&self, past: Past<'_>) -> Vec<u8> {
         let timers = self.content.state.timers().filter(|_| past.can_guard);
         Self::pack(&timers.map_or(Command::Tick, |timers| {
@@ -127,7 +127,7 @@ impl<S: State> Rewriter<S> {
         }))
     }
 
-    /// A command that only reports this one, and is no larger.
+    /// Converts `command` so that it is reported as a conflict and not applied. Never adds bytes.
     fn displace(command: &[u8]) -> Vec<u8> {
         Self::pack(&match postcard::from_bytes(command) {
             Ok(

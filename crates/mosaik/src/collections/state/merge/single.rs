@@ -1,11 +1,11 @@
-//! Merging cells: every write becomes an exchange.
+//! Merges cells. Every write becomes a compare-exchange.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
     crate::collections::state::{Cx, Item, Raw, Single, SingleOperation, single::Kind},
 };
 
-/// The value that an operation leaves behind.
+/// Returns the cell's value after the operation succeeds.
 const fn result<'a>(operation: &SingleOperation<'a>) -> Option<Raw<'a>> {
     match *operation {
         SingleOperation::Clear => None,

@@ -1,4 +1,4 @@
-//! Forks and merges of states against plain models, and leases across epochs.
+//! Tests merges against simple reference models, and leases across recoveries.
 
 use {
     super::{Journal, Rewriter, is_portable},
@@ -40,7 +40,7 @@ impl<S: State> Side<S> {
         }
     }
 
-    /// A side that has compacted everything so far.
+    /// Returns a copy with an empty log and journal, as after compaction.
     fn fork(&self) -> Self {
         let mut side = self.clone();
         side.log.clear();
@@ -122,7 +122,7 @@ fn model<'a>(items: impl IntoIterator<Item = &'a Item>) -> Model {
 enum Write {
     Clear,
     Add(u8),
-    /// Conditions and changes.
+    /// The expected values, followed by the new values.
     Change(Pairs, Pairs),
 }
 
@@ -137,7 +137,7 @@ fn writes() -> impl Strategy<Value = Vec<Write>> {
 }
 
 impl Write {
-    /// The most specific operation that does it.
+    /// Returns the most specific operation that performs this write.
     fn operation(&self) -> KeyedOperation<'_> {
         let (when, then) = match self {
             Self::Clear => return KeyedOperation::Clear,
@@ -179,7 +179,7 @@ impl Write {
         }
     }
 
-    /// Merges a write that took the loser from `before` to `after`. Returns its values if displaced.
+    /// Models merging a write that turned `before` into `after`. Returns its values on a conflict.
     fn merge(&self, before: &Model, after: &Model, winner: &mut Model) -> Option<Model> {
         let keys = |pairs: &Pairs| pairs.iter().map(|(key, _)| *key).collect::<Vec<_>>();
         let (read, written) = match self {
@@ -280,8 +280,8 @@ fn steps() -> impl Strategy<Value = Vec<(u8, u8, u8)>> {
     vec((0..14u8, 0..5u8, 0..4u8), 0..24)
 }
 
-/// Runs writes with times to live on one side. Two merges in a row must keep its entries and
-/// their remaining times.
+/// Runs writes with TTLs on one side of a fork, and checks that two consecutive merges preserve the
+/// entries and their remaining TTLs.
 fn merge_ttls<K: Kind>(steps: &[(u8, u8, u8)]) {
     let mut base = Side::new(Keyed::<K>::new(key_hasher()));
     base.wait(200);
@@ -332,7 +332,7 @@ proptest! {
                 displaced.extend(write.merge(&before, &model(loser.state().items()), &mut merged));
             }
         }
-        // An older version reads each command without its trailer.
+        // Simulate an older mosaik version, which reads each command without its trailer.
         let mut legacy = winner.clone();
         for command in loser.carried(1 << 20, true) {
             let command: Command<'_, KeyedOperation<'_>> = postcard::from_bytes(&command).unwrap();
@@ -353,7 +353,7 @@ proptest! {
 
     #[test]
     fn without_a_journal_no_value_of_the_winner_is_replaced(won in writes(), mut lost in writes()) {
-        // Additions and conditions need no journal.
+        // Leave out additions and conditional writes, because they merge without a journal.
         lost.retain(|write| match write {
             Write::Change(when, _) => when.is_empty(),
             other => matches!(other, Write::Clear),
@@ -486,7 +486,7 @@ fn a_write_without_room_for_its_condition_is_reported() {
     assert_eq!(model(&report.written), Model::from([(1, 2)]));
 }
 
-/// Tries to take the lock for a second, and returns the token.
+/// Tries to acquire the lock with a one-second lease, and returns the token.
 fn acquire(side: &mut Side<Lease>, attempt: u8) -> Option<u64> {
     side.run(LeaseOperation::Acquire {
         attempt: Raw(&[attempt; 16]),

@@ -9,7 +9,7 @@ use {
 /// The domain separation string for key derivation.
 const CONTEXT: &str = "mosaik discovery dht v1";
 
-/// The rotation period of all DHT keys. Rotation makes slots taken by an attacker useless.
+/// The number of a two-hour period. DHT keys change each epoch, so attackers cannot keep a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Epoch(u64);
 
@@ -29,7 +29,7 @@ pub(super) struct InfoHash(pub(super) [u8; 20]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SlotId {
     pub(super) epoch: Epoch,
-    /// Announced as a port. At least 1,025, since lower ports would look like a port scan.
+    /// The slot number, announced as a port. At least 1,025, to avoid looking like a port scan.
     pub(super) number: u16,
 }
 

@@ -1,7 +1,7 @@
 //! [`Machine`]: schedules DHT lookups and publications, and chooses the peers to contact.
 //!
-//! A node looks up and publishes less often the more peers it knows. In an established network a
-//! few nodes keep doing so, which merges partitions. A node that loses all peers starts over.
+//! The more peers a node knows, the less often it looks up and publishes. A few nodes always stay
+//! active, so that partitions find each other. A node that loses all peers starts over.
 
 use {
     super::{
@@ -25,11 +25,11 @@ use {
 /// Bounds of the lookup interval.
 const LOOKUP_MIN: Duration = Duration::from_secs(1);
 const LOOKUP_MAX: Duration = Duration::from_mins(5);
-/// Initial lookups that run even if peers are known, since those may be only one partition.
+/// Number of initial lookups that run even if peers are known, in order to find other partitions.
 const INITIAL_LOOKUPS: u32 = 5;
 /// Approximate number of lookups per [`LOOKUP_MAX`] in a whole network, however large it is.
 const LOOKUP_NODES: usize = 8;
-/// Slots read per lookup when few peers are known, and (below) when many are.
+/// Slots read per lookup while few peers are known. `READS_LATER` applies after that.
 const READS: usize = 6;
 const READS_LATER: usize = 3;
 /// Mean interval between publications. BitTorrent nodes keep announcements for at least 30 minutes.
@@ -48,7 +48,7 @@ const PUBLISHERS: usize = 32;
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(1);
 /// Maximum number of slots whose read history is kept.
 const MAX_SEEN_SLOTS: usize = 1_024;
-/// A wall clock gain of this much over the monotonic clock indicates a suspend.
+/// If the wall clock advances this much more than the monotonic clock, the system was suspended.
 const SUSPEND_THRESHOLD: Duration = Duration::from_mins(1);
 /// The lowest number of a slot: see [`SlotId::number`].
 const FIRST_SLOT: u16 = 1_025;
@@ -142,7 +142,7 @@ struct Lookup {
 /// The read history of a slot.
 #[derive(Debug, Default)]
 struct Seen {
-    /// The least-read slots are read first, so that a flood cannot hide others for long.
+    /// Number of reads. The least-read slots go first, so that bogus slots cannot starve real ones.
     reads: u32,
     record: Option<Record>,
     /// Number of attempts to contact the record's peer.
@@ -321,7 +321,7 @@ impl Machine {
         self.retry.reset();
         self.published = Some(now);
         let usual = self.prng.jittered(PUBLISH_INTERVAL, PUBLISH_JITTER);
-        // Look up after publishing, so that the later of any two publishers finds the other.
+        // Look up after publishing, so that if two nodes publish, the second finds the first.
         self.lookup_at = self.lookup_at.min(now);
         self.owes_lookup = self.lookup.is_some();
         // Republish sooner while alone: the slot may have been hijacked or lost.
@@ -370,7 +370,7 @@ impl Machine {
         let mut requests = 0;
         for slot in self.choose(announced) {
             if !self.seen.contains_key(&slot) && self.seen.len() >= MAX_SEEN_SLOTS {
-                // Only a flood fills the table. Live peers are found again after clearing it.
+                // Only a flood of bogus slots fills the table. Clear it; live peers reappear.
                 self.seen.clear();
             }
             self.seen.entry(slot).or_default().reads += 1;
@@ -384,8 +384,8 @@ impl Machine {
         }
     }
 
-    /// Chooses slots to read, preferring unread ones and distinct IP addresses. DHT nodes accept
-    /// announcements only for the sender's address, so a flood then needs many addresses.
+    /// Chooses slots to read, preferring unread slots and distinct IP addresses. A sender can
+    /// announce only its own address, so an attacker needs many addresses to crowd out real peers.
     fn choose(&mut self, mut announced: Vec<(SlotId, Ipv4Addr)>) -> Vec<SlotId> {
         let is_unread = |(slot, _): &(SlotId, _)| {
             let seen = self.seen.get(slot);
@@ -411,7 +411,7 @@ impl Machine {
         } else {
             READS_LATER
         };
-        // Contact peers already found first, since an attacker can invent any number of new ones.
+        // Read fewer slots while found peers await contact, so that fake peers cannot starve them.
         let is_waiting = |seen: &&Seen| seen.record.is_some() && seen.contact_attempts == 0;
         let waiting = self.seen.values().filter(is_waiting).count();
         let limit = limit.saturating_sub(waiting);
@@ -452,7 +452,7 @@ impl Machine {
                 Ok(record) if record.address.id == secret.public() => {}
                 Ok(record) => {
                     if !std::mem::replace(&mut lookup.has_found, true) {
-                        // Do not wait for the remaining reads.
+                        // Contact the first peer at once, without waiting for the other reads.
                         out.push_back(Output::Meet(vec![record.clone()]));
                     }
                     if let Some(seen) = self.seen.get_mut(&slot) {
@@ -472,7 +472,7 @@ impl Machine {
         let found = self.seen.values();
         let found = found.filter_map(|seen| Some((seen.contact_attempts, seen.record.as_ref()?)));
         let mut found: Vec<_> = found.collect();
-        // Recent publishers are the most likely to be alive.
+        // Prefer the least-tried peers, then the newest records, whose peers are likely alive.
         found.sort_by_key(|(contact_attempts, record)| {
             (*contact_attempts, core::cmp::Reverse(record.issued))
         });
@@ -495,7 +495,7 @@ impl Machine {
         self.lookup = None;
         self.lookups = self.lookups.saturating_add(1);
         let delay = if self.known >= LOOKUP_NODES && self.lookups >= INITIAL_LOOKUPS {
-            // Assume that the known peers share the lookups equally.
+            // Scale the delay with the peer count, to keep the network's lookup rate constant.
             let share = u32::try_from(self.known / LOOKUP_NODES).unwrap_or(u32::MAX);
             LOOKUP_MAX.saturating_mul(share)
         } else {

@@ -40,7 +40,7 @@ const MAX_SEQUENCE: i64 = i64::MAX;
 pub(super) struct Mainline {
     dht: n0_mainline::Dht,
     data_dir: Option<PathBuf>,
-    /// Ends the thread when it is dropped.
+    /// Dropping this sender stops the client's thread.
     _running: oneshot::Sender<()>,
 }
 
@@ -173,7 +173,7 @@ async fn start(
         let runtime = match runtime {
             Ok(runtime) => runtime,
             Err(error) => {
-                // Here and below, the caller may have stopped waiting.
+                // Sending fails, here and below, only if the caller has stopped waiting.
                 let _ = started.send(Err(error));
                 return;
             }

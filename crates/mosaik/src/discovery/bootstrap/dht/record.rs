@@ -146,7 +146,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     true
 }
 
-/// Binds the signature to the slot, so that a record cannot be replayed in others.
+/// Returns the digest to sign. It covers the slot, so a record cannot be replayed in another slot.
 fn signed_digest(keys: &Keys, slot: SlotId, record: &[u8]) -> Digest {
     keys.slot(slot).signing.hashed().derive(record)
 }
@@ -219,7 +219,7 @@ fn is_public_v4(address: Ipv4Addr) -> bool {
 
 fn is_public_v6(address: Ipv6Addr) -> bool {
     let [first, second, ..] = address.segments();
-    // Global unicast, without documentation and without tunnels that lead to any IPv4 address.
+    // Accept global unicast, except documentation addresses and IPv4 tunnels (Teredo and 6to4).
     first & 0xe000 == 0x2000
         && !(first == 0x2001 && (second == 0xdb8 || second == 0))
         && first != 0x2002

@@ -21,7 +21,7 @@ use {
 
 /// A client is stopped if it would idle longer than this, to avoid its background traffic.
 const MAX_IDLE: Duration = Duration::from_secs(40);
-/// Maximum client age. An older client may switch to server mode.
+/// Age at which a client is replaced, because a long-running client may switch to server mode.
 const MAX_CLIENT_AGE: Duration = Duration::from_mins(10);
 /// Peers contacted at once. Catalog sync finds the rest.
 const MAX_CONTACTS: usize = 3;
@@ -38,7 +38,6 @@ pub(super) struct Driver<D> {
     pub(super) known: BoxStream<'static, usize>,
     /// Contacts a peer in the background. Returns whether an attempt was needed.
     pub(super) meet: Box<dyn Fn(EndpointAddr) -> bool + Send>,
-    /// The wall clock.
     pub(super) wall: Box<dyn Fn() -> UnixMillis + Send>,
     /// The zero point of the machine's clock.
     pub(super) origin: time::Instant,

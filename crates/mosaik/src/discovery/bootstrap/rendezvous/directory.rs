@@ -37,7 +37,7 @@ pub(super) enum DirectoryError {
     Io(PathBuf, Errno),
 }
 
-/// Which directory to use.
+/// The path of a rendezvous directory, which may not exist yet.
 #[derive(Clone, Debug)]
 pub(super) struct Location {
     base: PathBuf,
@@ -49,7 +49,7 @@ pub(super) struct Location {
 pub(super) struct Directory(pub(super) OwnedFd);
 
 impl Location {
-    /// The network's directories: wherever processes of this user leave notes.
+    /// Returns all directories in which this user's nodes advertise their addresses for `network`.
     pub(super) fn all(network: &NetworkId) -> Vec<Self> {
         let from_env = |name: &str| {
             let value = std::env::var_os(name).filter(|value: &OsString| !value.is_empty());
@@ -66,7 +66,7 @@ impl Location {
         bases.map(|base| Self::under(base, network)).collect()
     }
 
-    /// The directories of the lock files that show which nodes run, in any network.
+    /// Returns the directories for the lock files of running nodes. All networks share them.
     pub(super) fn of_processes() -> impl Iterator<Item = Self> {
         Self::all(&NetworkId::zero())
             .into_iter()
@@ -83,10 +83,10 @@ impl Location {
         }
     }
 
-    /// Opens the directory, making it where it is missing.
+    /// Opens the directory, creating it if necessary.
     pub(super) fn open(&self) -> Result<Directory, DirectoryError> {
         if let Some(parent) = self.base.parent() {
-            // `MOSAIK_RUNTIME_DIR` may not exist yet. If this fails, so does the next step.
+            // Create `MOSAIK_RUNTIME_DIR` if it is missing. The next step reports any failure.
             let _ = std::fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
@@ -98,7 +98,6 @@ impl Location {
         Ok(Directory(network))
     }
 
-    /// Removes the network's directory if nothing is left in it.
     pub(super) fn remove_if_empty(&self) {
         if let Ok(base) = open_own(fs::CWD, &self.base, &self.base) {
             // Fails if the directory is not empty or was already removed.
@@ -137,7 +136,7 @@ fn bases(
     bases
 }
 
-/// The owner-only directories for control sockets, created where they are missing.
+/// Returns the owner-only directories for control sockets, creating them if necessary.
 pub(crate) fn control_directories() -> Vec<std::io::Result<PathBuf>> {
     let open = |mut location: Location| {
         "control".clone_into(&mut location.network);
@@ -150,8 +149,7 @@ pub(crate) fn control_directories() -> Vec<std::io::Result<PathBuf>> {
         .collect()
 }
 
-/// The networks in which programs of this user run on this machine, with their nodes. Reads only, and leaves out what
-/// it cannot read.
+/// Lists this user's running nodes by network. Modifies nothing, and skips unreadable files.
 pub(in crate::discovery) fn networks() -> BTreeMap<NetworkId, BTreeSet<PeerId>> {
     let mut networks: BTreeMap<NetworkId, BTreeSet<PeerId>> = BTreeMap::new();
     for location in Location::all(&NetworkId::zero()) {
@@ -179,7 +177,7 @@ pub(in crate::discovery) fn networks() -> BTreeMap<NetworkId, BTreeSet<PeerId>> 
     networks
 }
 
-/// Opens a directory of the user's own, making it where it is missing.
+/// Opens a directory owned by the current user, creating it if necessary.
 fn open_own(parent: BorrowedFd<'_>, name: &Path, path: &Path) -> Result<OwnedFd, DirectoryError> {
     let failed = |errno| DirectoryError::Io(path.to_owned(), errno);
     match fs::mkdirat(parent, name, OWNER_ONLY) {
@@ -189,7 +187,7 @@ fn open_own(parent: BorrowedFd<'_>, name: &Path, path: &Path) -> Result<OwnedFd,
     open_existing(parent, name, path)
 }
 
-/// Opens a directory if it is the user's own.
+/// Opens an existing directory, and fails unless the current user owns it.
 fn open_existing(
     parent: BorrowedFd<'_>,
     name: &Path,
@@ -209,7 +207,7 @@ fn open_existing(
 }
 
 impl Directory {
-    /// The peers that left a note, in no order.
+    /// Returns the peers that have a note file in this directory, in no particular order.
     pub(super) fn peers(&self) -> Result<Vec<PeerId>, Errno> {
         let mut peers = Vec::new();
         for name in self.names()? {
@@ -250,12 +248,12 @@ impl Directory {
         let age_s = now.saturating_sub(u64::try_from(status.st_mtime).unwrap_or(0));
         let is_file = FileType::from_raw_mode(status.st_mode) == FileType::RegularFile;
         if name.starts_with('.') && is_file && age_s > EXPIRY.as_secs() {
-            // Another node may have done the same.
+            // Ignore errors, because another node may have removed the file already.
             let _ = fs::unlinkat(&self.0, name, AtFlags::empty());
         }
     }
 
-    /// The bytes of a peer's note; `None` when there is none that can be read.
+    /// Reads a peer's note file. Returns `None` if it is missing or unreadable.
     pub(super) fn read(&self, peer: &PeerId) -> Option<Vec<u8>> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = fs::openat(&self.0, peer.to_string(), flags, Mode::empty()).ok()?;
@@ -290,7 +288,7 @@ impl Directory {
 
     /// Removes a peer's note, if it is there.
     pub(super) fn remove(&self, peer: &PeerId) {
-        // Another node may have done the same.
+        // Ignore errors, because another node may have removed the file already.
         let _ = fs::unlinkat(&self.0, peer.to_string(), AtFlags::empty());
     }
 }

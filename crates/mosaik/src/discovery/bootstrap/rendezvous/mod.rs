@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A note is a signed file with a node's address. Each node writes and reads notes under
-//! `XDG_RUNTIME_DIR`, its usual location, and a per-user temporary directory, so that a login shell
+//! `XDG_RUNTIME_DIR`, `/run/user/<uid>` and a per-user temporary directory, so that a login shell
 //! and a cron job find each other. `MOSAIK_RUNTIME_DIR` overrides all three. Everything is
 //! owner-only; symlinks and other users' files are rejected (see [`directory`]). Nodes refresh
 //! their notes and remove stale ones. If two processes share a key, the earlier one keeps its note.
@@ -36,7 +36,7 @@ pub(crate) use presence::Presence;
 #[cfg(unix)]
 pub(in crate::discovery) use watch::{Rendezvous, start};
 
-/// Without runtime directories, only a leave message proves that a node has stopped.
+/// A no-op outside Unix, where only a leave message proves that a node has stopped.
 #[cfg(not(unix))]
 #[derive(Debug)]
 pub(crate) struct Presence;

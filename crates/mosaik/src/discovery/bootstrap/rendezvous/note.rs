@@ -99,7 +99,7 @@ impl Note {
 
     /// Returns whether the writer has exited or stopped refreshing the note.
     pub(super) fn is_stale(&self) -> bool {
-        // A future timestamp means that the clock was set back. A live writer refreshes the note.
+        // Use the absolute difference, so that notes also expire after the clock is set back.
         let age = unix_micros().abs_diff(self.issued_us);
         u128::from(age) > EXPIRY.as_micros() || self.process_has_ended()
     }
@@ -136,7 +136,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     true
 }
 
-/// A note has no versions: the newest replaces the one before.
+/// The placeholder version in a note's signature. Notes are overwritten, so they need no version.
 const VERSION: PeerEntryVersion = PeerEntryVersion::NONE;
 
 /// Identifies the PID namespace, since containers may share the directory but not their PIDs.

@@ -1,8 +1,8 @@
-//! [`Presence`]: proof that a node on this machine has ended.
+//! [`Presence`]: uses file locks to prove that a node on this machine has stopped.
 //!
-//! A node locks a file in the user's runtime directories for as long as it runs. The kernel releases
-//! the lock however the process ends, and keeps it while the process is paused. A file that exists
-//! and is not locked therefore proves the end. A missing file proves nothing.
+//! A node locks a file in the user's runtime directories while it runs. The kernel releases the
+//! lock on any exit, but not while the process is paused. An unlocked file therefore proves that
+//! the node has stopped. A missing file proves nothing.
 
 use {
     super::directory::{Directory, Location},
@@ -16,7 +16,7 @@ use {
     },
 };
 
-/// How long the file of an ended node is kept, counted from when a sweep first finds it unlocked.
+/// How long a stopped node's file is kept after a sweep first finds it unlocked.
 const RETENTION: Duration = Duration::from_hours(24);
 /// The retention period in a directory with more than [`MANY_FILES`] files.
 const SHORT_RETENTION: Duration = Duration::from_mins(10);
@@ -28,7 +28,7 @@ pub(crate) struct Presence {
     _locks: Vec<File>,
 }
 
-/// Includes the boot id, because a cloned or shared disk shows the files without their locks.
+/// The name includes the boot id, because files on a cloned or shared disk would appear unlocked.
 fn file_name(process: ProcessId) -> String {
     static BOOT: LazyLock<String> = LazyLock::new(|| {
         std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
@@ -42,16 +42,16 @@ fn open(directory: &Directory, name: &str, flags: OFlags) -> io::Result<File> {
 }
 
 fn directories() -> impl Iterator<Item = Directory> {
-    // The rendezvous reports runtime directories that cannot be used.
+    // Skip unusable directories silently, because the rendezvous already reports them.
     Location::of_processes().filter_map(|location| location.open().ok())
 }
 
 impl Presence {
-    /// Marks a node as running. Without a usable directory, peers cannot prove its end and wait.
+    /// Marks a node as running. If no directory is usable, peers cannot prove that it has stopped.
     pub(crate) fn announce(process: ProcessId) -> Self {
         let name = file_name(process);
         let lock = |directory: &Directory| -> io::Result<File> {
-            // The file gets its name only once it is locked.
+            // Lock the file under a temporary name, so that peers never see it unlocked.
             let unfinished = format!("{name}.new");
             let file = open(directory, &unfinished, OFlags::CREATE | OFlags::EXCL)?;
             file.lock()?;
@@ -82,7 +82,7 @@ impl Presence {
         })
     }
 
-    /// Removes the files of nodes that ended long ago. Blocks.
+    /// Removes the files of nodes that stopped long ago. Performs blocking I/O.
     pub(crate) fn sweep() {
         for directory in directories() {
             let names = directory.names().unwrap_or_default();
@@ -130,7 +130,7 @@ mod tests {
         let presence = Presence::announce(process);
         Presence::sweep();
         assert_eq!(Presence::is_running(process), Some(true));
-        // Unlocked explicitly: a child that another test is spawning may share the descriptors.
+        // Unlock explicitly, because another test's child process may share the descriptors.
         let Presence { _locks: locks } = presence;
         for lock in locks {
             lock.unlock().unwrap();

@@ -37,7 +37,7 @@ const FAST_POLL_PERIOD: Duration = Duration::from_secs(3);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 /// Peers contacted per poll if more than [`FEW_PEERS`] are unknown. Catalog sync finds the rest.
 const CONTACTS_PER_POLL: usize = 4;
-/// Up to this many unknown peers are all contacted, since they may not know each other yet.
+/// If at most this many peers are unknown, all are contacted, since they may not know each other.
 const FEW_PEERS: usize = 16;
 
 /// A handle for removing this node's note on shutdown.
@@ -226,8 +226,8 @@ impl NoteFiles {
         Ok(unknown.into_values().collect())
     }
 
-    /// Ensures that this node's note (`new`, or the last one) is in the directory, unless an
-    /// earlier process with the same key has its note there.
+    /// Writes `new`, or restores the previous note `ours` if it is missing. Yields to an older
+    /// process that uses the same key.
     fn keep_note(
         &self,
         directory: &Directory,
@@ -243,13 +243,13 @@ impl NoteFiles {
         let note = found.filter(|_| !is_ours);
         let note = note.and_then(|bytes| Note::decode(&bytes, &self.network, &me).ok());
         if let Some(other) = note.filter(|note| note.life != self.life && !note.is_stale())
-            // Ignore a note left over from a previous incarnation.
+            // On the first write, ignore a note left over from an earlier run of this node.
             && (ours.is_some() || other.is_of_a_living_process())
         {
             let was_first = other.life < self.life;
             let address = other.address;
             self.state.key_is_shared(SharedKey { address, was_first });
-            // Overwrite the note only once, so that the duplicate detects this node too.
+            // Overwrite an older process's note only once, which lets it detect the shared key.
             if was_first && ours.is_some() {
                 return Ok(());
             }
