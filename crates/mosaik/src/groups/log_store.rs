@@ -41,8 +41,8 @@ pub trait Storage<C: Command>: Send + 'static {
     /// again.
     fn truncate(&mut self, at: Index);
 
-    /// Returns the last command that was appended and not truncated, even if it has been pruned.
-    /// Zero if there is none.
+    /// Returns the position of the last command that was appended and not truncated, even if it has
+    /// been pruned. Returns zero if there is none.
     fn last(&self) -> Cursor;
 
     /// Returns the term of the command at `index`, if it is held.

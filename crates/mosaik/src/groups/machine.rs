@@ -53,7 +53,7 @@ pub enum LeadershipPreference {
 }
 
 impl LeadershipPreference {
-    /// Returns a reluctant member that waits three times as long as the others.
+    /// Returns `Reluctant` with three times the normal election timeout.
     pub const fn reluctant() -> Self {
         Self::Reluctant { factor: 3 }
     }
@@ -187,8 +187,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     ///   away, with the state that one of them saved.
     ///
     /// The machine may be in any state when this is called. Bytes left unread are ignored. The
-    /// commands behind the saved state are no longer in the log, so an error, `false` or a panic
-    /// stops the group on this node unless it can get the state of another member.
+    /// commands that produced the saved state are no longer in the log, so an error, `false` or a
+    /// panic stops the group on this node unless it can get the state of another member.
     fn restore(&mut self, from: &mut dyn io::Read) -> io::Result<bool> {
         let _ = from;
         Ok(false)

@@ -11,7 +11,7 @@ use {
 
 /// How often a pending change is checked, and requested again.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The time within which a stall is reported.
+/// Time allowed for the group to detect and report a stall.
 const STALL_REPORTED: Duration = Duration::from_secs(10);
 
 /// Why removing a member, or leaving, deleting or recovering a collection failed.
@@ -81,7 +81,7 @@ impl<M: StateMachine> Group<M> {
                 let is_certain = status.is_membership_committed && !status.members.is_empty();
                 return is_certain.then(|| was_member.then_some(()).ok_or(ManageError::NotAMember));
             }
-            // The bond with a killed member lingers for a few seconds.
+            // Wait until the member is disconnected. After a kill, that takes a few seconds.
             if !self.bonds().contains_peer(&peer) {
                 self.send_action(Action::Remove(peer));
                 timed_out = ManageError::Unknown;
@@ -109,7 +109,7 @@ impl<M: StateMachine> Group<M> {
         led.await.unwrap_or(Err(ManageError::Unknown))
     }
 
-    /// Waits until this member is online, or is known to be unable to get there.
+    /// Waits until this member is online. Fails if it cannot come online.
     pub(crate) async fn await_online(&self) -> Result<(), ManageError> {
         let online = self.poll_status(|status| {
             let is_online = self.0.shared.leadership.borrow().online;
@@ -118,7 +118,7 @@ impl<M: StateMachine> Group<M> {
         online.await.unwrap_or(Err(ManageError::Offline))
     }
 
-    /// Whether this node is a voter, once its stored state has been read.
+    /// Waits until the stored state is loaded, then returns whether this node is a voter.
     pub(crate) async fn is_voter(&self) -> Result<bool, ManageError> {
         let votes = self.poll_status(|status| {
             let votes = status.voters().any(|voter| voter.peer == self.0.local);
@@ -127,8 +127,8 @@ impl<M: StateMachine> Group<M> {
         votes.await.unwrap_or(Err(ManageError::Offline))
     }
 
-    /// Checks the status until `decide` returns a result. `None` if that takes longer than finding
-    /// the group, giving up a dead voter and electing a leader should.
+    /// Polls the status until `decide` returns a result, or returns `None` on timeout. The timeout
+    /// allows for finding the group, detecting a dead voter and electing a leader.
     async fn poll_status<T>(
         &self,
         mut decide: impl FnMut(&GroupStatus) -> Option<Result<T, ManageError>>,

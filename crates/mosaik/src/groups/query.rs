@@ -117,7 +117,7 @@ where
     }
 }
 
-/// The serialised form, for a result that is borrowed or owned.
+/// The serialised form of `QueryResultAt`. `R` is the result or a reference to it.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "QueryResultAt")]
 struct Fields<R> {

@@ -43,12 +43,12 @@ use {
     tokio::sync::{oneshot, watch},
 };
 
-/// Entry cache size for a log that is compacted, enough for all unapplied and in-flight entries.
-/// The core can only compact at a cached position, and doing so frees cached entries.
+/// Size of the core's entry cache with a custom state sync. It fits all unapplied and in-flight
+/// entries, because the core can only compact up to a cached entry. Compaction frees the cache.
 const CACHE_BYTES: usize = 24 << 20;
 
-/// How long two processes may share a key before the newer one's groups end. The older one may be
-/// about to exit, as in a rolling restart.
+/// How long this node tolerates an older process with the same key before it ends its own groups.
+/// The older process may be about to exit, as in a rolling restart.
 const DUPLICATE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 const OTHER_MACHINE: &str = "this node has joined the group with a state machine of another type";
@@ -239,7 +239,7 @@ impl Groups {
         existing.collect()
     }
 
-    /// Returns the token floor, or `None` if there is no data directory or the floor is unreadable.
+    /// Returns the lower bound for fencing tokens, or `None` if it cannot be stored or read.
     pub(crate) fn token_floor(&self) -> Option<Arc<TokenFloor>> {
         self.0.token_floor.clone()
     }
@@ -367,11 +367,11 @@ impl Groups {
         if let Some(why) = refusal {
             join.refuse(Some(why));
         } else {
-            // If the driver has stopped, dropping the join ends the group.
+            // If the driver has stopped, the request is dropped, which marks the group as ended.
             inbox.notify(Command::Join(Box::new(join)));
             let leadership = shared.leadership.subscribe();
             let shown = Arc::downgrade(&shared);
-            // Bootstrapping takes this long even when all members are present.
+            // A wait this long is normal: bootstrapping needs it even with all members present.
             let usual = config.consensus().bootstrap_delay + config.consensus().election_timeout;
             waiting::for_members(
                 &self.0.discovery,

@@ -50,7 +50,7 @@ pub(crate) trait Machine: Send + Sync {
     /// Fails a strong read.
     fn refuse(&self, question: ErasedQuery, outcome: ReadOutcome);
 
-    /// Returns the last index applied in `epoch`, which counts the machine's resets.
+    /// Returns the last index applied in `epoch`. Each reset of the machine starts a new epoch.
     fn applied(&self, epoch: u64) -> LogIndex;
 
     /// Delivers a peer's state sync message.
@@ -77,14 +77,14 @@ pub(crate) trait Machine: Send + Sync {
     /// Restores a stored state at startup.
     fn restore(&self, state: StoredState);
 
-    /// Returns a collection's carrier, which rewrites its commands in a merge.
+    /// Returns the hook that rewrites a collection's commands when two forks of it merge.
     fn carrier(&self) -> Option<Arc<dyn Carrier>>;
 
     /// Closes the queue.
     fn close(&self);
 }
 
-/// Why a state was not staged.
+/// Why saving a snapshot failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SaveError {
     /// The machine does not save its state.
@@ -122,7 +122,7 @@ impl SaveRequest {
         }
     }
 
-    /// Takes the store. Drop it before reporting the result, because the last handle closes it.
+    /// Takes the store handle. Drop it before reporting the result, so that the store can close.
     pub(crate) const fn take_store(&mut self) -> Option<DiskStore> {
         self.store.take()
     }
@@ -166,7 +166,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     /// The name of a different state machine that a peer runs with the same key.
     pub(crate) other_machine: Mutex<Option<String>>,
-    /// See `Group::dispose_if`.
+    /// Decides whether the stored group may be erased when it stops. See `Group::dispose_if`.
     pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
     /// Set when the group has ended on this node.
     pub(crate) ended: watch::Sender<bool>,
@@ -223,7 +223,7 @@ impl Shared {
             _ => {}
         }
         if let Some(events) = self.events.get() {
-            // All receivers may have been dropped.
+            // Fails only if there are no receivers.
             let _ = events.send(event);
         }
     }

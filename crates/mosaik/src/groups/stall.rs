@@ -25,15 +25,15 @@ pub struct Stall {
     /// How many of the missing voters are running, but lost their vote because they started from a
     /// backup or without their data.
     pub restarted: usize,
-    /// Set if no voters are missing, but the group runs both from a restored backup and from the
-    /// data that the backup was to replace. Holds the leaders of the two sides, in that order.
+    /// Set if no voters are missing, but some members run from a restored backup and others from
+    /// the original data. Holds the leader of the restored side, then that of the original side.
     pub restore_conflict: Option<Box<(PeerId, PeerId)>>,
 }
 
 impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the group cannot continue: ")?;
-        // Groups in different networks can have the same id.
+        // Name the network too, because groups in different networks can have the same id.
         let (group, network) = (self.group.short(), self.network.short());
         if let Some((restored, earlier)) = self.restore_conflict.as_deref() {
             let (restored, earlier) = (restored.fmt_short(), earlier.fmt_short());

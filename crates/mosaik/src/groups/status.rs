@@ -24,7 +24,7 @@ pub enum Role {
     Candidate,
     /// Leads the group.
     Leader,
-    /// Hands its commands over to the other side of a group that had formed twice.
+    /// Sends its commands to the winning side while two forks of the group merge.
     Merging,
     /// Has stopped, or has left the group.
     Stopped,
@@ -104,15 +104,15 @@ pub struct GroupStatus {
     pub snapshot: Index,
     /// The members, voters first.
     pub members: Vec<GroupMember>,
-    /// How many more voters may fail, whichever they are, before the group stops answering. This is
-    /// the leader's view: `None` while there is no leader, and for a moment after one is elected.
+    /// How many more voter failures the group is sure to survive, according to the leader. `None`
+    /// while there is no leader, and for a moment after one is elected.
     pub can_lose: Option<u32>,
     /// Whether the group is idle and has stopped sending heartbeats.
     pub quiet: bool,
     /// Why the group cannot continue, if it has been without a majority for a few seconds.
     pub stall: Option<Stall>,
-    /// A member that accepts none of this node's tickets, if no other member admits it. Commands
-    /// and strong queries fail with `NotAllowed` meanwhile.
+    /// A member that rejected this node's tickets. Set only while no member admits this node,
+    /// during which commands and strong queries fail with `NotAllowed`.
     pub refused_by: Option<PeerId>,
     /// Whether the entry that set this membership is committed.
     pub(crate) is_membership_committed: bool,
@@ -141,8 +141,8 @@ impl GroupStatus {
     }
 }
 
-/// Converts a core member's identity. Returns `None` for an invalid key, which an authenticated
-/// peer cannot have.
+/// Returns the member's peer id, or `None` if its key is invalid. An authenticated peer always has
+/// a valid key.
 pub(crate) fn peer_id(member: &Member) -> Option<PeerId> {
     PeerId::from_bytes(&member.peer.0).ok()
 }
@@ -160,8 +160,8 @@ pub(crate) fn members(membership: &consensus::Membership) -> Vec<GroupMember> {
         .collect()
 }
 
-/// Whether advice on forming a group applies. A group that exists reports its own stall or refusal,
-/// and starting `min_voters` nodes would not help it.
+/// Returns whether this member is waiting for the group to form. A stall or refusal means that the
+/// group already exists, so advising the user to start `min_voters` nodes would not help.
 pub(super) fn is_forming(status: &GroupStatus) -> bool {
     status.role == Role::Joining && status.stall.is_none() && status.refused_by.is_none()
 }

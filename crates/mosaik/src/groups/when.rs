@@ -21,8 +21,8 @@ use {
 pub(crate) struct Leadership {
     pub(crate) leader: Option<PeerId>,
     pub(crate) term: Term,
-    /// There is a leader, this member has caught up with the commit index at first contact, and its
-    /// role is settled.
+    /// Whether this member can execute commands: there is a leader, the member has reached the
+    /// commit index that it first learned of, and its role is settled.
     pub(crate) online: bool,
     /// How many more voters may fail, according to the leader.
     pub(crate) can_lose: Option<u32>,
@@ -136,7 +136,7 @@ impl When {
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut leadership = self.leadership.clone();
         async move {
-            // A group whose driver is gone is offline as well.
+            // An error means that the driver is gone, which also counts as offline.
             let _ = leadership.wait_for(|state| !state.online).await;
         }
     }
@@ -153,7 +153,7 @@ impl When {
         self.blocked(|blocked| blocked.refused_by)
     }
 
-    /// Resolves with the first value that `find` returns.
+    /// Resolves once `find` returns a value for the group's current stall or refusal.
     pub(crate) fn blocked<T, F>(
         &self,
         find: F,

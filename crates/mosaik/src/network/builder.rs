@@ -106,7 +106,7 @@ impl NetworkBuilder {
         self
     }
 
-    /// The addresses to bind, and no others. Default: the preset's, with a free port.
+    /// Binds only these addresses. Default: the preset's addresses, with a free port.
     pub fn with_addresses<VALUE: Into<BTreeSet<SocketAddr>>>(mut self, value: VALUE) -> Self {
         self.addresses = value.into();
         self
@@ -174,9 +174,9 @@ impl NetworkBuilder {
     /// Serves the metrics of this process over HTTP in Prometheus' text format, at `GET /metrics`.
     ///
     /// All networks of a process share its metrics. Each network with this setting serves all of
-    /// them, at its own address, until it is closed. Metrics without a `network` label of their own
-    /// get that of the first such network. Starting fails with [`Error::Prometheus`] if the address
-    /// cannot be bound, or if the program has installed another metrics recorder.
+    /// them, at its own address, until it is closed. Metrics without a `network` label are labelled
+    /// with the first network that used this setting. Starting fails with [`Error::Prometheus`] if
+    /// the address cannot be bound, or if the program has installed another metrics recorder.
     #[cfg(feature = "prometheus")]
     pub fn with_prometheus_addr<VALUE: Into<Option<SocketAddr>>>(mut self, value: VALUE) -> Self {
         self.prometheus_addr = value.into();

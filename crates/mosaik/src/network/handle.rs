@@ -292,9 +292,8 @@ impl Network {
 impl Running {
     /// Shuts everything down and returns the addresses that iroh is about to release.
     async fn close(&self) -> Vec<SocketAddr> {
-        // Slow subscribers keep draining while the departure is announced, since leaving the
-        // catalog ends no subscription. Consumers that are owed the first items must find us before
-        // we leave.
+        // Drain the streams while leaving the network, since leaving does not end subscriptions.
+        // Before leaving, wait for the consumers that producers expect, so that they can find us.
         self.functions.close();
         let drain = self.streams.close();
         let leave = async {
@@ -364,7 +363,7 @@ impl Drop for Network {
             running.close().await;
             drop(done);
         });
-        // The sender is dropped even if the runtime has shut down and never runs the task.
+        // If the runtime has shut down, it drops the task and `done`, which also ends this wait.
         let late = waits && closed.recv_timeout(DROP_TIMEOUT) == Err(RecvTimeoutError::Timeout);
         let (consumers, items) = streams.backlog();
         if (late || one_thread) && items > 0 {

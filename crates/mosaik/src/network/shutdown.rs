@@ -6,7 +6,7 @@
 /// On systems other than Unix, resolves on Ctrl-C.
 ///
 /// Follow it with [`Network::close`](crate::Network::close), so that the node hands over its groups
-/// and delivers what it has sent. To its peers, a process that a signal kills has crashed.
+/// and delivers what it has sent. If a signal kills the process instead, its peers see a crash.
 ///
 /// ```no_run
 /// # async fn serve(_: &mosaik::Network) {}
@@ -79,14 +79,14 @@ mod system {
         })
     }
 
-    /// Whether SIGHUP is ignored. Asking `sigaction` would take unsafe code.
+    /// Returns whether SIGHUP is ignored. Avoids `sigaction`, which needs unsafe code.
     fn ignores_hangup() -> bool {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
         if let Some(Ok(mask)) = mask.map(|mask| u128::from_str_radix(mask.trim(), 16)) {
             return mask & 1 == 1;
         }
-        // Without procfs: a child inherits ignored signals, so it survives this only if we would.
+        // Without procfs, test whether a child survives SIGHUP. Children inherit ignored signals.
         let child = Command::new("/bin/sh")
             .args(["-c", "kill -HUP $$"])
             .status();
@@ -106,9 +106,9 @@ mod system {
             for (stream, redirect) in streams {
                 let now = discard_if_closed(stream, redirect, Some(&Timespec::default()));
                 if matches!(now, Ok(false)) {
-                    // The same signal may be about to end the reader of a pipe.
+                    // Keep watching the stream, since the same signal may yet kill its reader.
                     let later = move || discard_if_closed(stream, redirect, None);
-                    // Failures are not logged: writing to these streams is what may panic.
+                    // Ignore a failure, because logging it to a closed stream could panic.
                     let _ = thread::Builder::new()
                         .name("mosaik-output".into())
                         .spawn(later);

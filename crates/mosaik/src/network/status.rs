@@ -1,4 +1,4 @@
-//! [`NetworkStatus`]: how a node reaches others, and is reached.
+//! [`NetworkStatus`]: a node's addresses, relay and peer connections.
 
 use {
     crate::{

@@ -43,7 +43,7 @@ pub enum DamagedData {
 
 pub(super) struct Opened {
     pub(super) store: DiskStore,
-    /// Absolute, because the program may change its working directory.
+    /// The data directory, as an absolute path in case the working directory changes.
     pub(super) directory: PathBuf,
     /// Where the previous, damaged store was moved.
     pub(super) set_aside: Option<PathBuf>,
@@ -101,7 +101,7 @@ fn open_now(
     })
 }
 
-/// Opens the store and checks every group, which opening alone does not do after a crash.
+/// Opens the store and checks every group for damage, which opening alone can miss after a crash.
 fn checked(directory: &Path, observer: &SyncObserver) -> Result<DiskStore, OpenError> {
     let mut store = DiskStore::open_observed(directory, observer)?;
     store.claim()?;

@@ -14,7 +14,7 @@ use {
 /// Maximum streams listed in an entry. They take about 1 KiB, so most entries fit a gossip message.
 const MAX_LISTED: usize = 256;
 
-/// The limit with partial views, where a node must list a stream to find its producers.
+/// Maximum streams listed if the node knows only some peers and relies on the list to find more.
 const MAX_LISTED_PARTIAL_VIEW: usize = 16_384;
 
 /// The first bytes of a stream id. A collision only makes a producer wait briefly.
@@ -112,8 +112,9 @@ impl Consumers {
         *callers == 0 && self.sought.remove(function).is_some()
     }
 
-    /// Returns the list to publish. With a partial view, it includes called functions as streams
-    /// with zero consumers, because callers and handlers must both list a function to meet.
+    /// Returns the list to publish. If the node has only a partial view of the network
+    /// (`in_crowd`), called functions are listed too, with a count of zero, so that it can find
+    /// their handlers.
     pub(crate) fn told(&self, in_crowd: bool) -> Consumed {
         let streams = self.told.iter().map(|(id, count)| (prefix(id), *count));
         if !in_crowd {

@@ -323,7 +323,7 @@ impl PeerEntry {
         self.life
     }
 
-    /// Returns another incarnation with the same key that this one has seen.
+    /// Returns another run of the node that was seen using the same key, if any.
     pub(crate) const fn other_life(&self) -> Option<Life> {
         self.other_life
     }

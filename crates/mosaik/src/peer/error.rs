@@ -13,8 +13,7 @@ use {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// An entry can only be signed with the key of the peer that it describes. Contains that peer,
-    /// then the peer that the key belongs to.
+    /// An entry was signed with another peer's key. Contains the entry's peer id, then the key's.
     #[error("PeerId does not match the secret key, expected {0}, got {1}")]
     InvalidSecretKey(PeerId, PeerId),
     /// The other side belongs to another network.
@@ -31,8 +30,7 @@ pub enum Error {
     /// The gossip layer refused the network's topic.
     #[error("Failed to join gossip topic: {0}")]
     GossipJoin(#[from] ApiError),
-    /// An update would have turned the entry into that of another peer. Contains the peer of the
-    /// entry, then the other one.
+    /// An update tried to change the entry's peer id. Contains the current id, then the new one.
     #[error("Invalid local PeerEntry update attempted: was {0}, attempted {1}")]
     PeerIdChanged(PeerId, PeerId),
     /// The other side could not be reached, or closed the connection.

@@ -1,8 +1,8 @@
 //! [`Membership`]: a published description of a group, for diagnosing why it does not form.
 //!
 //! Members with different configurations derive unrelated group ids. Peers therefore also publish
-//! truncated hashes of the id's inputs, which show the part that differs. These make the key no
-//! easier to guess than the public group id does.
+//! truncated hashes of the id's inputs, which show the part that differs. The hashes reveal no more
+//! about the key than the public group id does.
 
 use {
     crate::util::GroupId,
@@ -16,7 +16,7 @@ const MAX_MEMBERSHIPS: usize = 32;
 
 type Part = [u8; 4];
 
-/// A group that a peer is in.
+/// A summary of the configuration of a group that a peer has joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Membership {
     group: Part,
@@ -80,7 +80,7 @@ impl Membership {
 pub(crate) struct Memberships(BTreeSet<Membership>);
 
 impl Memberships {
-    /// Adds a description, evicting those of groups that were left. Returns `true` on a change.
+    /// Adds a description and returns whether it was added. May evict those not in `groups`.
     pub(crate) fn add(&mut self, membership: Membership, groups: &BTreeSet<GroupId>) -> bool {
         if self.0.contains(&membership) {
             return false;
@@ -116,7 +116,7 @@ impl Observed {
         self.0.contains(&part(group))
     }
 
-    /// Returns whether the set changed.
+    /// Sets whether the peer only observes `group`, and returns whether that changed.
     pub(crate) fn set(&mut self, group: &GroupId, observes: bool) -> bool {
         if observes {
             self.0.insert(part(group))

@@ -13,8 +13,8 @@ use {
 /// Versions are ordered. Any entry from a later start is newer than all entries from an earlier
 /// one. Within one start, each change is newer than the previous one, whatever the peer's clock did
 /// in between. Both times come from the peer's own clock (in milliseconds and microseconds since
-/// the Unix epoch), so they are claims, not proofs. After the peer's clock was set back, they can be
-/// ahead of it; [`PeerEntry::updated_at`](crate::discovery::PeerEntry::updated_at) is not.
+/// the Unix epoch), so they are claims, not proofs. They can lie in the future if that clock was
+/// set back. [`PeerEntry::updated_at`](crate::discovery::PeerEntry::updated_at) corrects for this.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -42,7 +42,7 @@ impl PeerEntryVersion {
         self.1
     }
 
-    /// Returns the next version, dated `now_us` or, if the clock has not advanced, 1 µs later.
+    /// Returns the next version, dated `now_us` but at least 1 µs after `self`.
     #[must_use]
     pub(crate) fn next(self, now_us: u64) -> Self {
         Self(self.0, now_us.max(self.1.saturating_add(1)))

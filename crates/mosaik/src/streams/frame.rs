@@ -44,7 +44,6 @@ pub(super) fn prefix_len(framed: &[u8]) -> usize {
     1 + continued.count()
 }
 
-/// A control frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Control {
     /// The number of items that the consumer missed, or 0 if unknown.
@@ -80,7 +79,7 @@ impl Reset {
     /// The final count is sent modulo this value, which exceeds any buffer size.
     const MODULUS: u64 = (1 << 30) - 1;
 
-    /// `end` is the number of items that the subscription would have had.
+    /// Creates a reset. `end` is the subscription's final item count, including undelivered items.
     pub(super) fn new(code: u32, end: Option<u64>) -> Self {
         let end = end.map(|end| (end % Self::MODULUS) as u32);
         Self { code, end }
@@ -114,7 +113,6 @@ pub(super) enum Frame<'b> {
     Control(Control),
 }
 
-/// The result of parsing one frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Parsed<'b> {
     /// A frame, and how many bytes it takes.

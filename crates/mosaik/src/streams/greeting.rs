@@ -12,7 +12,7 @@ use {
 pub(super) struct Subscribe {
     /// The consumer's criteria, encoded by `Criteria::to_wire`.
     pub(super) criteria: Bytes,
-    /// The subscription that this one continues.
+    /// The earlier subscription to resume, if any.
     pub(super) resume: Option<Resume>,
     /// The shape of the consumer's item type (see `types`). May be empty.
     pub(super) shape: Bytes,
@@ -21,10 +21,10 @@ pub(super) struct Subscribe {
 /// The producer's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Reply {
-    /// Meaningless if the two item types are incompatible.
+    /// The accepted subscription. Meaningless if the two item types are incompatible.
     pub(super) subscribed: Subscribed,
-    /// The producer's age, if it has already accepted items. It then expects a [`Since`]. Using an
-    /// age avoids comparing clocks.
+    /// The producer's age (not a timestamp, as clocks may differ). Set only if the producer has
+    /// already accepted items, in which case the consumer must reply with a [`Since`].
     pub(super) age: Option<Duration>,
     /// The shape of the producer's item type (see `types`). May be empty.
     pub(super) shape: Bytes,
@@ -44,7 +44,7 @@ impl Since {
         self as u8
     }
 
-    /// Decodes unknown values as `Now`, which affects only their sender.
+    /// Decodes the byte. Unknown values are treated as `Now`, which can harm only the sender.
     pub(super) const fn from_byte(byte: u8) -> Self {
         if byte == Self::First as u8 {
             Self::First
@@ -58,7 +58,7 @@ impl Since {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Resume {
     pub(super) subscribed: Subscribed,
-    /// Items that arrived, and those that were announced as missed.
+    /// The number of items that arrived or were announced as missed.
     pub(super) received: u64,
 }
 

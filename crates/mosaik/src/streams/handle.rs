@@ -108,8 +108,8 @@ impl Streams {
             .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 
-    /// Resolves when no producer waits for expected consumers. The node must stay discoverable
-    /// until then.
+    /// Resolves once all producers have stopped waiting for known consumers to subscribe. The node
+    /// must stay discoverable until then.
     pub(crate) async fn opened(&self) {
         let producers: Vec<_> = {
             let producers = self.0.producers.lock();
@@ -125,7 +125,7 @@ impl Streams {
     /// including those of dropped producers. Gives up on a subscriber only after 5 s without
     /// progress.
     pub(crate) async fn close(&self) {
-        // Producers that are opened later are closed from the start.
+        // Cancel first, so that any producer created from now on starts out closed.
         self.0.closing.cancel();
         let producers: Vec<_> = {
             let producers = self.0.producers.lock();

@@ -10,8 +10,8 @@
 //! probe    kind 5 │ answer u8 │ proof 32 │ consensus 32 │ machine 32 │ sync 32 │ auth 32
 //! ```
 //!
-//! A slot is the receiver's id for a group, announced in its hello. The receiver therefore needs no
-//! table that the sender could fill.
+//! A slot is the receiver's own id for a group, announced in its hello. Because the receiver
+//! chooses the ids, a sender cannot exhaust its memory by inventing new ones.
 
 use {
     bytes::{Buf, BufMut, Bytes, BytesMut},
@@ -32,10 +32,10 @@ const SLOTTED: usize = PREFIX + 4;
 /// Maximum size of a frame without a payload.
 pub(super) const CONTROL_BYTES: usize = 256;
 
-/// The handshake message of a bond.
+/// The handshake message that establishes a bond between two members of a group.
 ///
 /// Each side sends a hello with its own nonce, and repeats it whenever `heard` changes. A valid
-/// hello that echoes the receiver's nonce shows that both sides have proven the key.
+/// hello that echoes the receiver's nonce shows that both sides have proven they hold the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) group: Digest,
@@ -95,7 +95,6 @@ pub(crate) enum Frame {
     Probe(Probe),
 }
 
-/// A malformed frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error("a frame of {len} bytes exceeds the limit of {max}")]

@@ -14,7 +14,7 @@ const CHUNKS: usize = 64;
 const COPY_BYTES: usize = 16 << 10;
 /// Capacity that an empty buffer may retain.
 const KEPT_BYTES: usize = 64 << 10;
-/// Maximum payload frame size before the peer has proven a key.
+/// Maximum payload frame size until the peer has proven that it holds a group key.
 const UNPROVEN_BYTES: usize = 4 << 10;
 /// Maximum payload frame size.
 const PAYLOAD_BYTES: usize = limits::MESSAGE_BYTES + 64;
@@ -43,7 +43,7 @@ impl ReaderError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Frames,
-    /// The next frame may only be read once the peer has proven a key.
+    /// The next frame is too large to accept until the peer proves that it holds a group key.
     NeedsProof,
     /// The peer has finished the lane.
     Finished,
@@ -84,7 +84,7 @@ impl Reader {
             match self.recv.read_many_chunks(&mut self.chunks).await? {
                 Some(count) => {
                     for chunk in &mut self.chunks[..count] {
-                        // Do not retain iroh's buffers.
+                        // Take the chunk out of its slot, so that iroh's buffer is freed.
                         let chunk = std::mem::take(chunk);
                         self.parser.buffer.extend_from_slice(&chunk);
                     }
@@ -144,8 +144,8 @@ impl Parser {
     }
 }
 
-/// Parses chunked input from a proven peer and returns whether all of it was valid. Asserts that
-/// each frame round-trips.
+/// Parses `bytes` in chunks, as if from an authenticated peer, and returns whether all of it was
+/// valid. Asserts that each frame round-trips.
 #[cfg(fuzzing)]
 pub(in crate::groups) fn reparse(bytes: &[u8], chunk_bytes: usize) -> bool {
     let mut parser = Parser::default();

@@ -50,7 +50,6 @@ impl Versioned for Greeting {
     const VERSION: u16 = 1;
 }
 
-/// A newly opened outgoing lane.
 #[derive(Debug)]
 pub(crate) struct OpenedLane {
     pub(crate) sender: LaneSender,
@@ -71,7 +70,7 @@ pub(crate) async fn open(
     let opened = links
         .open(peer, Protocol::Groups, ASK_REVISION, greeting)
         .await?;
-    // Keep bulk writes off the driver's task.
+    // The driver flushes only the main lane itself, because bulk writes would delay it.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
     let (mut sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
     sender.set_legacy(opened.reply.is_empty());

@@ -17,7 +17,7 @@ use {
 
 /// Payloads up to this size are coalesced into one write. Larger ones are passed on uncopied.
 const COPY_BYTES: usize = 16 << 10;
-/// Size at which the buffer of coalesced frames becomes a chunk.
+/// Size at which the buffer of coalesced frames is queued as a chunk and a new one is started.
 const SEAL_BYTES: usize = 64 << 10;
 
 /// The frame was not queued because the peer reads too slowly.
@@ -147,7 +147,7 @@ impl Flushes {
     }
 }
 
-/// Queues frames for one lane. Never waits; the lane is finished when it is dropped.
+/// Queues frames for one lane without waiting. Dropping the sender finishes the lane.
 #[derive(Debug)]
 pub(crate) struct LaneSender {
     shared: Arc<Shared>,
@@ -155,8 +155,8 @@ pub(crate) struct LaneSender {
 }
 
 impl LaneSender {
-    /// Creates a sender that queues at most `max_bytes`, and its writer. With `flushes`, writing
-    /// starts only when they are flushed.
+    /// Creates a sender that queues at most `max_bytes`, and its writer. If `flushes` is given,
+    /// queued frames wait until the driver flushes that list of lanes.
     pub(crate) fn new(max_bytes: usize, flushes: Option<Flushes>) -> (Self, Writer) {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
@@ -268,7 +268,7 @@ impl Writer {
             return;
         };
         if finished && send.finish().is_ok() {
-            // Wait until the peer has all data or is gone, since dropping the link may close it.
+            // Dropping the link may close it, so wait until the peer has all data or is gone.
             let _ = stopped.await;
         } else if let Some(code) = self.0.queue.lock().abort {
             // Fails only when the stream has ended already.

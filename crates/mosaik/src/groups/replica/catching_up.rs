@@ -23,7 +23,7 @@ use {
     mosaik_protocol::consensus::{Member, Position, SnapshotMeta},
 };
 
-/// A session and its target.
+/// A running sync session and the position that it must reach.
 pub(super) struct CatchingUp<M: StateMachine> {
     session: Session<M::StateSync>,
     /// The position that the core requested.
@@ -41,7 +41,8 @@ pub(in crate::groups) struct CaughtUp {
 impl<M: StateMachine> Replica<M> {
     /// Starts catching up with a snapshot, or reports that this is impossible.
     ///
-    /// An earlier session's progress is kept, since a lineage change would have discarded it.
+    /// Keeps any changes made by an earlier session. They belong to the current lineage, because
+    /// switching lineage discards them.
     pub(in crate::groups) fn synchronise(
         &mut self,
         meta: &SnapshotMeta,
@@ -52,7 +53,7 @@ impl<M: StateMachine> Replica<M> {
             // A durable member must be able to persist the received state.
             return Err(Halted::CannotSave);
         }
-        // This session must complete any changes that the previous one started.
+        // Stay marked as partially updated only if an unfinished session is being replaced.
         self.parts.touched &= self.catching_up.is_some();
         self.parts.source = peer_id(&source).unwrap_or(self.parts.outlet.local);
         let target = Cursor::new(position.term.into(), meta.commands.into());
@@ -74,7 +75,7 @@ impl<M: StateMachine> Replica<M> {
         self.catching_up.is_some() && self.parts.touched
     }
 
-    /// Abandons a session whose target the log has passed, unless it has changed the state.
+    /// Cancels the session if its target is before `upto` and it has not yet changed the state.
     pub(in crate::groups) fn abandon_before(&mut self, upto: Index) -> Option<CaughtUp> {
         let overtaken = |catching_up: &CatchingUp<M>| catching_up.target.index() < upto;
         if self.is_torn() || !self.catching_up.as_ref().is_some_and(overtaken) {
@@ -88,7 +89,7 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// Switches lineage but keeps the log. Any catch-up belongs to the old lineage.
+    /// Switches lineage, keeping the state. Cancels any sync session, as its target is obsolete.
     pub(in crate::groups) fn continue_lineage(&mut self, lineage: Digest) -> Result<(), Halted> {
         self.parts.lineage = Some(lineage);
         if let Some(digests) = &mut self.digests {
@@ -104,7 +105,7 @@ impl<M: StateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Switches lineage and discards a session's progress in the old one.
+    /// Switches lineage, and resets the state if a sync session left it partially updated.
     pub(in crate::groups) fn change_lineage(&mut self, lineage: Digest) -> Result<(), Halted> {
         self.parts.lineage = Some(lineage);
         if let Some(digests) = &mut self.digests {

@@ -39,22 +39,21 @@ use {
 };
 pub(super) use {catching_up::CaughtUp, parts::Outlet, saving::MachineFactory};
 
-/// A run of decoded commands, and why it ended.
+/// Consecutive decoded commands, and the reason why decoding stopped.
 type Decoded<C> = (Vec<Committed<C>>, End);
 
 /// Why decoding stopped.
 enum End {
     /// All commands were decoded.
     Reached,
-    /// The next commands must be skipped.
+    /// Decoding stopped before a command that no member can decode.
     Before,
-    /// The run starts with `count` commands to skip, ending at `last`.
+    /// No member can decode the next `count` commands, up to `last`, so they must be skipped.
     Unreadable { last: Cursor, count: u64 },
-    /// The next command cannot be decoded.
+    /// This member cannot decode the next command, but others may be able to.
     Undecodable(String),
 }
 
-/// The result of decoding a command.
 enum Read<C> {
     Command(C),
     /// No member could ever decode this command.
@@ -116,7 +115,6 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Sets the application's factory for the state machine.
     pub(super) fn with_factory(mut self, factory: Option<MachineFactory<M>>) -> Self {
         self.initial.factory = factory;
         self
@@ -202,7 +200,7 @@ impl<M: StateMachine> Replica<M> {
         Ok((commands, end))
     }
 
-    /// Skips commands that no member has ever applied.
+    /// Skips and reports the `count` commands up to `last`, which no member can decode.
     fn skip_unreadable(&mut self, last: Cursor, count: u64) {
         let applying = &self.parts.applying;
         let (network, group) = (*applying.network_id(), *applying.group_id());
@@ -220,7 +218,7 @@ impl<M: StateMachine> Replica<M> {
         shared.notify(Event::Quarantined { index, message });
     }
 
-    /// Fails if commands are missing between the state and `entries`.
+    /// Fails if there is a gap between the last applied command and `entries`.
     fn check_gapless(&self, entries: &[CommittedEntry], is_known: bool) -> Result<(), Halted> {
         let applied = self.committed().index();
         let first = entries.first().map(|first| Index::from(first.before));
@@ -294,7 +292,7 @@ impl<M: StateMachine> Replica<M> {
         let term = shared.leadership.borrow().term;
         self.parts.applying.set_member(log, term);
         let (machine, applying) = (&mut self.parts.machine, &self.parts.applying);
-        // After a panic, the group halts or all members continue from the same partial state.
+        // Unwind safety: either the group halts, or all members keep the same partial state.
         catch_unwind(AssertUnwindSafe(|| applying.apply(machine, commands))).map_err(|panic| {
             Halted::Panicked {
                 index: self.committed().index(),
@@ -368,11 +366,11 @@ impl<M: StateMachine> Replica<M> {
 
 /// Decodes a command.
 ///
-/// Earlier versions accepted command types that need field names, which the encoding omitted, so no
-/// member could decode them. `is_read_back` rules that case out: the proposer checked that the
-/// command decodes, so a failure is specific to this member.
+/// Earlier versions omitted field names that some command types need, so no member can decode those
+/// commands. If `is_read_back` is set, the proposer checked that the command decodes, so a failure
+/// is specific to this member.
 fn decode<M: StateMachine>(bytes: &[u8], is_read_back: bool) -> Read<M::Command> {
-    // If user code panics here, the preceding commands must still be applied.
+    // Catch panics in the user's decoder, so that the preceding commands are still applied.
     let read = catch_unwind(AssertUnwindSafe(|| match M::Command::decode(bytes) {
         Ok(command) => Read::Command(command),
         Err(_) if !is_read_back && M::Command::lacks_names(bytes) => Read::Never,

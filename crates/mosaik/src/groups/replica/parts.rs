@@ -104,7 +104,7 @@ impl<M: StateMachine> SyncContext<M::StateSync> for Parts<M> {
     }
 
     fn lineage(&self) -> Option<UniqueId> {
-        // A member that resumed from disk has not entered a lineage, so use the published one.
+        // `self.lineage` is unset after a restart from disk, so fall back to the group's status.
         self.lineage
             .or_else(|| self.outlet.shared.status.lock().lineage)
     }

@@ -63,7 +63,6 @@ impl<M: StateMachine> Initial<M> {
     }
 }
 
-/// A size-limited write buffer.
 #[derive(Default)]
 struct LimitedBuffer {
     kept: Vec<u8>,
@@ -112,7 +111,7 @@ pub(in crate::groups) struct Snapshot<M> {
 }
 
 impl<M: StateMachine> Snapshot<M> {
-    /// Stages the snapshot unless cancelled. May block.
+    /// Writes the snapshot to the store's staging area unless cancelled. May block.
     pub(in crate::groups) fn save(
         &self,
         store: &mut impl LogStore,

@@ -528,7 +528,7 @@ fn what_an_earlier_version_took_and_nobody_could_read_is_skipped() {
     });
     assert_eq!(places.collect::<Vec<_>>(), [2, 4]);
 
-    // Other members may be able to decode a checked command, so this member halts.
+    // The proposer verified that these commands decode, so a failure halts instead of skipping.
     let mut node = fresh();
     let commands = [new(1), old(2), new(3)];
     let entry = read_back(committed(1, 1, 0, &commands), &commands);
@@ -560,7 +560,7 @@ fn commands_that_nobody_looks_for_are_not_kept_twice() {
     assert!(node.replica.parts.log.last().is_zero());
 }
 
-/// Returns where each of two members detects divergence. The second has the fault.
+/// Returns the indices at which each of two members reports divergence. `fault` affects the second.
 fn notices(lineages: [u8; 2], fault: u8) -> [Vec<Index>; 2] {
     let mut nodes = [node(1), node(2)];
     nodes[0].bond(2);
@@ -602,7 +602,7 @@ fn members_whose_states_differ_notice_and_others_do_not() {
     let differs = |index: u64| Index::from(index);
     let nothing = <[Vec<Index>; 2]>::default();
     assert_eq!(notices([1, 1], 0), nothing);
-    // The second member had not reached 50 when the first sent its digest.
+    // The digest for index 50 reaches the second member early, and must still be compared later.
     let expected = [
         vec![differs(25), differs(50)],
         vec![differs(25), differs(50)],

@@ -20,13 +20,12 @@ const READ_BYTES: usize = 8 << 20;
 /// The reason for a write batch, reported with its completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A step of the core. Only its last batch carries the token.
+    /// The writes of one consensus step. Only the step's last batch carries the completion token.
     Step(Option<Token>),
     /// A snapshot installation, with the attempt's id.
     Install(u64),
 }
 
-/// A completed write.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) group: Digest,
@@ -223,7 +222,7 @@ impl Disk {
 pub(crate) struct DiskLog {
     group: Digest,
     incarnation: Incarnation,
-    /// The latest hard state, which must survive emptying the log.
+    /// The latest hard state, kept so that it can be written again when the log is reset.
     hard_state: Option<Bytes>,
 }
 
@@ -308,7 +307,7 @@ pub(crate) fn fetch(
 ) -> Result<Vec<Entry>, StoreError> {
     let (from, upto) = range;
     let entries = store.entries(group, from.0..=upto.0, max_bytes)?;
-    // Later entries are useless if the log starts after `from`.
+    // Return nothing if the entry at `from` is gone, because the result would have a gap.
     let found = entries.first().is_some_and(|first| first.index == from.0);
     Ok(if found {
         entries.into_iter().map(from_stored).collect()

@@ -35,7 +35,7 @@ impl MemoryLog {
                 self.entries.shrink_to(2 * self.entries.len());
                 self.base = self.base.max(upto);
             }
-            // The core itself keeps the vote and term in memory.
+            // The vote and term need no storage here, because the core keeps them in memory.
             _ => {}
         }
     }

@@ -43,8 +43,8 @@ pub trait SyncContext<S: StateSync>: Sealed {
     /// Returns the network's id.
     fn network_id(&self) -> NetworkId;
 
-    /// Sends a message to the sessions and providers of another member. It may be lost, and always
-    /// is if this node has no bond with that member. It is never delivered twice.
+    /// Sends a message to the sessions and providers of another member, with at-most-once delivery.
+    /// The message is dropped if this node has no bond with that member.
     fn send_to(&mut self, peer: PeerId, message: S::Message) -> Result<(), EncodeError>;
 
     /// Sends a message to every member that this node has a bond with, and returns their ids.

@@ -113,14 +113,14 @@ pub trait StateSyncProvider: Send + 'static {
     /// Returns the last command that lagging members no longer need, up to which the log may be
     /// compacted. `None` keeps the whole log. See [`StateSync`] for when this is called.
     ///
-    /// The result must hold for all members: a session may ask any of them, and each must be able
-    /// to bring the session to its target. A member that has not reached that target will do so
-    /// shortly.
+    /// A session may ask any member, so every member must still be able to serve it after
+    /// compacting this far. A member that is behind the session's target can be expected to reach
+    /// it shortly.
     fn safe_to_prune_prefix(&self, _: &mut dyn SyncProviderContext<Self::Owner>) -> Option<Index> {
         None
     }
 
-    /// Called when the commands up to this one have been committed and applied on this member.
+    /// Called when this member has committed and applied all commands up to the given position.
     fn committed(&mut self, _: Cursor, _: &mut dyn SyncProviderContext<Self::Owner>) {}
 }
 

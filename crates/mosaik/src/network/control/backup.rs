@@ -11,12 +11,12 @@ use {
     std::path::Path,
 };
 
-/// What was copied.
+/// A summary of the data that a backup or restore copied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackUp {
     /// Number of groups.
     pub groups: u64,
-    /// Size of what they have stored, in bytes.
+    /// Size of the groups' data, in bytes.
     pub bytes: u64,
     /// Whether the identity was copied. `false` if the program supplies its own key.
     pub identity: bool,
@@ -37,7 +37,7 @@ pub(super) fn write(
     )
 }
 
-/// Backs up a node that does not run.
+/// Backs up a stopped node.
 pub(super) fn write_stopped(
     directory: &Path,
     to: &Path,

@@ -25,7 +25,7 @@ use {
 const SILENCE: Duration = Duration::from_secs(30);
 /// Response timeout when querying all nodes, short because some may be suspended.
 const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
-/// Nodes that are asked at the same time.
+/// Maximum number of nodes queried concurrently.
 const CONCURRENT: usize = 64;
 
 /// Where a running node is reached.
@@ -67,8 +67,8 @@ impl Target {
     }
 }
 
-/// This user's nodes on this machine that have joined a group, with an error for each that does not
-/// answer.
+/// Lists the current user's nodes on this machine that have joined a group. A node that does not
+/// answer is listed as an error.
 pub async fn running() -> Vec<Result<(Target, NodeOverview), Refused>> {
     #[cfg(unix)]
     let sockets = super::local::sockets();

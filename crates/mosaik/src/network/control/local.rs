@@ -1,8 +1,8 @@
 //! Control sockets in the user's runtime directories, through which the tool finds running nodes
 //! without knowing a data directory.
 //!
-//! Each is `<runtime directory>/mosaik/control/<process id>-<random>`. Only its owner can enter that
-//! directory; one that others can enter is not used.
+//! Each socket is at `<runtime directory>/mosaik/control/<process id>-<random>`. The directory is
+//! used only if it is private to its owner.
 
 use {
     super::socket::Socket,
@@ -20,7 +20,7 @@ use {
     },
 };
 
-/// Entries that are read from one directory.
+/// Maximum number of entries read from one directory.
 const MAX_SOCKETS: usize = 4_096;
 
 /// Listens in every usable runtime directory, under the same name.
@@ -33,7 +33,7 @@ pub(super) fn listen() -> Vec<io::Result<(Socket, UnixListener)>> {
 }
 
 fn all() -> impl Iterator<Item = PathBuf> {
-    // Nodes do not listen in directories that cannot be used.
+    // Skip unusable directories, because no node listens in them.
     let directories = control_directories().into_iter().flatten();
     let entries = directories.flat_map(fs::read_dir);
     let entries = entries.flat_map(|entries| entries.flatten().take(MAX_SOCKETS));
@@ -42,7 +42,7 @@ fn all() -> impl Iterator<Item = PathBuf> {
         .filter(|path| process(path).is_some())
 }
 
-/// One socket of each node. Some may be left over from killed processes.
+/// Returns one socket path per node. Some may be left over from killed processes.
 pub(super) fn sockets() -> Vec<PathBuf> {
     let named = all().map(|path| (path.file_name().map(ToOwned::to_owned), path));
     named.collect::<BTreeMap<_, _>>().into_values().collect()
@@ -60,10 +60,10 @@ pub(super) async fn sweep() {
         .filter(|path| process(path).is_some_and(has_exited))
         .collect();
     for path in orphans {
-        // The process may be alive in another PID namespace.
+        // Try to connect first, because the process may be alive in another PID namespace.
         let connected = Socket::connect(&path).await;
         if connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
-            // Another node may have been faster.
+            // Another node may have removed the socket already.
             let _ = fs::remove_file(path);
         }
     }

@@ -1,7 +1,7 @@
 //! The control socket protocol: one request, any number of heartbeats, then one response.
 //!
-//! The tool may be of another version than the program. So every value comes with the shape of its
-//! type, and is read by the names of its fields; new fields have defaults.
+//! The command-line tool and the node may run different versions. Each value is therefore sent with
+//! its type's shape (schema) and decoded by field name. New fields have defaults.
 
 use {
     crate::{
@@ -24,7 +24,7 @@ pub(super) struct Request {
     /// The operation: one of the constants below. Unknown names are refused.
     pub(super) ask: String,
     pub(super) group: Option<GroupId>,
-    /// An absolute path, as the system's bytes.
+    /// An absolute path, in the operating system's native encoding.
     pub(super) path: Vec<u8>,
     /// The node to remove from the group.
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! What an operator sees of a node and its groups, from the running program or from the store alone.
+//! Status reports on a node and its groups, built from a running node or from its store.
 
 use {
     super::OtherSettings,
@@ -18,11 +18,11 @@ const LEAST_SILENCE: Duration = Duration::from_secs(10);
 /// A node, as its operator sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeOverview {
-    /// Whether a program runs on the directory.
+    /// Whether the node is running.
     pub running: bool,
     /// The node's id, where it is known.
     pub node: Option<Digest>,
-    /// The network that it is part of; not known of a node that does not run.
+    /// The node's network, or `None` if the node is stopped.
     pub network: Option<NetworkId>,
     /// Size of its store, in bytes.
     pub disk_bytes: u64,
@@ -55,8 +55,8 @@ pub struct GroupOverview {
     pub can_lose: Option<u32>,
     /// Number of commands in the log. `None` if a program runs, but has not joined the group.
     pub last: Option<u64>,
-    /// Number of commands known to be committed. What is stored of it lags behind, so it is `None` if
-    /// the program has not joined the group.
+    /// Number of commands known to be committed. `None` if the program has not joined the group,
+    /// because the stored count may be stale.
     pub committed: Option<u64>,
     /// Number of commands applied here; `None` where no state machine runs.
     pub applied: Option<u64>,
@@ -68,7 +68,7 @@ pub struct GroupOverview {
     pub members: Vec<MemberOverview>,
     /// Why the group has stopped on this node.
     pub halted: Option<String>,
-    /// Why this member must not continue the group alone; `None` if the majority is lost.
+    /// Why recovering the group from this member would be refused. `None` if the majority is lost.
     pub not_alone: Option<String>,
     /// Whether the program has joined it only as an observer.
     #[serde(default)]
@@ -100,7 +100,7 @@ pub struct StallOverview {
     pub message: String,
 }
 
-/// A member of a group, as another one sees it.
+/// A group member, as seen by the queried node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberOverview {
     /// The node.
@@ -109,10 +109,10 @@ pub struct MemberOverview {
     pub incarnation: u64,
     /// `voter`, `learner` or `observer`.
     pub standing: String,
-    /// Whether it is the node that was asked.
+    /// Whether this member is the queried node.
     pub is_self: bool,
-    /// How long this node has had no connection to it in this group, in milliseconds. `None` while
-    /// there is one, for the node itself, and where no program runs.
+    /// How long the queried node has been disconnected from this member, in milliseconds. `None` if
+    /// the two are connected or are the same node, or if the queried node is stopped.
     pub silent_ms: Option<u64>,
     /// Whether the node has restarted without this member's data.
     pub is_lost: bool,
@@ -192,7 +192,7 @@ impl GroupOverview {
         }
     }
 
-    /// A group that the program has joined.
+    /// Describes a group that the program has joined.
     pub(super) fn joined(group: &Overview, local: &PeerId) -> Self {
         let status = group.shared.status.lock().clone();
         let id = *group.config.group_id();
@@ -294,7 +294,7 @@ impl MemberOverview {
     }
 }
 
-/// Bytes of the files directly in a directory. Those that come and go meanwhile do not count.
+/// Sums the sizes of the files directly in `directory`, skipping any that vanish during the scan.
 pub(super) fn disk_bytes(directory: &Path) -> u64 {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| entry.metadata().ok().filter(fs::Metadata::is_file));

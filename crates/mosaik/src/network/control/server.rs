@@ -63,7 +63,7 @@ pub(super) fn serve(control: Control, tasks: &Tasks) {
     tasks.spawn(serve_locally(control, tasks.clone()));
 }
 
-/// Listens in the runtime directories once there is a group to ask about.
+/// Listens in the runtime directories once the node has joined a group.
 async fn serve_locally(control: Arc<Control>, tasks: Tasks) {
     if control.groups.joins().wait_for(|any| *any).await.is_err() {
         return;
@@ -95,7 +95,7 @@ fn spawn(
 
 async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, tasks: Tasks) {
     let room = Arc::new(Semaphore::new(CONNECTIONS));
-    // Dropped before `control` releases the store, whose next owner creates its own socket.
+    // Drop the socket before `control` unlocks the store, or we might delete the next owner's.
     let _socket = socket;
     while let Ok(place) = Arc::clone(&room).acquire_owned().await {
         match listener.accept().await {
@@ -154,7 +154,7 @@ impl Control {
                         .and_modify(|group| group.other_settings = found);
                 }
                 for group in unused {
-                    // Without its log, which may be long.
+                    // Read only the group's metadata, because its log may be long.
                     let state = store.load(group).map_err(Refused::new)?;
                     let entries = state.map_or(0, |state| state.last.index - state.base.index);
                     groups.insert(group, GroupOverview::unused(group, entries));
@@ -191,7 +191,7 @@ impl Control {
         let goes_on = async {
             loop {
                 let after = now();
-                // A member that only waited for more voters has begun its lineage already.
+                // A group that was stalled waiting for voters can recover without a new lineage.
                 let has_changed = after.lineage != before.lineage || before.stall.is_some();
                 if has_changed && after.leader.is_some() && after.stall.is_none() {
                     return after;
@@ -234,7 +234,7 @@ impl Control {
             return Err(Refused::new("the node has no data directory"));
         };
         let (store, from) = (disk.store.clone(), disk.directory.clone());
-        // Dropped with this future, when the client disconnects or the network closes.
+        // Dropping this future (on disconnect or shutdown) drops `asked`, which cancels the backup.
         let asked = Arc::new(());
         let wanted = Arc::downgrade(&asked);
         let written = blocking(tasks, move || {

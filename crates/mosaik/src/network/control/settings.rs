@@ -18,7 +18,7 @@ use {
     std::collections::{BTreeSet, HashSet},
 };
 
-/// Values of `max_voters` up to this are tried, besides the current one.
+/// The highest `max_voters` tried when deriving candidate ids. The current value is also tried.
 const MAX_VOTERS_TRIED: u32 = 9;
 
 /// A stored group that differs from a joined one only in its settings.
@@ -94,7 +94,7 @@ fn differences(stored: &ConsensusConfig, now: &ConsensusConfig) -> String {
         .join(", ")
 }
 
-/// Those of the `unused` stored groups that are `config` with other settings and not empty. Blocks.
+/// Returns the non-empty groups in `unused` that differ from `config` only in settings. Blocks.
 pub(super) fn find(
     store: &mut DiskStore,
     unused: &BTreeSet<GroupId>,
@@ -106,7 +106,7 @@ pub(super) fn find(
     }
     for candidate in candidates(config.consensus()) {
         let id = config.id_with(&candidate);
-        // Reading a group that has been erased meanwhile would create it again.
+        // Check that the group still exists, because opening an erased group would recreate it.
         if !unused.contains(&id) || store.load(id).map_err(Refused::new)?.is_none() {
             continue;
         }

@@ -36,7 +36,7 @@ impl ShortPath {
     }
 
     fn link(directory: &Path) -> io::Result<Self> {
-        // `TMPDIR` may itself be too long.
+        // Use `/tmp`, because `TMPDIR` may itself be too long for a socket address.
         let parent = tempfile::Builder::new()
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in("/tmp")?;
@@ -65,7 +65,7 @@ pub(super) struct Socket {
 impl Socket {
     /// Listens in a data directory. The caller holds its lock, so any existing socket is stale.
     pub(super) fn listen(directory: &Path) -> io::Result<(Self, UnixListener)> {
-        // The working directory may change before the socket is removed.
+        // Use an absolute path, as the working directory may change before the socket is removed.
         let directory = std::path::absolute(directory)?;
         let path = directory.join(NAME);
         let staging = directory.join(STAGING);

@@ -277,7 +277,7 @@ pub(super) struct Shared<D> {
     pub(super) streams: Streams,
     pub(super) queue: Arc<Queue<D>>,
     pub(super) stats: Arc<Stats>,
-    /// Created lazily, because the channel is larger than the rest of the consumer.
+    /// The event channel. Created lazily, because it is larger than the rest of the consumer.
     events: OnceLock<broadcast::Sender<ConsumerEvent>>,
     pub(super) channels: ChannelsSender,
     pub(super) meter: Meter,

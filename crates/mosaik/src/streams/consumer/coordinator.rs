@@ -97,7 +97,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement
         let rtt_decides = reconcile(&shared, &mut workers, &mut refused, &mut measuring);
         if credentials != now {
             credentials = now;
-            // Producers that refused this node may accept it now.
+            // Our credentials changed, so wake the workers to retry any refused subscriptions.
             for worker in workers.values() {
                 worker.target.send_modify(|_| {});
             }
@@ -123,7 +123,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement
     }
 }
 
-/// Waits for round-trip times to change, rate-limited relative to `checked_at`.
+/// Waits for an RTT change, but at least until `RTT_CHECK_INTERVAL` after `checked_at`.
 async fn throttled_change(rtts: &mut watch::Receiver<()>, checked_at: Instant) {
     tokio::time::sleep_until(checked_at + RTT_CHECK_INTERVAL).await;
     if rtts.changed().await.is_err() {
@@ -254,7 +254,7 @@ fn assign<D: Datum>(
         .filter(|worker| !worker.target.is_closed())
     {
         Some(worker) if worker.version == version && !worker.is_expired() => {
-            // A changed ticket alone should not cut the worker's backoff short.
+            // Update the expiry without waking the worker, which would cut its backoff short.
             worker.target.send_if_modified(|target| {
                 target.expiration = expiration;
                 false

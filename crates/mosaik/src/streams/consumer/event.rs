@@ -45,8 +45,8 @@ pub enum ConsumerEvent {
         /// - `UnexpectedClose`: the producer's process died, or the connection to it broke.
         /// - `GracefulShutdown`: the producer's network closed before everything was delivered.
         /// - `TooSlow`: this consumer did not keep up.
-        /// - `NotAllowed`: one of the two no longer admits the other. If it is this consumer, the text
-        ///   says why.
+        /// - `NotAllowed`: one side no longer admits the other. If this consumer rejected the
+        ///   producer, the text says why.
         reason: ApplicationClose,
     },
     /// Items were lost, because the consumer was disconnected or a closing producer dropped it.

@@ -110,7 +110,7 @@ impl<D: Datum> Consumer<D> {
         tokio::select! {
             biased;
             item = self.next() => item,
-            // All items are queued before their producer counts as finished.
+            // Check the queue again: the last items may have arrived just before the end.
             () = shared.sources.over() => self.try_recv().ok(),
         }
     }

@@ -35,7 +35,7 @@ impl Preferred {
             Some((SourceState::Expected | SourceState::Refused | SourceState::Lost, _)) => {
                 Availability::Failing
             }
-            // A node whose producer has ended may start a new one.
+            // Treat an ended producer as new, because its node may start another one.
             Some((SourceState::Ended, _)) | None => Availability::New,
         };
         // Break ties in favour of connected producers.

@@ -58,7 +58,7 @@ struct Lane<D> {
     bytes: usize,
     /// Workers that are waiting for capacity.
     waiting: Vec<Waker>,
-    /// Number of workers, briefly two during a replacement. An empty lane with none is removed.
+    /// Number of attached workers (two during a replacement). At zero, an empty lane is removed.
     workers: usize,
 }
 

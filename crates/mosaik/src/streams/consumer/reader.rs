@@ -65,7 +65,7 @@ impl Reader {
         }
     }
 
-    /// Decodes items that were fetched into `batch`, until it has `max_items`.
+    /// Decodes fetched chunks and adds the items to `batch`, until it holds `max_items`.
     pub(super) fn parse<D: Datum>(
         &mut self,
         batch: &mut Batch<D>,
@@ -114,8 +114,8 @@ struct Parser {
 }
 
 impl Parser {
-    /// Decodes the items of `chunk` into `batch` up to the next control frame or until it has
-    /// `max_items`, consuming what was parsed.
+    /// Decodes items from `chunk` into `batch`, consuming the parsed bytes. Stops at a control
+    /// frame or when `batch` holds `max_items`.
     fn parse<D: Datum>(
         &mut self,
         chunk: &mut Bytes,

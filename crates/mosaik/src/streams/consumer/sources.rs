@@ -162,7 +162,7 @@ impl Sources {
         known.get(producer).map(|one| one.source.state)
     }
 
-    /// The state of a producer, and since when it has been in it.
+    /// Returns a producer's state and the time of its last state change.
     pub(super) fn since(&self, producer: &PeerId) -> Option<(SourceState, Instant)> {
         let known = self.known.lock();
         let one = known.get(producer)?;

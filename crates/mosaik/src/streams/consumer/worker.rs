@@ -89,8 +89,7 @@ impl Drop for SourceGuard<'_> {
     }
 }
 
-/// Subscribes, reads, and subscribes again, until the producer is gone or the coordinator drops
-/// it.
+/// Reads from one producer, resubscribing until it is gone or the coordinator drops it.
 pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Receiver<Target>) {
     let mut waits = RetryDelays::new(&shared.config.backoff);
     let producer = *targets.borrow().info.id();
@@ -158,7 +157,7 @@ enum Ended {
     Refused(Option<Reason>),
 }
 
-/// One subscription attempt. Its channel is listed until it is dropped.
+/// One subscription attempt, listed in `Consumer::producers` while it exists.
 struct Attempt<'s, D: Datum> {
     shared: &'s Arc<Shared<D>>,
     target: Target,
@@ -171,7 +170,6 @@ struct Attempt<'s, D: Datum> {
     connected: bool,
     /// Whether the previous attempt reported a type mismatch.
     differs: bool,
-    /// When the attempt started.
     started: Instant,
     /// The event to emit after the channel has been removed.
     outcome: Option<ConsumerEvent>,
@@ -208,7 +206,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         }
     }
 
-    /// Subscribes and reads. When reconnecting, the remaining window bounds the handshake.
+    /// Subscribes and reads. A reconnect's handshake must finish within `RECONNECT_WINDOW`.
     async fn subscribe(&mut self, reconnecting_since: Option<Instant>) -> Ended {
         let resume = self.shared.offsets.lock().of(&self.producer);
         let max_wait = reconnecting_since
@@ -280,7 +278,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         Ended::Connected(reason)
     }
 
-    /// Records the outcome. Returns when reconnecting began, if it should continue.
+    /// Records the outcome. Returns the start of the reconnect window, or `None` if none applies.
     fn record(&self, ended: Ended, reconnecting_since: Option<Instant>) -> Option<Instant> {
         let (state, torn, reconnecting_since) = match ended {
             Ended::Connected(reason) if reason == Success::REASON => {
@@ -309,11 +307,11 @@ impl<'s, D: Datum> Attempt<'s, D> {
         reconnecting_since
     }
 
-    /// Chooses where to start with a producer of the given `age` that has already accepted items.
+    /// Chooses the first item if this consumer is older than the producer, or else the next item.
     fn since(&self, age: Duration) -> Since {
         let mut own_age = self.shared.since.elapsed();
-        // Latency can make it unclear which side was built first. If so, assume that a consumer
-        // that asks for history came late, and that any other wants everything.
+        // The producer's `age` is stale by up to the handshake time, which favours `First`. A
+        // consumer that asks for history expects to be late, so subtract that time to favour `Now`.
         if self.shared.config.criteria.history() > 0 {
             own_age = own_age.saturating_sub(self.started.elapsed());
         }
@@ -384,7 +382,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
     }
 
     fn accepted(&mut self, resume: Option<Resume>, subscribed: &Subscribed) {
-        // A restarted producer cannot count items missed from its previous incarnation.
+        // A different session means that the producer restarted and cannot count missed items.
         let is_new = resume.is_none_or(|last| last.subscribed.session != subscribed.session);
         self.shared
             .sources
@@ -496,7 +494,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 reporter.got(bytes);
                 return;
             }
-            // The application may be making progress even though the queue is still full.
+            // Report progress while the application is reading, even if the queue is still full.
             let now = self.shared.taken.get();
             let is_reading = std::mem::replace(&mut taken, now) != now;
             if is_reading || reporter.is_behind(received.delivered) {
@@ -539,7 +537,7 @@ pub(super) fn not_allowed(why: &Denial) -> ApplicationClose {
     reason
 }
 
-/// Tolerates a failed report: the producer has stopped, and the read side gets the reason.
+/// Logs a failed progress report. The producer has stopped, and the reader will learn why.
 fn log_report_error(reported: &Result<(), WriteError>) {
     if reported.is_err() {
         tracing::trace!("the producer stopped reading reports");
@@ -549,7 +547,7 @@ fn log_report_error(reported: &Result<(), WriteError>) {
 impl<D: Datum> Drop for Attempt<'_, D> {
     fn drop(&mut self) {
         if self.shared.sources.state(&self.producer) == Some(SourceState::Connected) {
-            // The attempt was cancelled.
+            // Still being marked as connected means that the attempt was cancelled.
             self.shared.sources.close(&self.producer);
         }
         self.state.send_replace(State::Terminated);

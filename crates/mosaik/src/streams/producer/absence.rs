@@ -36,12 +36,12 @@ impl Missed {
         }
     }
 
-    /// Returns the remaining loss after a subscription that began with the loss `self`. `received`
-    /// counts both delivered items and those announced as missed.
+    /// Adds a subscription's undelivered items (`offered - received`) to `self`, the loss that it
+    /// started with. `received` counts both delivered items and those announced as missed.
     pub(super) const fn and(self, offered: u64, received: u64) -> Self {
         match self {
             Self::Counted(missed) => Self::Counted((missed + offered).saturating_sub(received)),
-            // The announcement precedes the first item, so it may not have arrived.
+            // The consumer received nothing, so it may not have heard of the earlier loss either.
             Self::Uncounted if received == 0 => Self::Uncounted,
             Self::Uncounted => Self::Counted(offered.saturating_sub(received)),
         }
@@ -95,7 +95,7 @@ impl Absences {
         }
     }
 
-    /// Returns what a reconnecting consumer missed, or `None` if its subscription was evicted.
+    /// Returns the loss of a reconnecting consumer, or `None` if its subscription was evicted.
     pub(super) fn take(&mut self, peer: PeerId, resume: Resume, now: Instant) -> Option<Missed> {
         self.forget(now);
         let id = resume.subscribed.subscription;

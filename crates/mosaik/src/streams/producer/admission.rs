@@ -34,7 +34,7 @@ pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
         }
         tokio::time::sleep(RTT_CHECK_INTERVAL).await;
         if rtts.changed().await.is_err() {
-            // The network closes, which ends the subscription.
+            // The network is closing, which will end the subscription anyway.
             return pending().await;
         }
     }
@@ -78,7 +78,6 @@ impl Admissions {
     }
 }
 
-/// One subscription's admission.
 pub(super) struct Admission {
     admissions: Arc<Admissions>,
     id: SubscriptionId,

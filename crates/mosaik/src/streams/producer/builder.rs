@@ -212,7 +212,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         let stream_id = self.config.stream_id;
         let streams = self.streams;
 
-        // Deriving the shape runs application code, which may be slow.
+        // Do this before locking, because it runs application code that may be slow.
         let offered = Arc::new(Offered::new::<D>());
         let mut producers = streams.0.producers.lock();
         let of_stream = producers.entry(stream_id).or_default();
@@ -255,15 +255,15 @@ impl<'s, D: Datum> Builder<'s, D> {
     }
 }
 
-/// Generates an incarnation id, so that no subscription resumes on a different producer.
+/// Generates a random session id, so that a subscription cannot resume on a different producer.
 fn session() -> u64 {
     let mut session = [0; 8];
     session.copy_from_slice(&Digest::random().as_bytes()[..8]);
     u64::from_le_bytes(session)
 }
 
-/// Finds a stream's open producer of type `D`. The caller holds the producers lock, which dropping
-/// the last handle also takes, so an upgraded handle must not be dropped here.
+/// Finds a stream's open producer of type `D`. Must not drop a producer handle: dropping the last
+/// one takes the `producers` lock, which the caller already holds.
 fn existing<D: Datum>(of_stream: &[(TypeId, Registered)]) -> Option<Producer<D>> {
     of_stream
         .iter()

@@ -29,8 +29,8 @@ use {
 
 /// A chunk is sealed at this size; larger items are chunks of their own.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Minimum limit on unconfirmed bytes. It exceeds both the data in flight on a connection and the
-/// data between two reports.
+/// Every consumer may have at least this many unconfirmed bytes. The value exceeds both the data in
+/// flight on a connection and the data sent between two progress reports.
 const UNCONFIRMED_BYTES_MIN: usize = 2 << 20;
 /// Frames at least this long become chunks without being copied.
 pub(super) const LARGE_FRAME_BYTES: usize = 4 << 10;
@@ -45,7 +45,7 @@ struct Chunk {
     payload: usize,
     first: u64,
     items: u64,
-    /// Subscriptions that have not passed this chunk, plus one while the first items are retained.
+    /// The number of subscriptions that still need this chunk, plus one while `holds_first` is set.
     pending: usize,
 }
 
@@ -132,7 +132,7 @@ impl Unconfirmed {
 /// State that a writer shares with the queue outside the queue's lock.
 #[derive(Debug, Default)]
 pub(super) struct WriterState {
-    /// Wakes the writer out of a write that waits for the peer.
+    /// Interrupts the writer while it is blocked on writing to the consumer.
     pub(super) interrupt: Notify,
     written_bytes: AtomicU64,
     reports: AtomicU64,
@@ -150,7 +150,7 @@ impl WriterState {
         reports.wrapping_add(self.written_bytes.load(Ordering::Relaxed))
     }
 
-    /// Counts written bytes as progress, even within an item.
+    /// Counts written bytes as progress, even if they are only part of an item.
     pub(super) fn wrote(&self, bytes: usize) {
         self.written_bytes
             .fetch_add(bytes as u64, Ordering::Relaxed);
@@ -188,7 +188,7 @@ impl Capacity {
     }
 }
 
-/// The queue. Callers hold it in a mutex; wakers it returns are woken outside of it.
+/// A producer's queue. Callers keep it in a mutex, and wake the returned wakers after unlocking.
 #[derive(Debug)]
 pub(super) struct Fanout {
     capacity: Capacity,
@@ -200,9 +200,9 @@ pub(super) struct Fanout {
     open_items: u64,
     /// Size of the open chunk in bytes, excluding framing.
     open_payload: usize,
-    /// Whether all items are still retained for expected consumers.
+    /// Whether all items so far are retained for known consumers that have not subscribed yet.
     holds_first: bool,
-    /// Whether those items are released as soon as the queue is full.
+    /// Whether `holds_first` is cleared as soon as the queue is full.
     may_release_first: bool,
     /// Items ever offered to the ring's subscriptions.
     head: u64,
@@ -214,7 +214,7 @@ pub(super) struct Fanout {
     filtered: usize,
     /// The number of writers that have registered a waker.
     parked: usize,
-    /// Whether a sender found the queue full since the keeper's last check.
+    /// Whether a sender found the queue full since the last check for slow consumers.
     refused: bool,
     closed: bool,
 }
@@ -229,7 +229,7 @@ pub(super) struct Progress {
     pub(super) lag_bytes: usize,
     /// The part of `lag_bytes` that is already written.
     pub(super) part_bytes: usize,
-    /// Changes whenever the consumer makes progress, even within an item.
+    /// A counter that changes whenever the consumer makes progress, even partway through an item.
     pub(super) activity: u64,
 }
 
@@ -263,7 +263,7 @@ impl Fanout {
             .map_or(self.head - self.open_items, |chunk| chunk.first)
     }
 
-    /// Like [`Fanout::has_capacity`], but records a full queue for the keeper.
+    /// Like [`Fanout::has_capacity`], but records a full queue for slow-consumer detection.
     pub(super) fn check_capacity(&mut self) -> bool {
         let mut has_capacity = self.has_capacity();
         if !has_capacity && self.may_release_first && self.holds_first {
@@ -304,7 +304,7 @@ impl Fanout {
         self.holds_first
     }
 
-    /// Returns whether the first items must be retained even if the queue is full.
+    /// Returns whether items must be kept for consumers yet to subscribe, even if the queue fills.
     pub(super) const fn awaits_first(&self) -> bool {
         self.holds_first && !self.may_release_first
     }
@@ -318,7 +318,7 @@ impl Fanout {
         }
     }
 
-    /// Allows the first items to be released as soon as the queue is full.
+    /// Lets a full queue drop the items that it keeps for consumers that have not subscribed yet.
     pub(super) const fn allow_first_release(&mut self) {
         self.may_release_first = true;
     }
@@ -488,7 +488,7 @@ impl Fanout {
             one.served = false;
             one.in_flight.take()
         });
-        // Part of the batch in progress may have arrived.
+        // Count the interrupted batch as sent, because the consumer may have received part of it.
         if let Some(batch) = in_flight {
             self.taken(id, &batch);
         }
@@ -584,8 +584,7 @@ impl Fanout {
         Some(offered)
     }
 
-    /// Marks the chunks between two cursors as passed by one subscription, and drops those that
-    /// all have passed.
+    /// Releases one subscription's hold on the chunks in `from..to`, and frees unneeded chunks.
     fn pass(&mut self, from: u64, to: u64) {
         let at = self.ring.partition_point(|chunk| chunk.first < from);
         for chunk in self
@@ -709,7 +708,7 @@ impl Fanout {
         }
     }
 
-    /// Registers the waker of a subscription's writer, woken at the next item, cut or close.
+    /// Registers a writer's waker, to be woken by a new item, a disconnect or the queue closing.
     pub(super) fn park(&mut self, id: SubscriptionId, waker: &Waker) {
         if let Some(subscription) = self.subscriptions.get_mut(&id) {
             match &mut subscription.waker {
@@ -722,7 +721,7 @@ impl Fanout {
         }
     }
 
-    /// Ends a subscription for a reason; its writer finds it in [`Fanout::cut_reason`].
+    /// Ends a subscription and wakes its writer, which reads `reason` from [`Fanout::cut_reason`].
     pub(super) fn cut(&mut self, id: SubscriptionId, reason: Reason, wake: &mut Vec<Waker>) {
         if let Some(subscription) = self.subscriptions.get_mut(&id) {
             subscription.cut.get_or_insert(reason);
@@ -758,7 +757,6 @@ impl Fanout {
         self.closed
     }
 
-    /// Returns whether there is an unfiltered subscription.
     pub(super) const fn has_unfiltered(&self) -> bool {
         self.unfiltered > 0
     }
@@ -768,7 +766,7 @@ impl Fanout {
         self.head
     }
 
-    /// Items a subscription was ever offered.
+    /// Returns the total number of items offered to a subscription.
     pub(super) fn offered(&self, id: SubscriptionId) -> Option<u64> {
         let subscription = self.subscriptions.get(&id)?;
         Some(subscription.offered(self.head))
@@ -790,7 +788,6 @@ impl Fanout {
         std::mem::take(&mut self.refused)
     }
 
-    /// Returns the progress of each subscription.
     pub(super) fn progress_snapshots(&self) -> Vec<Progress> {
         let progress = |(id, one): (&SubscriptionId, &Subscription)| {
             let shared = if one.is_filtered {

@@ -56,7 +56,7 @@ pub struct Producer<D: Datum> {
     closed: bool,
     /// The pending wait for confirmations in `poll_close`.
     closing: Option<SyncWrapper<BoxFuture<'static, ()>>>,
-    /// When this sender first woke a writer since it last yielded.
+    /// The time of the first writer wake-up since this sender last yielded.
     woke: Option<Instant>,
 }
 
@@ -208,9 +208,9 @@ impl<D: Datum> Producer<D> {
     /// everything that was accepted for it.
     ///
     /// This includes consumers that existed before the producer and have not subscribed yet. With
-    /// [`disconnect_lagging`](super::Builder::disconnect_lagging), a consumer that takes nothing
-    /// for 5 seconds is given up. Without it, a consumer is waited for as long as it is connected,
-    /// and for 10 seconds if its connection breaks.
+    /// [`disconnect_lagging`](super::Builder::disconnect_lagging), the producer gives up on a
+    /// consumer that takes nothing for 5 seconds. Otherwise it waits as long as the consumer is
+    /// connected, and for 10 more seconds if the connection breaks.
     pub async fn finish(self) -> Result<Delivered, Undelivered> {
         let shared = Arc::clone(&self.core.shared);
         shared.close();
@@ -290,7 +290,7 @@ impl<D: Datum> Sink<D> for Producer<D> {
         capacity.map_err(|()| Error::Closed(None))
     }
 
-    /// Queues the item. Clones that race for the last slot all succeed if they were polled ready.
+    /// Queues the item, even if another clone has filled the buffer since `poll_ready`.
     fn start_send(mut self: Pin<&mut Self>, item: D) -> Result<(), Error<D>> {
         if self.closed {
             return Err(Error::Closed(Some(item)));

@@ -28,11 +28,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Checks without progress before a blocking consumer is disconnected. The resulting 5 s allow for
 /// slow processing of a single item.
 const MAX_STALLED_CHECKS: u32 = 100;
-/// Checks for which a consumer may lag a whole buffer behind: 250 ms, to tolerate scheduling
-/// delays.
+/// Number of checks (250 ms) that a consumer may lag by a whole buffer, to allow for scheduling.
 const MAX_LAGGING_CHECKS: u32 = 5;
 
-/// Spawns the keeper, which enforces admission until the producer has closed and drained.
+/// Spawns the task that disconnects slow or unauthorized consumers until the producer has drained.
 pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
     let tasks = streams.0.links.tasks().clone();
     // Network shutdown waits for this token.
@@ -88,7 +87,7 @@ impl LagDetector {
             } else {
                 0
             };
-            // With large items, a consumer that has over half of its pending bytes is not behind.
+            // Large items take long to send, so exempt a consumer whose backlog is over half sent.
             let has_half = one.part_bytes > one.lag_bytes / 2;
             record.behind = if holds_up && someone_keeps_up && !has_half {
                 record.behind + 1
@@ -118,7 +117,7 @@ async fn disconnect_slow(shared: &Shared) {
                 if state.fanout.is_closed() {
                     return;
                 }
-                // A queue that is still full may still be blocking senders.
+                // Stop checking once the queue has capacity and no sender has found it full.
                 if !state.fanout.take_refused() && state.fanout.has_capacity() {
                     break;
                 }
@@ -142,7 +141,7 @@ async fn revalidate(streams: &Streams, shared: &Shared) {
     loop {
         let changed = tokio::select! {
             event = events.recv() => match event {
-                // A subscriber that left the catalog can be rediscovered.
+                // Include discoveries, because a subscriber can leave the catalog and return.
                 Ok(Event::PeerUpdated(entry) | Event::PeerDiscovered(entry)) => Some(*entry.id()),
                 Ok(_) => continue,
                 // Events were lost, so recheck all subscribers.

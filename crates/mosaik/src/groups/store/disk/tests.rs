@@ -155,8 +155,8 @@ fn snapshot(index: u64) -> Meta {
     }
 }
 
-/// Restarts a member. Returns its log's start, end and applied index, and the first entry to apply
-/// with the number of commands before it.
+/// Restarts a member. Returns `[log start, log end, applied index]` and, for the first entry to
+/// apply, its index and the number of commands before it.
 fn restarted(store: &mut MemoryStore, log: &DiskLog) -> ([u64; 3], Option<(u64, u64)>) {
     let opened = open(store, log.group, 1).expect("opened");
     let config = consensus::Config::new(GroupKeyId([1; 32]), PEER, 7, 1);

@@ -53,7 +53,6 @@ struct Saving {
     task: JoinHandle<Saved>,
 }
 
-/// The result of a snapshot lookup.
 pub(super) enum Lookup<'a> {
     State(&'a SavedState),
     /// A snapshot is being saved, see [`SnapshotCache::poll`].
@@ -80,8 +79,8 @@ impl SnapshotCache {
         }
     }
 
-    /// Returns a cached snapshot of this lineage that covers `min_index`, or saves the machine,
-    /// which is at `position`.
+    /// Returns a cached snapshot of `lineage` that covers `min_index`. If there is none, tries to
+    /// save a new snapshot of `machine`, whose last applied command is `position`.
     pub(super) fn get<M: StateMachine>(
         &mut self,
         min_index: Index,
@@ -269,7 +268,7 @@ pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
     }
 
     let mut touched = Touched(false);
-    // A machine may unwrap the write error. Having written, it still supports saving.
+    // Catch panics, since `save` may unwrap the write error. Any write shows that it can save.
     let saved = catch_unwind(AssertUnwindSafe(|| machine.save(&mut touched)));
     match saved {
         _ if touched.0 => Some(true),

@@ -24,9 +24,9 @@ use {
 /// compact their logs now and then ([`StateSync`] says when). A member that needs earlier entries
 /// gets the state instead: another member saves it in memory and sends it in parts of 256 KiB. In
 /// the meantime, both members hold one more copy of the state than usual. The sender applies no
-/// commands while it saves the state, unless the machine [can be copied](StateMachine::freeze). In that
-/// case, and if nothing is being committed, up to four members share the work. A state may be at most
-/// 16 GiB.
+/// commands while it saves the state, unless the machine [can be copied](StateMachine::freeze). If
+/// it can be copied and nothing is being committed, up to four members share the work of sending. A
+/// state may be at most 16 GiB.
 ///
 /// **If the state machine cannot save its state, members keep the whole log**, in memory or on
 /// disk, for as long as the group lives, and each new member replays all of it. A warning is logged

@@ -27,7 +27,7 @@ use {
 const IN_FLIGHT: usize = 8;
 /// Maximum number of additional members to download the same snapshot from.
 const MAX_EXTRA_SOURCES: usize = 3;
-/// Snapshots with fewer parts come from one member, to spare the others from saving.
+/// A snapshot with fewer parts is fetched from one member, so that the others need not save it.
 const MIN_PARTS_TO_SHARE: usize = 16;
 /// Parts requested per second (48 MiB/s) while the group commits, to leave capacity for commits.
 const PARTS_PER_SECOND: f64 = 192.0;
@@ -57,7 +57,6 @@ pub(super) struct Timeouts {
     pub(super) part: Duration,
 }
 
-/// The phase of a fetch.
 #[derive(Debug, Default)]
 enum Stage {
     #[default]
@@ -92,7 +91,7 @@ struct Parts {
 struct Source {
     /// Outstanding part requests.
     in_flight: HashSet<UniqueId>,
-    /// When the member last sent a part or stopped being idle.
+    /// Start of the timeout: when the member last sent a part, or got a request while idle.
     since: Instant,
 }
 
@@ -147,7 +146,7 @@ impl Parts {
             let mut next: Vec<_> = self.missing.drain(..capacity.min(allowed)).collect();
             self.asked += next.len();
             if self.missing.is_empty() && next.is_empty() && was_idle {
-                // Request outstanding parts again rather than wait for the slowest source.
+                // Give an idle source the parts still awaited from others, which may be slow.
                 next = open;
             }
             if was_idle {
@@ -367,7 +366,7 @@ impl Fetch {
         }
     }
 
-    /// Returns when pacing allows the next request.
+    /// Returns when the rate limit allows the next request.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let Stage::Parts(parts) = &self.stage else {
             return None;

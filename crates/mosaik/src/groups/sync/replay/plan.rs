@@ -194,7 +194,7 @@ impl Plan {
         self.again.insert(first, last);
     }
 
-    /// Returns whether no request is possible with the known availability.
+    /// Returns whether commands are still missing although no request is outstanding.
     pub(super) fn is_stuck(&self) -> bool {
         self.fetches.is_empty() && (!self.again.is_empty() || self.unasked <= self.last)
     }
@@ -206,15 +206,15 @@ impl Plan {
         }
     }
 
-    /// Returns whether `next` was compacted away: no known peer holds it, and at least one holds
-    /// only later commands or none.
+    /// Returns whether command `next` was compacted away: no known peer holds it, and some peer's
+    /// log is empty or starts after it.
     pub(super) fn is_compacted(&self, next: Index) -> bool {
         let held = || self.sources.values().map(|source| &source.held);
         let is_compacted = |held: &IndexRange| held.is_empty() || *held.start() > next;
         held().any(is_compacted) && !held().any(|held| held.contains(&next))
     }
 
-    /// Returns whether the peer's availability is known.
+    /// Returns whether the peer has reported which commands it holds, or is distrusted.
     pub(super) fn knows(&self, peer: &PeerId) -> bool {
         self.sources.contains_key(peer) || self.distrusted.contains(peer)
     }

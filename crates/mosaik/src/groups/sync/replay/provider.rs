@@ -38,7 +38,7 @@ pub struct LogReplayProvider<M: StateMachine> {
     waiting: BTreeMap<PeerId, Index>,
     /// Snapshot parts left over from this member's abandoned sessions.
     left: Arc<LeftoverParts>,
-    /// Fires when the next snapshot or leftover expires.
+    /// Fires when a cached snapshot or the leftover parts expire.
     expiry: Option<Pin<Box<Sleep>>>,
     machine: PhantomData<fn() -> M>,
 }
@@ -121,7 +121,7 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
             other => return Err(other),
         };
         if let Err(error) = cx.send_to(sender, answer) {
-            // The requester times out and asks another member.
+            // Logging is enough, because the requester times out and asks another member.
             tracing::warn!(%error, peer = %sender, "committed commands cannot be encoded");
         }
         Ok(())

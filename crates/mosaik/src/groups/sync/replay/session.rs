@@ -35,7 +35,7 @@ use {
 
 /// Interval between availability requests while no member has the missing commands.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Maximum live commands buffered during catch-up. Further ones are dropped and resent later.
+/// Maximum new commands buffered during catch-up. Further ones are dropped and resent later.
 const BUFFERED_COMMANDS: usize = 65_536;
 
 type Driver<'a, M> = &'a mut dyn SyncSessionContext<LogReplaySync<M>>;
@@ -54,7 +54,7 @@ pub struct LogReplaySession<M: StateMachine> {
     arrived: BTreeMap<Index, Arrived<M>>,
     /// The snapshot download, used if the missing commands were compacted.
     state: Fetch,
-    /// When availability was first and last requested.
+    /// When the members were first and last asked which commands they hold.
     asked: Option<(Instant, Instant)>,
     timer: Pin<Box<Sleep>>,
     waker: Option<Waker>,
@@ -85,7 +85,7 @@ impl<M: StateMachine> LogReplaySession<M> {
     ) -> Self {
         let batch = config.batch_size.get().min(RESPONSE_COMMANDS);
         let wanted = position(cx).index().next()..=target.index();
-        // All members run the same machine, so they can freeze it if we can.
+        // If our machine supports `freeze`, so do the others, and asking several members is cheap.
         let can_share = cx.state_machine().freeze().is_some();
         let state = Fetch::new(target.index(), config.timeouts(), Arc::clone(&config.left));
         let mut this = Self {
@@ -103,7 +103,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         this
     }
 
-    /// Buffers live commands, replacing any buffered ones that they overlap.
+    /// Buffers newly replicated commands, replacing any buffered ones that they overlap.
     fn keep(&mut self, position: Cursor, entries: Vec<(M::Command, Term)>) {
         let Some(kept) = position
             .index()
@@ -151,7 +151,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.arrived.insert(first, Arrived { from, commands });
     }
 
-    /// Checks that terms never decrease or exceed the target's term, which may have no command yet.
+    /// Checks that the commands are ordered by term and time, with terms from 1 to the target's.
     fn is_plausible(&self, commands: &[Committed<M::Command>]) -> bool {
         let rising = commands.is_sorted_by_key(|command| (command.term, command.time));
         let (first, last) = (commands.first(), commands.last());
@@ -172,7 +172,7 @@ impl<M: StateMachine> LogReplaySession<M> {
                 break;
             };
             if arrived.commands[0].term < last.term() {
-                // Either this range or an earlier one was never committed.
+                // Terms never decrease in a committed log, so fetch the range from another member.
                 let first = last.index().next();
                 let upto = last.index() + arrived.commands.len();
                 self.plan.refuse(first, upto);
@@ -183,7 +183,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         }
     }
 
-    /// Queries the members whose availability is unknown.
+    /// Asks members which commands they hold, if that is unknown or no progress is possible.
     fn query_availability(&mut self, driver: Driver<'_, M>, now: Instant) {
         let peers: BTreeSet<_> = driver.bonds().peers().into_iter().collect();
         self.plan.keep(&peers);
@@ -212,7 +212,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         }
     }
 
-    /// Returns whether no member has the next command, after allowing time for replies.
+    /// Returns whether a snapshot is needed: no member that replied in time has the next command.
     fn needs_state(&self, driver: Driver<'_, M>, now: Instant) -> bool {
         let Some((first, _)) = self.asked else {
             return false;
@@ -264,7 +264,7 @@ impl<M: StateMachine> LogReplaySession<M> {
             .log()
             .time_at(self.target.index())
             .unwrap_or_default();
-        // The snapshot may extend past the target.
+        // Skip buffered commands that the snapshot covers, since it may extend past the target.
         let known = position(driver).index() - self.target.index();
         let tail = core::mem::take(&mut self.tail).into_iter();
         let tail = tail

@@ -212,8 +212,8 @@ fn behaviors() -> impl Strategy<Value = Vec<Behavior>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    // Batches have at least two commands, because a single shifted command can look like a valid
-    // response to another request. Members trust each other's log contents.
+    // Use batches of at least two commands. A single command with a shifted index can look like a
+    // valid response to another request, and members do not verify each other's commands.
     #[test]
     fn one_honest_member_is_enough(
         others in behaviors(),
