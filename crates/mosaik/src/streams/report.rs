@@ -1,7 +1,7 @@
 //! Progress reports (acknowledgements) from a consumer to its producer.
 //!
-//! A report is the number of items of this subscription that the consumer has, 8 bytes,
-//! little-endian. It has three uses:
+//! A report is the number of items received on the subscription, as a little-endian `u64`. It has
+//! three uses:
 //!
 //! - **Confirmation.** A lossless producer retains unreported items, and a closing producer waits
 //!   for them to be reported.
@@ -34,7 +34,7 @@ pub(super) const FULL_WRITE_BYTES: usize = 8 << 10;
 const SMALL_WRITES: usize = 256;
 /// A consumer reports after this many items. Every small write contains at least one.
 const REPORT_ITEMS: u64 = 128;
-/// Bytes after which a consumer reports.
+/// A consumer reports after receiving this many bytes.
 const REPORT_BYTES: usize = 256 << 10;
 const _: () = assert!(
     REPORT_ITEMS < SMALL_WRITES as u64,
@@ -89,7 +89,7 @@ impl SmallWrites {
         }
     }
 
-    /// Whether only a full write may follow now.
+    /// Returns whether the limit on unreported small writes has been reached.
     pub(super) fn are_too_many(&mut self, reported: &Reported) -> bool {
         if self.ends.len() >= SMALL_WRITES {
             let items = reported.items.load(Ordering::Acquire);
@@ -117,7 +117,7 @@ impl Reporter {
         }
     }
 
-    /// Whether there are items that were not reported.
+    /// Returns whether any of the `items` received so far are unreported.
     pub(super) const fn is_behind(&self, items: u64) -> bool {
         items > self.reported
     }

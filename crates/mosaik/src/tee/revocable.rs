@@ -77,7 +77,7 @@ impl<P: Attests> TicketValidator for Revocable<P> {
     }
 
     fn changes(&self) -> Option<Changes> {
-        // If the inner policy must be polled, so must this wrapper.
+        // Return `None`, which requests polling, if the inner policy does not report its changes.
         Some(self.policy.changes()?.and(self.list.changes()))
     }
 }

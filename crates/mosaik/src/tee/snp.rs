@@ -1,7 +1,7 @@
 //! AMD SEV-SNP: admits peers that run in a genuine guest with a known measurement.
 //!
-//! [`Snp`] is the validator. Making tickets is left to the program: the evidence is the report and the
-//! processor's certificate (VCEK), which the cloud or AMD's service hands out.
+//! [`Snp`] is the validator. The application creates tickets itself, from the attestation report
+//! and the processor's certificate (VCEK), which the cloud provider or AMD supplies.
 
 pub use mosaik_attest::{
     Statement, Ticket,

@@ -54,7 +54,7 @@ impl Expiration {
         Self::At(Utc::now().checked_add_signed(duration).unwrap_or(end))
     }
 
-    /// `hours` from now; negative hours are in the past.
+    /// Expires `hours` hours from now. A negative value gives a time in the past.
     pub fn in_n_hours(hours: i64) -> Self {
         let limit = if hours < 0 {
             Duration::MIN

@@ -20,7 +20,7 @@ mod pool;
 mod revoked;
 mod validator;
 
-// Part of `peer`, declared here to keep the released type names.
+// The file belongs to `peer`, but declaring it there would change the released type names.
 #[path = "../peer/ticket.rs"]
 pub(crate) mod ticket;
 

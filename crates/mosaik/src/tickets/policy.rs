@@ -72,7 +72,7 @@ struct Inner {
     /// Forwards validator changes to watchers.
     _listener: Arc<Listener>,
     refused: ByReason,
-    /// Validators may expect a Tokio runtime context.
+    /// The runtime to enter during validation, because validators may use Tokio.
     runtime: Option<Handle>,
 }
 
@@ -109,7 +109,7 @@ impl State {
 }
 
 impl Policy {
-    /// `owner` names the owner in logs, such as "a producer".
+    /// Creates a policy. `owner` identifies it in logs, for example "a producer".
     pub(crate) fn new(
         network: &NetworkId,
         owner: &'static str,
@@ -200,7 +200,7 @@ impl Policy {
                 return known;
             }
             let mut state = self.0.state.lock();
-            // The validation may have finished in the meantime.
+            // Wait only if the validation is still pending, since it may have just finished.
             if state.requests.contains_key(peer.id()) {
                 self.0.verdict_ready.wait_for(&mut state, VERDICT_TIMEOUT);
             }
@@ -232,7 +232,7 @@ impl Policy {
             return Some(answer.verdict.clone());
         }
         if state.is_stalled() {
-            // Honour unexpired admissions, or a peer that stalls the validator could evict others.
+            // Keep unexpired admissions, so that stalling the validator cannot evict other peers.
             let admitted = known.filter(|answer| self.0.still_admits(answer, peer));
             return Some(admitted.map_or(Err(STALLED), |answer| answer.verdict.clone()));
         }
@@ -285,7 +285,7 @@ impl Inner {
         let _runtime = self.runtime.as_ref().map(Handle::enter);
         let mut unreported = 0;
         while let Some(peer) = self.next() {
-            // Read first: the verdict may not reflect a change made during validation.
+            // Read the counter first, so that a change during validation invalidates the verdict.
             let changes = self.changes.count();
             let verdict = self.judge(&peer);
             self.answer(&peer, &verdict, changes);

@@ -29,7 +29,7 @@ impl<V: TicketValidator> TicketValidator for NotRevoked<V> {
         self.validator.class()
     }
 
-    /// Excludes the list, because nodes learn of revocations at different times.
+    /// Leaves the revocation list out, because nodes learn of revocations at different times.
     fn signature(&self) -> UniqueId {
         self.validator.signature()
     }

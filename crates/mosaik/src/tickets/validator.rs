@@ -24,7 +24,7 @@ pub trait TicketValidator: Send + Sync + 'static {
     fn class(&self) -> TicketClass;
 
     /// Identifies the validator's configuration: two validators with the same signature accept the
-    /// same tickets. The signature becomes part of the identity of what the validator protects.
+    /// same tickets. The signature becomes part of the protected resource's identity.
     fn signature(&self) -> UniqueId;
 
     /// Decides whether `ticket` admits `peer`, and until when. `ticket` is the data of a ticket of
@@ -121,9 +121,8 @@ pub(crate) fn judge(
 }
 
 impl PeerEntry {
-    /// How long this `validator` admits the peer. If several of the peer's tickets of the
-    /// validator's class are valid, the one that expires last counts. A ticket is rejected if it
-    /// has already expired, or if the validator panics.
+    /// Returns the latest expiry among the peer's tickets that `validator` accepts. A ticket is
+    /// rejected if it has already expired, or if the validator panics.
     pub fn validate_ticket(
         &self,
         validator: &dyn TicketValidator,

@@ -22,7 +22,7 @@ use {
 
 static BOOK: LazyLock<Mutex<Book>> = LazyLock::new(Mutex::default);
 
-/// The listings of each id. A restarted node may overlap with its previous incarnation.
+/// The registered addresses by peer id. An id can have several while its node restarts.
 #[derive(Default)]
 struct Book {
     listings: u64,

@@ -6,7 +6,7 @@ use {
     iroh::endpoint::{ApplicationClose, VarInt},
 };
 
-/// A reason for ending a connection or a sub-stream: a number on the wire, a type in the program.
+/// A reason for closing a connection or sub-stream. Each reason is a type with a numeric wire code.
 pub trait CloseReason:
     Error + Into<ApplicationClose> + PartialEq<ApplicationClose> + Clone + Sized + Send + Sync + 'static
 {
@@ -81,7 +81,7 @@ macro_rules! close_reasons {
 
 close_reasons! {
     KNOWN:
-    /// The other side speaks no protocol that is served here.
+    /// The peer requested an unsupported protocol.
     InvalidAlpn = 100;
     /// The other side belongs to another network.
     DifferentNetwork = 101;
@@ -121,7 +121,7 @@ pub(crate) mod groups {
         GROUPS:
         /// The handshake message is invalid.
         InvalidHandshake = 30400;
-        /// The group does not let this peer in.
+        /// The group does not admit this peer.
         NotAllowed = 30403;
         /// The other side is not in the group.
         GroupNotFound = 30404;
@@ -129,7 +129,7 @@ pub(crate) mod groups {
         InvalidProof = 30405;
         /// The handshake took too long.
         Timeout = 30408;
-        /// There is a bond already.
+        /// The two members already have a bond.
         AlreadyBonded = 30429;
     }
 }
@@ -140,7 +140,7 @@ pub(crate) mod functions {
 
     close_reasons! {
         FUNCTIONS:
-        /// The handler does not let this peer call.
+        /// The handler does not accept calls from this peer.
         NotAllowed = 11403;
         /// The function has no handler here.
         FunctionNotFound = 11404;
@@ -154,7 +154,7 @@ pub(crate) mod functions {
         RequestTooLarge = 11413;
         /// The handler panicked, or its answer cannot be encoded.
         HandlerFailure = 11500;
-        /// The handler has reached its concurrency limit, or the caller its quota.
+        /// The handler's concurrency limit or the caller's quota has been reached.
         NoCapacity = 11509;
         /// The response exceeds the handler's frame size limit.
         AnswerTooLarge = 11513;

@@ -27,7 +27,7 @@ use {
     std::collections::BTreeSet,
 };
 
-/// Bytes written to a connection and not yet acknowledged, all sub-streams together.
+/// Maximum unacknowledged bytes per connection, across all its sub-streams.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
 /// Base receive window of a connection, which bounds what an unadmitted peer can make us buffer.
 /// Sub-streams that this side opens or accepts extend it.
@@ -138,7 +138,7 @@ fn portmapper(preset: Preset) -> PortmapperConfig {
     }
 }
 
-/// Probes for the largest packet size that iroh can receive.
+/// Configures MTU discovery to probe up to the largest packet size that iroh can receive.
 fn mtu_discovery() -> MtuDiscoveryConfig {
     let mut config = MtuDiscoveryConfig::default();
     config.upper_bound(1472);
@@ -157,8 +157,8 @@ fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
     let substreams = substreams.saturating_add(substreams / 4 + 16);
     QuicTransportConfig::builder()
         .stream_receive_window(window)
-        // Bounds unaccepted sub-streams. Links add a window for each opened or accepted one, so
-        // that a stalled sub-stream slows no other.
+        // Limit the data buffered for sub-streams that are not yet accepted. This window grows with
+        // each opened or accepted sub-stream, so that a stalled reader does not block the others.
         .receive_window(VarInt::from_u64(UNREAD_BYTES).unwrap_or(VarInt::MAX))
         .datagram_receive_buffer_size(Some(UNREAD_DATAGRAM_BYTES))
         .send_window(SEND_WINDOW_BYTES)

@@ -19,9 +19,9 @@ pub enum Preset {
     /// As [`Preset::Local`], but on all interfaces and with multicast DNS. Nothing leaves the local
     /// network.
     Lan,
-    /// As [`Preset::Lan`], with relays, port mapping, and nodes that find each other in BitTorrent's distributed
-    /// hash table (DHT). Without internet access it works as well as `Lan`: nothing waits for relays, name
-    /// servers or the DHT.
+    /// Like [`Preset::Lan`], but adds relays, port mapping, and discovery through BitTorrent's
+    /// distributed hash table (DHT). Without internet access it behaves like `Lan`, because the
+    /// node never waits for relays, DNS or the DHT.
     #[default]
     Internet,
 }

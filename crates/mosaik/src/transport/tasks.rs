@@ -9,12 +9,12 @@ use {
     },
 };
 
-/// Spawns every task of a network, so that closing can wait for the last of them.
+/// Spawns and tracks a network's tasks, so that closing can wait for all of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
-    /// The network's runtime. Destructors that spawn tasks may run on any thread.
+    /// The network's runtime, stored so that destructors can spawn tasks from any thread.
     runtime: Option<Handle>,
 }
 
@@ -29,7 +29,7 @@ impl Default for Tasks {
 }
 
 impl Tasks {
-    /// Runs `future` until it ends or the network closes; it is dropped then.
+    /// Spawns `future`, and cancels it when the network closes.
     pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
         let cancel = self.cancel.clone();
         self.spawn_to_end(async move {
@@ -56,8 +56,7 @@ impl Tasks {
         }))
     }
 
-    /// Runs `future` to its end even while the network closes; it must watch
-    /// [`Tasks::cancelled`] itself.
+    /// Spawns `future` without cancelling it on close. It must watch [`Tasks::cancelled`] itself.
     pub(crate) fn spawn_to_end(&self, future: impl Future<Output = ()> + Send + 'static) {
         drop(self.start(future));
     }
@@ -74,7 +73,7 @@ impl Tasks {
         self.cancel.clone().cancelled_owned()
     }
 
-    /// Whether the network closes or is closed.
+    /// Returns whether the network is closing or closed.
     pub(crate) fn is_cancelled(&self) -> bool {
         self.cancel.is_cancelled()
     }
@@ -85,7 +84,7 @@ impl Tasks {
         self.tracker.close();
     }
 
-    /// Resolves when, after [`Tasks::cancel`], every task has ended.
+    /// Waits until [`Tasks::cancel`] has been called and every task has ended.
     pub(crate) async fn wait(&self) {
         self.tracker.wait().await;
     }

@@ -40,8 +40,8 @@ impl Clocks {
         }
     }
 
-    /// Returns how long the process was paused beyond the intended sleep, `wanted`. Setting the
-    /// wall clock forward also counts, which only costs a few packets.
+    /// Returns how long the process was paused beyond the intended sleep, `wanted`. A forward jump
+    /// of the wall clock looks like a pause too, but only causes a few needless packets.
     fn paused_for(&self, now: &Self, wanted: Duration) -> Duration {
         let monotonic = now.monotonic.saturating_duration_since(self.monotonic);
         // Ignore a wall clock that was set back.

@@ -1,13 +1,13 @@
-//! How a consumer waits between attempts to reach a producer.
+//! Backoff policies for a consumer's attempts to reconnect to a producer.
 
 use {core::time::Duration, std::time::Instant};
 
-/// Yields how long to wait before each further attempt; `None` gives up.
+/// A policy for the delays between retries.
 pub trait Backoff {
-    /// Starts over. Called after an attempt that succeeded.
+    /// Resets the policy to its initial state. Called after a successful attempt.
     fn reset(&mut self) {}
 
-    /// How long to wait before the next attempt; `None` when there should be none.
+    /// Returns the delay before the next attempt, or `None` to stop retrying.
     fn next_backoff(&mut self) -> Option<Duration>;
 }
 
@@ -21,31 +21,28 @@ impl<B: Backoff + ?Sized> Backoff for Box<B> {
     }
 }
 
-/// Exponential backoff: waits that grow by a factor, with jitter, up to a longest wait and a
-/// total time.
+/// Exponential backoff with jitter, a maximum delay and an optional total time limit.
 #[derive(Clone, Debug)]
 pub struct ExponentialBackoff {
-    /// The next wait, before jitter.
+    /// The next delay, before jitter.
     pub current_interval: Duration,
-    /// The first wait.
+    /// The delay before the first retry.
     pub initial_interval: Duration,
-    /// How much of each wait is jitter, 0 to 1: with 0.5, a wait is between 50 % and 150 % of
-    /// its nominal length.
+    /// The amount of jitter, from 0 to 1. With 0.5, each delay varies by up to 50% either way.
     pub randomization_factor: f64,
-    /// The factor by which each wait is longer than the previous one.
+    /// The factor by which the delay grows after each attempt.
     pub multiplier: f64,
-    /// The longest wait, before jitter.
+    /// The maximum delay, before jitter.
     pub max_interval: Duration,
-    /// When the first wait began; `None` before it and after a `reset`.
+    /// When the first delay began. `None` initially and after a `reset`.
     pub start_time: Option<Instant>,
-    /// Total time, counted from the first wait, after which there are no more attempts. `None`
-    /// sets no limit.
+    /// The time after `start_time` at which retries stop, or `None` for no limit.
     pub max_elapsed_time: Option<Duration>,
 }
 
 impl Default for ExponentialBackoff {
-    /// Starts at 500 ms and grows by a factor of 1.5 up to 60 s, with a jitter of 0.5, for 15
-    /// minutes.
+    /// Starts at 500 ms and grows by a factor of 1.5 up to 60 s, with a jitter of 0.5. Stops
+    /// retrying after 15 minutes.
     fn default() -> Self {
         let initial_interval = Duration::from_millis(500);
         Self {
@@ -98,36 +95,36 @@ impl Backoff for ExponentialBackoff {
 pub struct ExponentialBackoffBuilder(ExponentialBackoff);
 
 impl ExponentialBackoffBuilder {
-    /// Starts from the defaults.
+    /// Creates a builder with the default settings.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The first wait.
+    /// Sets the delay before the first retry.
     pub const fn with_initial_interval(&mut self, value: Duration) -> &mut Self {
         self.0.initial_interval = value;
         self
     }
 
-    /// How much of each wait is jitter, 0 to 1.
+    /// Sets the amount of jitter, from 0 to 1.
     pub const fn with_randomization_factor(&mut self, value: f64) -> &mut Self {
         self.0.randomization_factor = value;
         self
     }
 
-    /// The factor by which each wait is longer than the previous one.
+    /// Sets the factor by which the delay grows after each attempt.
     pub const fn with_multiplier(&mut self, value: f64) -> &mut Self {
         self.0.multiplier = value;
         self
     }
 
-    /// The longest wait.
+    /// Sets the maximum delay, before jitter.
     pub const fn with_max_interval(&mut self, value: Duration) -> &mut Self {
         self.0.max_interval = value;
         self
     }
 
-    /// Total time after which there are no more attempts. `None` sets no limit.
+    /// Sets the total time after which retries stop. `None` means no limit.
     pub const fn with_max_elapsed_time(&mut self, value: Option<Duration>) -> &mut Self {
         self.0.max_elapsed_time = value;
         self

@@ -62,7 +62,7 @@ fn has_recorder() -> bool {
     metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
 }
 
-/// Handles that are in use and have not found a recorder.
+/// The live handles that are waiting for a recorder to be installed.
 static WAITING: Mutex<Waiting> = Mutex::new(Waiting {
     counters: None,
     gauges: None,
@@ -126,7 +126,7 @@ fn in_use<T>(handles: Handles<T>) -> impl Iterator<Item = Arc<Handle<T>>> {
     handles.filter_map(|(_, handle)| handle.upgrade())
 }
 
-/// A metric that waits for its recorder.
+/// A metric handle that buffers its value until a recorder is installed.
 struct Handle<T> {
     key: Key,
     /// The handle from the recorder that was current at registration, possibly a no-op.
@@ -162,8 +162,8 @@ impl<T> Handle<T> {
         self
     }
 
-    /// Returns the recorder's handle. Call after buffering a value, so that either the thread that
-    /// sets the handle flushes the value or this call sees the handle.
+    /// Returns the installed recorder's handle, if any. Call this after buffering a value, so that
+    /// the value is not lost if another thread installs the handle concurrently.
     fn real(&self) -> Option<&T> {
         if self.real.get().is_none() && has_recorder() {
             hand_over();
@@ -249,7 +249,7 @@ impl GaugeFn for Handle<Gauge> {
         self.under.set(value);
         self.buffered.swap(value.to_bits(), Ordering::AcqRel);
         if let Some(real) = self.real() {
-            // The value may or may not have been flushed by another thread.
+            // Clear the buffer and set the gauge directly, since a concurrent flush may miss it.
             self.buffered.swap(0, Ordering::AcqRel);
             real.set(value);
         }

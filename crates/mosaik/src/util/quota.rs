@@ -1,4 +1,4 @@
-//! [`Quota`]: limits how much of a resource each peer holds, and all peers together.
+//! [`Quota`]: per-peer and total limits on the use of a resource.
 
 use {
     super::PeerId,

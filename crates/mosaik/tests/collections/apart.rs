@@ -98,7 +98,7 @@ macro_rules! twice {
     }};
 }
 
-/// The number of commands that makes a fork win. Every losing fork in these tests commits fewer.
+/// Committing this many commands makes a fork win the merge, as the other fork commits fewer.
 const WINNING_COMMANDS: u8 = 40;
 
 // Guarantees: H1 to H4
@@ -198,7 +198,7 @@ async fn finished_jobs_stay_finished_and_claims_end() {
     const LEASE: Duration = Duration::from_hours(1);
     let nodes = strangers().await;
     let [winner, loser] = twice!(PriorityQueue<u8, char, u8>, nodes);
-    // Both claims get the same command number in their respective forks.
+    // Give both claims the same command number, to check that the merge keeps them distinct.
     ok(winner.insert(0, 'w', 0)).await;
     ok(loser.insert(0, 'l', 0)).await;
     let kept = ok(winner.claim_next(LEASE)).await;

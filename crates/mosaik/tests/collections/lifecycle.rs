@@ -1,4 +1,4 @@
-//! Stalls, and leaving, deleting and recovering collections.
+//! Tests how collections stall, and how they are left, deleted and recovered.
 
 use {
     super::{

@@ -44,7 +44,7 @@ const MEMBERS: usize = 3;
 const CLIENTS: usize = 8;
 /// The number of faults injected per run.
 const FAULTS: u64 = 3;
-/// The number of completed operations that shows that a member is making progress.
+/// A member counts as making progress once it completes this many operations.
 const MIN_OPERATIONS: usize = 20;
 
 /// The lock's lease, set to the minimum allowed.

@@ -27,7 +27,7 @@ async fn of_all_who_want_the_lock_one_has_it_at_a_time() {
     let nodes = nodes(network_id(), 3).await;
     let (inside, turns) = (Arc::<AtomicU32>::default(), Arc::<AtomicU32>::default());
     let workers = nodes.iter().map(|node| {
-        // The long lease shows that dropping a guard always releases the lock before expiry.
+        // Use a long lease, so that only dropping the guard can release the lock in time.
         let lock = Lock::new_with_config(node, "lock", among(3)).with_lease(LEASE * 300);
         let (inside, turns) = (Arc::clone(&inside), Arc::clone(&turns));
         let id = node.local().id();
@@ -140,7 +140,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
-    // The holder gives up the lock a quarter of the lease before another node can acquire it.
+    // A disconnected holder gives up the lock `LEASE / 4` before another node can acquire it.
     const LEASE: Duration = Duration::from_secs(4);
     let nodes = nodes(network_id(), 3).await;
     let open = |node: &Network| {

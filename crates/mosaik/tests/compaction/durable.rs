@@ -100,7 +100,7 @@ async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
     for member in &members {
         member.is_cut().await;
     }
-    // The second start checks that the state received during the first was persisted.
+    // Start twice, to check that the member persists the state that it receives on the first start.
     for start in 0..2 {
         let back = on_disk(network, directories[2].path(), nodes.first()).await;
         let member = join_group_of(3, &back, true);
@@ -327,13 +327,14 @@ async fn who_goes_on_alone_says_so_and_keeps_its_state() {
             .all(|lost| lost.group.status().voters().count() == 3)
     })
     .await;
-    // A group of three durable voters does not remove dead ones, so it loses its majority.
+    // Stop two of the three voters. Dead durable voters are not removed, so the majority is lost.
     drop(lost);
     tokio::join!(second.close(), third.close());
     let mut events = member.group.events();
     let (from, into) = within("it goes on", async {
         loop {
-            // A leader ignores `recover` until it notices that it has lost its majority.
+            // Keep calling `recover`: a leader ignores it until it notices the loss of its
+            // majority.
             member.group.recover();
             let next = tokio::time::timeout(core::time::Duration::from_millis(200), events.recv());
             if let Ok(Ok(Event::Continued { from, into })) = next.await {

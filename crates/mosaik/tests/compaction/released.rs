@@ -59,7 +59,7 @@ impl StateMachine for Tagged {
     }
 }
 
-/// Locks the fixture against other test processes. All its copies hold the same node identity.
+/// Locks the fixture, so that parallel tests never run two nodes with its identity at once.
 fn lock_fixture() -> std::fs::File {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tgz");
     let file = std::fs::File::open(path).expect("the fixture exists");
@@ -113,7 +113,7 @@ async fn directories_of_released_versions_open_whole() {
     }
 }
 
-/// The fixture's version did not record a group's location, which is how copies are detected.
+/// A backup must be detected as a copy, even if the old version did not record where it was stored.
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_from_a_backup_of_a_released_directory_is_a_new_incarnation() {

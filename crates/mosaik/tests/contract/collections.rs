@@ -38,7 +38,7 @@ collection!(writer Genesis = Once<String>, "contract.genesis");
 collection!(pub Jobs = PriorityQueue<u8, u64, String, 100>, "contract.jobs");
 collection!(pub lower_case<T: Value> = Vec<T>, "contract.generic");
 collection! {
-    /// More than one parameter, with bounds of different kinds.
+    /// A definition with two type parameters that have different bounds.
     Two<K: Key, V: Value> = Map<K, V>, "contract.two",
 }
 

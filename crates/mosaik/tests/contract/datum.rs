@@ -14,7 +14,7 @@ use {
     std::{fmt, string::FromUtf8Error},
 };
 
-/// A price in cents, written as text: no `Serialize`, no `Deserialize`.
+/// A price in cents that is encoded as text and does not implement the serde traits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Price(u32);
 

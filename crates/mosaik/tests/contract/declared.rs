@@ -48,7 +48,7 @@ stream!(producer Produced = u8, "contract.one.sided", max_consumers: 1);
 stream!(consumer Consumed = u8, "contract.one.sided");
 stream!(pub lower_case<T: Datum> = T, "contract.generic");
 stream! {
-    /// More than one parameter, with bounds of different kinds.
+    /// A definition with two type parameters that have several bounds each.
     Two<A: Datum + Serialize + DeserializeOwned, B: Datum + Serialize + DeserializeOwned> = (A, B),
     "contract.two",
 }

@@ -36,7 +36,7 @@ async fn grow(nodes: &mut Vec<Network>, count: usize, network: Digest, dht: &Tes
             id == node.local().id() || catalog.get(&id).is_some()
         })
     };
-    // The handshakes of 35 nodes are slow on a busy machine.
+    // Allow a long timeout, because the handshakes of 35 nodes are slow on a busy machine.
     while !nodes.iter().all(knows_all) {
         assert!(
             started.elapsed() < seconds(180),

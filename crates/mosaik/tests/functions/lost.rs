@@ -126,7 +126,7 @@ async fn calls_of_a_handler_that_dies_are_unknown_if_they_may_not_run_twice() {
     assert_eq!(succeeds("the next", caller.call(1)).await, 2);
 }
 
-/// After a handler dies, only its claim on the key stops others from executing the request again.
+/// A dead handler's claim on the idempotency key must stop others from executing the request again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_their_keys() {
     let nodes = nodes(network_id(), 4).await;

@@ -63,7 +63,7 @@ fn nobody_waits_for_a_network_that_was_dropped_outside_its_runtime() {
     });
 }
 
-/// A number that panics when decoded as [`POISON`], except on the proposing thread.
+/// A number whose decoding panics if it equals [`POISON`], except on the proposing thread.
 #[derive(Clone, Debug, Serialize)]
 struct Touchy(i64);
 
@@ -272,7 +272,7 @@ async fn what_waits_for_more_to_come_is_proposed_before_its_group_is_left() {
         let group = join_with(&node, alone.clone());
         within("online", group.when().online()).await;
         assert_eq!(sum(&group).await, (asked, asked as u64));
-        // Commands submitted while others are in flight linger to form a batch.
+        // Commands submitted while others are in flight are delayed to form a batch.
         for _ in 0..6 {
             drop(group.execute(1));
             asked += 1;

@@ -1,4 +1,4 @@
-//! Checks that invalid input closes the offending lane while the group keeps working.
+//! Checks that invalid input closes only its lane (group sub-stream), and the group keeps working.
 
 use {
     crate::support::{
@@ -77,7 +77,7 @@ impl Stranger {
         stopped.expect("the link lives").map(VarInt::into_inner)
     }
 
-    /// Reads the first lane that the node opens to its end.
+    /// Accepts the first lane that the node opens, and returns all its data.
     async fn told(&self) -> Vec<u8> {
         loop {
             let (mut answer, mut theirs) =
@@ -136,7 +136,7 @@ impl Stranger {
         (lane, from, slot)
     }
 
-    /// Accepts the node's lane, and returns it with the slot and nonce of the hello for `group`.
+    /// Accepts the node's lane. Also returns the slot and nonce from its hello message for `group`.
     async fn hello_of(&self, group: &Digest) -> (RecvStream, u32, u64) {
         loop {
             let (mut answer, mut theirs) =

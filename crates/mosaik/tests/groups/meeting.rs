@@ -95,7 +95,7 @@ async fn a_peer_without_a_ticket_is_refused_and_both_sides_say_why() {
     let one = join(&nodes[0]);
     let two = join(&nodes[1]);
     let (mut of_one, mut of_two) = (one.events(), two.events());
-    // Filter by side: the ticket holder may also be refused until its ticket has propagated.
+    // Match on the refusing side, because a node is also refused until its ticket has propagated.
     let refused = |side| {
         move |event| match event {
             Event::Refused { reason, by, .. } if by == side => Some(reason.to_string()),

@@ -274,7 +274,7 @@ async fn providers_follow_the_group_and_talk_to_each_other() {
             others.copied().collect::<BTreeSet<_>>() == heard
         })
     };
-    // Hellos are sent on commit, so keep committing until all bonds have carried one.
+    // Hello messages are sent on commit, so keep committing until all members have exchanged one.
     within("everyone has heard everyone", async {
         while !met() {
             let member = &members[n as usize % 3];

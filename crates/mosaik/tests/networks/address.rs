@@ -10,10 +10,10 @@ use {
     testkit::seconds,
 };
 
-/// Detecting a wake-up takes up to 1.7 s, and a repeated handshake 2 s. iroh's idle timeout alone
-/// would act 5 s after an outage, or 30 s after a change of address.
+/// Time limit for reconnecting: up to 1.7 s to detect a wake-up, plus 2 s to repeat a handshake.
+/// iroh's idle timeout alone would take 5 s after an outage, or 30 s after an address change.
 const RECONNECT_SECONDS: u32 = 5;
-/// Long enough for the peer to give up on the node.
+/// An outage long enough for the peer to consider the node dead.
 const OUTAGE: Duration = Duration::from_secs(25);
 
 fn wait_reconnected(receiver: &Process, since: Instant) {
@@ -32,7 +32,7 @@ fn timed_a_machine_that_gets_another_address_goes_on_and_loses_nothing() {
     for (machine, last) in [(0, 7), (1, 8), (0, 9)] {
         pair.machines[machine].move_to(last);
         let moved = Instant::now();
-        // Items that arrived before the move must not count as progress.
+        // Let items from before the move drain, so that they do not count as progress.
         std::thread::sleep(Duration::from_millis(50));
         wait_reconnected(&nodes[1], moved);
     }

@@ -9,7 +9,7 @@ use {
     testkit::{or_skip, seconds},
 };
 
-/// Relays and two machines, for a sender and a receiver that knows only the sender's id.
+/// A test setup with relays and two machines. The receiver knows only the sender's id.
 pub(crate) struct Pair {
     pub(crate) world: World,
     pub(crate) machines: [super::world::Machine; 2],

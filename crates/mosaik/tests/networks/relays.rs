@@ -51,7 +51,7 @@ fn check_failover(faults: &[RelayFault]) {
             RelayFault::Machine => pair.world.drop(&format!("ip daddr 10.90.{used}.2")),
         }
         let died = Instant::now();
-        // Items in flight must not count as progress.
+        // Let items in flight arrive first, so that they do not count as progress.
         std::thread::sleep(Duration::from_millis(300));
         nodes[1].wait_progress(seconds(FAILOVER_SECONDS));
         println!("{fault:?}: went on after {:?}", died.elapsed());
@@ -84,7 +84,7 @@ fn a_relay_with_a_wrong_certificate_holds_up_no_other() {
     };
     let nodes = pair.start_looking_for(&[77, 78, 79, 80]);
     nodes[1].wait_progress(seconds(60));
-    // Packets for the nonexistent peers would fill iroh's relay queue within 10 s.
+    // Run well past the 10 s in which packets for the nonexistent peers would fill iroh's queue.
     let long_enough = Instant::now() + Duration::from_secs(25);
     while Instant::now() < long_enough {
         nodes[1].wait_numbers(seconds(10));
@@ -121,7 +121,7 @@ fn a_relay_that_ends_disturbs_nobody_who_is_reached_directly() {
         nodes[1].discard_reports();
         relay.kill();
         nodes[1].wait("many numbers", |report| {
-            // A path is reported only when it changes.
+            // Paths are reported only on change, so any path report fails the test.
             assert!(!matches!(report, Report::Path { .. }), "{report:?}");
             matches!(report, Report::Numbers(count) if count % 1_000 == 0)
         });

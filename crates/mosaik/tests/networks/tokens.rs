@@ -75,7 +75,7 @@ async fn a_node_that_shows_a_new_ticket_in_time_stays_with_its_relay_and_comes_b
     let renewed = format!("\u{feff}{}\r\n", ticket(&key, &peer, 900));
     network.set_relay_token(&renewed).await.expect("it is good");
 
-    // Outlast the first ticket. The relay checks for expiry every second.
+    // Keep checking until the first ticket has expired. The relay checks for expiry every second.
     while started.elapsed() < Duration::from_secs(13) {
         let relay = network.status().relay.expect("one");
         assert!(relay.is_connected, "{relay:?}");

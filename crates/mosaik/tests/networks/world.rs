@@ -23,7 +23,7 @@ pub(crate) struct World {
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) host: Namespace,
-    /// Dropped after the host. A link disappears with either of its ends.
+    /// The NAT router. It is dropped after the host, because dropping it removes the host's link.
     router: Option<Namespace>,
     /// The site number, which is the third byte of the address.
     pub(crate) number: u8,

@@ -182,7 +182,7 @@ async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() 
     let node = node.expect("a node starts without its data");
     let kept = node.set_aside().expect("its data was set aside");
     assert!(kept.starts_with(place));
-    // The identity is not moved.
+    // Compare only the first three files, because the identity file is not moved.
     assert!(contents(kept)[..3] == bad[..3], "as it was");
     assert_eq!(node.local().id(), id, "it is the same node");
     let group = join(&node);

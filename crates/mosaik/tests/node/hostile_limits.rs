@@ -277,7 +277,7 @@ async fn whatever_is_refused_is_counted_by_its_reason() {
     })
     .await;
 
-    // More links than one peer may have.
+    // Open more links than one peer is allowed.
     let mut held = vec![connection];
     for _ in 0..Limits::DEFAULT.connections_per_peer {
         held.push(connect(&stranger, addr.clone(), MOSAIK).await);

@@ -29,7 +29,7 @@ use {
 
 const PROBE: &[u8] = &[2];
 const WHO_ARE_YOU: &[u8] = &[3];
-/// Bytes that one sub-stream may have in flight unread.
+/// Maximum unread bytes per sub-stream.
 const WINDOW: usize = Limits::DEFAULT.substream_window_bytes as usize;
 
 async fn stranger_using(transport: QuicTransportConfig) -> Endpoint {
@@ -216,7 +216,7 @@ async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_toget
     writers.shutdown().await;
 }
 
-/// Their combined unread data exceeds the receive window that an unadmitted peer gets.
+/// Together, the stalled subscriptions hold more unread data than a link's base receive window.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_stalled_subscriptions_slow_nothing_else_between_the_two_peers() {

@@ -1,4 +1,4 @@
-//! Merging two lineages whose state machine cannot be reset.
+//! Tests merging two forks of a group whose state machine cannot be reset.
 
 use {
     crate::support::machines::List,
@@ -46,7 +46,7 @@ async fn a_member_whose_machine_cannot_start_over_goes_on_voting_and_says_what_i
     two.execute(10).await.expect("executed");
     loser.discovery().dial(winner.local().addr()).await;
     two.when().leader_is(winner.local().id()).await;
-    // Two voters: neither commits anything without the other.
+    // Wait until both members vote, so that every commit needs the halted member.
     while one.status().voters().count() < 2 || two.status().halted.is_none() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -134,7 +134,7 @@ fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
     cluster.conclude();
 }
 
-/// After the restore, only member 1, which is down, has the commands acknowledged since the backup.
+/// After the restore, the commands acknowledged since the backup exist only on stopped member 1.
 // Guarantees: G1
 #[test]
 fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {

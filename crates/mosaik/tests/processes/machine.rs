@@ -36,7 +36,7 @@ pub(crate) enum Answer {
     Held(Vec<Id>),
 }
 
-/// Registers that also record each command's id and the value that it found.
+/// Registers that also record each command's id and the register's previous value.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Registers {
     values: BTreeMap<usize, u64>,
@@ -72,7 +72,7 @@ pub(crate) trait RegisterMachine:
     const PADDING: usize;
 }
 
-/// Has no snapshots, so members catch up by replaying the whole log.
+/// A state machine without snapshots, whose members catch up by replaying the whole log.
 #[derive(Default)]
 pub(crate) struct Replayed(Registers);
 
@@ -108,7 +108,7 @@ impl StateMachine for Replayed {
     }
 }
 
-/// Has snapshots, so the log is compacted and lagging members receive a snapshot.
+/// A state machine with snapshots, whose log is compacted. Lagging members receive a snapshot.
 #[derive(Default)]
 pub(crate) struct Snapshotted(Registers);
 

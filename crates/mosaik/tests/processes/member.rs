@@ -52,13 +52,13 @@ pub(crate) struct Identity {
     pub(crate) incarnation: u64,
     /// The data directory of a durable member.
     pub(crate) data: Option<PathBuf>,
-    /// Whether the test corrupted the data. Otherwise, corruption makes the start fail.
+    /// Whether the test corrupted the data on purpose. Unexpected corruption fails the start.
     pub(crate) damaged: bool,
     /// Whether members run in separate namespaces, and bootstrap from each other's addresses.
     pub(crate) routed: bool,
     /// Whether the state machine has snapshots, which enables log compaction.
     pub(crate) compacts: bool,
-    /// The host of a process that duplicates a member. Such a process runs no clients.
+    /// The host to run on if this process is a copy of a member. A copy runs no clients.
     pub(crate) copy_on: Option<usize>,
 }
 
@@ -403,7 +403,7 @@ async fn operate<M: RegisterMachine>(group: &Group<M>, id: Id, random: &mut Prng
         // Back off while the group is offline.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Limits the size of the history.
+    // Throttle the client to limit the size of the history.
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 

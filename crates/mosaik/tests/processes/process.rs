@@ -131,7 +131,7 @@ impl Cluster {
         Self::begin(members, durable, false, None)
     }
 
-    /// Like [`start`](Self::start), with a router between the members. Returns `None` on a skip.
+    /// Starts members connected through a router. Returns `None` if the test must be skipped.
     pub(crate) fn routed(members: usize, durable: bool) -> Option<Self> {
         Self::router(members).map(|router| Self::begin(members, durable, false, Some(router)))
     }
@@ -192,7 +192,7 @@ impl Cluster {
         self.processes[member].is_some()
     }
 
-    /// Drops all packets in these directions, and restores the other directions.
+    /// Drops all packets in the directions `ways`, and unblocks all other directions.
     pub(crate) fn cut(&mut self, ways: &BTreeSet<Way>) {
         let router = self.router.as_mut();
         router.expect("a router").cut(ways);
@@ -256,7 +256,7 @@ impl Cluster {
     pub(crate) fn spawn(&mut self, member: usize) {
         assert!(self.processes[member].is_none(), "already running");
         let data = self.directory.file(format!("data-{member}"));
-        // A process that came online has already dealt with any corruption.
+        // Clear the flag if the last process came online, because it has handled the corruption.
         self.damaged[member] &= !self.state(member).worked;
         let identity = Identity {
             network: self.directory.path().to_string_lossy().into_owned(),
@@ -388,7 +388,7 @@ impl Cluster {
     /// Makes `member` the leader with at most one transfer request. Only for `timed_` tests,
     /// because a leader abandons a transfer that takes too long.
     pub(crate) fn lead(&mut self, member: usize) {
-        // A member whose operations succeed has caught up with the log.
+        // Wait for successful operations, which show that the member has caught up with the log.
         self.wait_progress_of(&[member], PROGRESS_OPS / 10);
         let leader = self.wait("exactly one member leads", |observed| {
             observed.sole_leader()
@@ -402,7 +402,7 @@ impl Cluster {
             observed.sole_leader().filter(|next| *next != leader)
         });
         assert_eq!(successor, member);
-        // After ten election timeouts, the change would be due to an unrelated election.
+        // Allow ten election timeouts. A later change would come from an unrelated election.
         assert!(requested.elapsed() < seconds(5), "the transfer was late");
     }
 

@@ -23,7 +23,7 @@ const SEED: &str = "MOSAIK_FAULTS_SEED";
 const MEMBERS: usize = 5;
 const ROUND_DURATION: Duration = Duration::from_mins(2);
 const DEFAULT_DURATION: Duration = Duration::from_secs(15);
-/// Longer than a connection's idle timeout.
+/// A partition duration that exceeds a connection's idle timeout.
 const LONG_PARTITION: Duration = Duration::from_secs(35);
 /// After this many faults, all are repaired and the group must recover.
 const FAULTS_PER_CHECK: u32 = 12;

@@ -56,7 +56,7 @@ impl Shape {
         }
     }
 
-    /// Returns the members of which at least one must make progress during the partition.
+    /// Returns the members that may make progress during the partition. At least one must.
     pub(crate) fn working(self, members: usize) -> Vec<usize> {
         let all = 0..members;
         match self {

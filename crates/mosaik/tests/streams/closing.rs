@@ -77,7 +77,7 @@ async fn a_stalled_reader_does_not_keep_a_closing_node_from_being_missed() {
     }
 }
 
-/// Sends more than QUIC buffers, drops the producer, and then closes or drops the network.
+/// Sends more data than QUIC can buffer, drops the producer, and then closes or drops the network.
 async fn send_and_leave(network: Network, mut producer: Producer<Vec<u8>>, closes: bool) -> u64 {
     // Dropping a network flushes for 5 s. The slow reader needs about 1 s for this many items,
     // which leaves a margin for a busy machine.

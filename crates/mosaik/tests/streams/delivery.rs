@@ -27,7 +27,7 @@ async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
     (got, consumer)
 }
 
-/// Regression test: the producer started with the first subscriber, so the others missed items.
+/// Regression test: sending began once one consumer had subscribed, so the others missed items.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last() {

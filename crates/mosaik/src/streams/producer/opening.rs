@@ -38,7 +38,7 @@ impl Arrivals {
     }
 }
 
-/// A guard that releases the first items on drop.
+/// Ends the startup phase on drop, so that the producer stops retaining its first items.
 struct Opening<'s>(&'s Shared);
 
 impl Drop for Opening<'_> {
@@ -102,7 +102,7 @@ fn is_anybody_missing(streams: &Streams, shared: &Shared) -> bool {
         let consumers = peer.consumers_of(stream).unwrap_or(0);
         consumers > shared.arrivals.of(peer.id())
             && discovery.is_eligible(peer)
-            // A peer whose validation is pending may still be admitted.
+            // Also wait for a peer whose validation is pending, because it may still be admitted.
             && !matches!(shared.policy.known(peer), Some(Err(_)))
     })
 }

@@ -79,12 +79,12 @@ async fn admit(
     let serving: Vec<Registered> = {
         let producers = streams.0.producers.lock();
         let of_stream = producers.get(&incoming.resource).into_iter().flatten();
-        // Oldest first: a closed producer may still have items for this consumer.
+        // Keep the oldest producer first: even if closed, it may have items for this consumer.
         let serves = |one: &&Registered| one.shared.serves(greeting.resume.as_ref());
         let serving = of_stream.map(|(_, one)| one).filter(serves);
         serving.cloned().collect()
     };
-    // A stream may be produced as several types.
+    // Producers of one stream may differ in item type, so prefer one that the consumer can read.
     let readable = |one: &&Registered| one.offered.differs(&greeting.shape).is_none();
     let one = serving.iter().find(readable).or(serving.first());
     let one = one.ok_or((None, StreamNotFound::REASON))?;
@@ -103,7 +103,7 @@ async fn admit(
     }
     let admitted = shared.policy.admit(&peer).await;
     let expiration = admitted.map_err(|_| refuse(NotAllowed::REASON))?;
-    // Validation may have covered only the connections that are still open.
+    // Refuse if the connection closed meanwhile, because validators check only open connections.
     if !incoming.is_connected() {
         return Err(refuse(NotAllowed::REASON));
     }
@@ -194,7 +194,7 @@ async fn run_subscription(
         expiration,
         ..
     } = admitted;
-    // A consumer that misses the reply subscribes again.
+    // If the handshake fails, a new consumer simply subscribes again, so count no loss for it.
     let if_interrupted = if subscription.continues {
         Ended::Lost
     } else {
@@ -242,7 +242,7 @@ async fn run_subscription(
         stats: Arc::new(Stats::new(streams.labels(&shared.config.stream_id))),
     };
     let channel = Channel::open(subscription, channel, state);
-    // The keeper skipped this channel for any entry update since admission.
+    // Recheck the peer if its entry changed after admission, while the channel was not yet listed.
     let known = streams.0.discovery.entry(&subscription.peer);
     if known.is_some_and(|known| known.update_version() != admitted_by) {
         keeper::recheck(streams, &shared, subscription.id, &consumer);
@@ -321,7 +321,6 @@ impl Drop for Channel {
     }
 }
 
-/// Converts a subscription id to its channel key.
 fn key_of(id: SubscriptionId) -> Digest {
     Digest::from_u64(id)
 }

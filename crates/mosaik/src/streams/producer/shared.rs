@@ -1,4 +1,4 @@
-//! State shared by a producer's handles, writers, server and keeper.
+//! State shared by a producer's handles and background tasks.
 
 use {
     super::{
@@ -138,13 +138,12 @@ pub(super) struct State {
     tally: Tally,
 }
 
-/// A subscription's metadata.
 #[derive(Clone, Copy)]
 struct SubscriptionInfo {
     peer: PeerId,
-    /// The loss to announce before the first item.
+    /// The missed items to report to the consumer before sending the first item.
     missed: Missed,
-    /// The consumer's total loss from this producer, including `missed`.
+    /// All items that the consumer has missed from this producer, including `missed`.
     loss: Loss,
     /// The id of the resumed subscription, which the consumer uses until it gets our reply.
     continues: Option<SubscriptionId>,
@@ -165,7 +164,7 @@ impl SubscriptionInfo {
     }
 }
 
-/// The last items, for consumers that come late.
+/// The most recent items, retained for consumers that subscribe later.
 struct History {
     frames: VecDeque<Bytes>,
     items: usize,
@@ -186,9 +185,9 @@ pub(super) struct Subscription {
     pub(super) writer_state: Arc<WriterState>,
     /// The offset of the first item, delivered or missed.
     pub(super) start: u64,
-    /// Items missed since the subscription that this one continues.
+    /// Items that the consumer missed since its previous subscription.
     pub(super) missed: Missed,
-    /// The number of earlier items, if the consumer may be entitled to them.
+    /// The number of items before `start`, or `None` if there are none or the consumer is resuming.
     pub(super) before: Option<u64>,
     /// Whether this resumes a retained subscription.
     pub(super) continues: bool,
@@ -281,7 +280,7 @@ impl Shared {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// Ready when an item can be pushed. Fails if the producer is closed.
+    /// Polls for capacity to push an item. Fails if the producer is closed.
     pub(super) fn poll_capacity(&self, cx: &Context<'_>) -> Poll<Result<(), ()>> {
         let mut state = self.state.lock();
         if state.fanout.is_closed() {
@@ -392,7 +391,7 @@ impl Shared {
         let (id, writer_state) = state.fanout.subscribe(is_filtered, history);
         let announced = resume.and_then(|resume| {
             let old = resume.subscribed.subscription;
-            // The old subscription may still look connected.
+            // Look in `infos` first, in case the old connection's failure is not yet detected.
             let open = state.infos.remove(&old).map(|info| info.loss);
             open.or_else(|| state.tally.returned(old))
         });
@@ -430,12 +429,12 @@ impl Shared {
             let mut known = of_peer.map(|(id, info)| (*id, *info));
             let (old, info) =
                 known.find(|(id, info)| *id == name || info.continues == Some(name))?;
-            // A consumer that uses an earlier id has received nothing under this one.
+            // If the consumer sent an id older than `old`, it has received nothing from `old`.
             let received = if old == name { resume.received } else { 0 };
             let announced = info.missed.at_least();
             let items = received.saturating_sub(announced);
             let (id, writer_state) = state.fanout.resume(old, items, &mut wake)?;
-            // The loss announcement precedes the first item, so it may have arrived already.
+            // Do not announce the missed items again if the consumer's count includes them.
             let missed = if received > 0 && received >= announced {
                 Missed::Counted(0)
             } else {
@@ -491,7 +490,7 @@ impl Shared {
         let mut none = Selector::new(Criteria::default());
         let selector = match one {
             Some(one) => {
-                // Reset the selector, which now sees every item from the first.
+                // Reset the selector's state, because filtering restarts at the first item.
                 one.selector = Selector::new(one.selector.criteria().clone());
                 &mut one.selector
             }
@@ -565,7 +564,7 @@ impl Shared {
         self.ended.notify_waiters();
         self.confirmed.notify_waiters();
         if let Some((consumer, items)) = given_up {
-            // Losses of a consumer that may return are counted when it does.
+            // Count only final losses here. Other losses are counted when the consumer resumes.
             self.meter.dropped.increment(items);
             let (stream, consumer) = (self.config.stream_id, consumer.fmt_short());
             tracing::warn!(%stream, %consumer, items, ?ended, "a consumer did not get everything");
@@ -582,7 +581,7 @@ impl Shared {
         }
     }
 
-    /// Items that a subscription's consumer has not confirmed.
+    /// Returns the number of items that a subscription's consumer has not confirmed.
     pub(super) fn outstanding(&self, id: SubscriptionId) -> u64 {
         self.state.lock().fanout.outstanding(id)
     }
@@ -631,7 +630,7 @@ impl Shared {
         Poll::Pending
     }
 
-    /// How the producer's side ended a subscription, if it did.
+    /// Returns how the producer ended a subscription, or `None` if it has not done so.
     pub(super) fn cut_off(&self, id: SubscriptionId) -> Option<Ended> {
         let state = self.state.lock();
         let cut = state.fanout.cut_reason(id).map(Ended::Cut);
@@ -649,7 +648,7 @@ impl Shared {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// Ends a subscription for a reason.
+    /// Tells a subscription's writer to disconnect the consumer with `reason`.
     pub(super) fn cut(&self, id: SubscriptionId, reason: Reason) {
         let mut wake = Vec::new();
         self.state.lock().fanout.cut(id, reason, &mut wake);
@@ -678,7 +677,7 @@ impl Shared {
         self.shutting_down.send_replace(true);
     }
 
-    /// Allows the first items to be released as soon as the queue is full.
+    /// Allows the items retained since startup to be released once the queue is full.
     pub(super) fn allow_first_release(&self) {
         let mut wake = Vec::new();
         {
@@ -690,7 +689,7 @@ impl Shared {
         self.confirmed.notify_waiters();
     }
 
-    /// Stops retaining the first items.
+    /// Releases the items retained since startup for expected consumers.
     pub(super) fn release_first(&self) {
         let mut wake = Vec::new();
         {
@@ -726,7 +725,7 @@ impl Shared {
             return true;
         }
         match resume.filter(|resume| resume.subscribed.session == self.session) {
-            // A consumer that has seen this producer end needs its successor.
+            // Resume only a subscription that still exists. Other consumers need a newer producer.
             Some(resume) => {
                 let name = resume.subscribed.subscription;
                 let mut infos = state.infos.iter();
@@ -756,7 +755,7 @@ impl Shared {
         (consumers, items)
     }
 
-    /// Resolves when the producer was online for the first time.
+    /// Resolves once the producer has been online at least once.
     pub(super) async fn first_online(&self) {
         // Cannot fail: `self` owns the sender.
         let _ = self.was_online.subscribe().wait_for(|online| *online).await;
@@ -825,12 +824,12 @@ impl State {
         }
     }
 
-    /// Returns the loss of a returning consumer with a filter.
+    /// Returns how many matching items a filtered consumer missed while disconnected.
     fn missed(&mut self, peer: PeerId, resume: Resume) -> Missed {
         if let Some(missed) = self.absences.take(peer, resume, Instant::now()) {
             return missed;
         }
-        // The consumer may reconnect before this side notices the lost connection.
+        // Search the open subscriptions too, in case the disconnect is not yet detected.
         let id = resume.subscribed.subscription;
         let open = self
             .filtered
@@ -852,7 +851,7 @@ impl History {
         self.frames.push_back(frame);
     }
 
-    /// The last `count` wanted items, oldest first.
+    /// Returns the last `count` items that match `selector`, oldest first.
     fn last(&self, count: u64, selector: &mut Selector, matches: Matches) -> VecDeque<Bytes> {
         let mut last = VecDeque::new();
         for frame in &self.frames {
@@ -867,14 +866,14 @@ impl History {
     }
 }
 
-/// Encodes into a buffer that is reused by the thread, so that small items allocate nothing.
+/// Calls `encode` with a reusable thread-local buffer, to avoid allocating for small items.
 pub(super) fn with_scratch<R>(encode: impl FnOnce(&mut BytesMut) -> R) -> R {
     thread_local! {
         static SCRATCH: core::cell::Cell<BytesMut> = core::cell::Cell::default();
     }
     /// Maximum capacity retained between items.
     const KEPT_BYTES: usize = 64 << 10;
-    // Taken, not borrowed: encoding an item may send another.
+    // Move the buffer out of the cell, because `encode` may send an item and reenter this function.
     let mut scratch = SCRATCH.take();
     let result = encode(&mut scratch);
     if scratch.capacity() <= KEPT_BYTES {

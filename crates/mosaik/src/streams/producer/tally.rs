@@ -9,7 +9,7 @@ use {
 /// Maximum number of disconnected consumers tracked individually.
 const ABSENT_MAX: usize = 4_096;
 
-/// Every consumer that the producer served has everything that was accepted for it.
+/// A successful delivery: every consumer that stayed subscribed received all its items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Delivered {
@@ -19,14 +19,14 @@ pub struct Delivered {
     pub left: usize,
 }
 
-/// Some consumers did not get everything that the producer accepted for them.
+/// A failed delivery: some consumers did not receive all their items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Undelivered {
     /// The number of consumers that are missing items.
     pub consumers: usize,
-    /// How many items these consumers have not confirmed or were told that they missed, in total.
-    /// Losses whose number is not known are not included.
+    /// The total number of items that these consumers missed or did not confirm. Gaps of unknown
+    /// size are not included.
     pub items: u64,
     /// The consumers that are not missing any items.
     pub delivered: Delivered,
@@ -69,7 +69,7 @@ impl Loss {
     }
 }
 
-/// The subscriptions that have ended.
+/// Delivery totals for the subscriptions that have ended.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     delivered: Delivered,

@@ -70,7 +70,7 @@ pub(super) async fn run(
             subscription.shared.confirm(subscription.id, items);
         };
         reported.listen(&mut recv, on_report).await;
-        // The write side detects the end of the sub-stream.
+        // Never resolve, because the writing future detects the end of the sub-stream.
         core::future::pending::<Ended>().await
     };
     let stopped = send.stopped();
@@ -92,7 +92,7 @@ pub(super) async fn run(
             Err(_) => lost(&link),
         }
     };
-    // A consumer that loses admission gets no more items, even queued ones.
+    // Poll `cut` first, so that a consumer that loses admission gets no queued items.
     let ended = tokio::select! {
         biased;
         ended = cut(subscription) => ended,
@@ -170,7 +170,7 @@ async fn serve(
     link: &LinkUse,
 ) -> Ended {
     let Some(ended) = write(subscription, stats, send, reported).await else {
-        // The caller finds out why the consumer stopped reading.
+        // The consumer stopped reading. Stay pending while the caller determines why.
         return core::future::pending().await;
     };
     if ended != Ended::Drained {
@@ -198,7 +198,7 @@ async fn serve(
     core::future::pending().await
 }
 
-/// The frames that announce what was missed.
+/// Encodes the frames that tell the consumer how many items it missed.
 fn announcement(missed: Missed) -> Bytes {
     let mut frames = BytesMut::new();
     match missed {

@@ -37,11 +37,11 @@ pub struct ChannelInfo {
     pub(crate) stats: Arc<Stats>,
 }
 
-/// Channels, each under an id of its own.
+/// The active channels, keyed by channel id.
 pub type ActiveChannelsMap = HashMap<Digest, ChannelInfo>;
 
 impl ChannelInfo {
-    /// The stream.
+    /// Returns the id of the stream.
     pub const fn stream_id(&self) -> &StreamId {
         &self.stream_id
     }
@@ -51,12 +51,12 @@ impl ChannelInfo {
         &self.criteria
     }
 
-    /// The producer's node.
+    /// Returns the peer id of the producer's node.
     pub const fn producer_id(&self) -> &PeerId {
         &self.producer_id
     }
 
-    /// The consumer's node.
+    /// Returns the peer id of the consumer's node.
     pub const fn consumer_id(&self) -> &PeerId {
         &self.consumer_id
     }
@@ -76,7 +76,7 @@ impl ChannelInfo {
         &self.state
     }
 
-    /// Counts of what has passed through the channel.
+    /// Returns the channel's item and byte counters.
     pub fn stats(&self) -> &Stats {
         &self.stats
     }

@@ -8,17 +8,16 @@ use {
 conditions! {
     /// A condition on the connected channels of a producer or consumer.
     ///
-    /// It is met when at least as many channels as set with `minimum_of` are connected to peers that
-    /// have all the tags and meet all the predicates. You can await it, or compare it with a `bool`.
+    /// The condition is met when at least `minimum_of` channels are connected to peers that match
+    /// all tags and predicates. You can await it, or compare it with a `bool`.
     pub struct ChannelConditions on ActiveChannelsMap, peer: ChannelInfo::peer, counts: ChannelInfo::is_connected;
     /// Requires at least `min` channels. Default: 1.
     minimum_of;
-    /// Counts only channels to peers that have all of these tags, and all tags that were added
-    /// before.
+    /// Counts only channels to peers that have all of these tags. Repeated calls add tags.
     with_tags;
-    /// Counts only channels to peers that meet this predicate, and all that were added before.
+    /// Counts only channels to peers that meet this predicate. Repeated calls add predicates.
     with_predicate;
-    /// Resolves when the condition is met. If it is not met when the producer or consumer is gone, it
-    /// never resolves.
+    /// Resolves when the condition is met. Never resolves if the producer or consumer is dropped
+    /// while the condition is unmet.
     Future;
 }

@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// Counts of what has passed through a channel, a consumer or a producer since it was created.
+/// Cumulative item and byte counters of a channel, consumer or producer.
 #[derive(Debug)]
 pub struct Stats {
     datums: AtomicUsize,
@@ -36,12 +36,12 @@ impl Stats {
         self.datums.load(Ordering::Relaxed)
     }
 
-    /// The encoded size of these items in bytes, without framing.
+    /// Returns the encoded size of the transferred items in bytes, without framing.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// How many items were lost and announced as lost.
+    /// Returns the number of items reported as lost.
     pub fn missed(&self) -> usize {
         self.missed.load(Ordering::Relaxed)
     }
@@ -51,7 +51,7 @@ impl Stats {
         self.connected_at.lock().map(|since| since.elapsed())
     }
 
-    /// The labels of the metrics these counts belong to.
+    /// Returns the metric labels for these counters.
     pub const fn labels(&self) -> &[(&'static str, String); 2] {
         &self.network_label
     }

@@ -87,7 +87,7 @@ struct Inner {
 #[derive(Default)]
 struct Peers {
     known: HashMap<PeerId, PeerState>,
-    /// Whether a possibly admitted peer has been evicted.
+    /// Whether a peer was evicted from `known` while its `may_be_admitted` flag was set.
     evicted_admitted: bool,
 }
 
@@ -188,7 +188,7 @@ impl Inner {
         }
     }
 
-    /// Releases a held connection if the same processor, `signer`, attests it. Closes it otherwise.
+    /// Challenges a held connection, and closes it unless the processor `signer` attests it.
     async fn attest_held(self: Arc<Self>, hold: Hold, signer: String) {
         let link = hold.link();
         let (peer, secret) = (link.peer(), secret(&link));
@@ -207,7 +207,7 @@ impl Inner {
         let mut peers = self.peers.lock();
         let known = peers.known.entry(peer).or_default();
         known.connections.insert(secret, Proof::Received(evidence));
-        // The proof is stored before the connection becomes visible.
+        // Release the connection only now, so that it is never visible without its proof.
         drop(hold);
         drop(peers);
         self.changes.tell();
@@ -286,7 +286,7 @@ impl Inner {
         }
         for (link, why) in refused {
             if is_proven {
-                // The genuine guest is on another connection.
+                // Another connection is attested, so close this connection and keep the peer.
                 self.cut(&link);
             } else {
                 denial = Some(why);

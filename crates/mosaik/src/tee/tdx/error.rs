@@ -1,4 +1,4 @@
-//! Why a ticket cannot be made or read.
+//! Errors from creating or parsing a TDX ticket.
 
 use super::{QuoteGenerationError, QuoteParseError};
 

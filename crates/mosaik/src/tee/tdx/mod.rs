@@ -50,5 +50,5 @@ pub use {
 
 use mosaik_primitives::UniqueId;
 
-/// The class of tickets with evidence of TDX guests.
+/// The ticket class for TDX attestation evidence.
 pub const TICKET_CLASS: UniqueId = Tdx::CLASS;

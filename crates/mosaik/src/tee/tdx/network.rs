@@ -155,8 +155,8 @@ impl NetworkTdxOps<'_> {
     /// while all its connections are attested, so a new connection can interrupt its traffic until
     /// the quote arrives.
     ///
-    /// Peers must have [installed their ticket](Self::install_own_ticket); tickets that the program has added
-    /// itself are not enough.
+    /// Peers must call [`install_own_ticket`](Self::install_own_ticket) to answer challenges.
+    /// Adding a ticket manually is not enough.
     pub fn challenge(&self, policy: Tdx) -> Challenged {
         Challenged::new(policy, self.network.discovery().links())
     }

@@ -32,7 +32,7 @@ use {
 
 pub(super) type Server = Arc<dyn Fn(Incoming) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// A sub-stream that a peer wants to open; dropping it refuses it without a reason.
+/// A peer's request to open a sub-stream. Dropping it refuses the request without a reason code.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     pub(crate) peer: PeerId,
@@ -74,8 +74,8 @@ impl Incoming {
         }
     }
 
-    /// Releases the unanswered-sub-stream permit before long-running work. The response must start
-    /// with the output of [`accepted`].
+    /// Stops counting the sub-stream against the peer's quota of unanswered requests. Call this
+    /// before long-running work, and start the response with the output of [`accepted`].
     pub(crate) fn begin(self) -> Begun {
         Begun {
             send: self.send,
@@ -155,7 +155,7 @@ impl Begun {
         let _ = self.send.reset(unused.to_code());
     }
 
-    /// As [`Incoming::refuse`], if nothing has been written yet.
+    /// Refuses the request like [`Incoming::refuse`]. Call this only before writing a response.
     pub(crate) async fn refuse(self, reason: impl Into<Reason>) {
         drop(self.recv);
         refuse(self.send, reason.into(), self.max_wait).await;
@@ -233,7 +233,7 @@ impl Links {
             };
             let pending = self.0.limits.pending_handshakes - handshakes.available_permits();
             if pending > self.0.limits.retry_above && !incoming.remote_addr_validated() {
-                // Cannot fail for an address that is not validated; if it does, the peer retries.
+                // This cannot fail, because the address is not yet validated.
                 let _ = incoming.retry();
                 continue;
             }
@@ -306,8 +306,8 @@ impl Links {
                     Err(error) => break error,
                 },
                 () = &mut silence, if !conn.is_greeted() => {
-                    // A header may have arrived meanwhile. A connection may also stay silent if the
-                    // peer is active on another one.
+                    // Keep the connection if a header arrived during the timeout, or if the peer is
+                    // active on another connection.
                     if conn.is_greeted() || self.is_active_elsewhere(&conn) {
                         conn.set_greeted();
                     } else {
@@ -333,7 +333,7 @@ impl Links {
         let links = self.clone();
         let link = LinkUse::new(Arc::clone(conn));
         if conn.is_retired() {
-            // Serve nothing on a retired connection, so the peer can retry safely.
+            // The connection is closing as idle. Drop the request, so the peer can safely retry.
             return;
         }
         self.0.tasks.spawn(async move {

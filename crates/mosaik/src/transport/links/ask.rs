@@ -4,8 +4,8 @@
 //! Here the server starts only once it has the whole request ([`Incoming::begin`]), so the client
 //! can distinguish the three failures in [`Unanswered`].
 //!
-//! A sub-stream carries one request at a time. When it has been answered, the sub-stream can be kept as
-//! a [`RequestStream`] for the next one, which spares opening another.
+//! A sub-stream carries one request at a time. After the response, it can be reused as a
+//! [`RequestStream`], which avoids opening a new sub-stream.
 //!
 //! ```text
 //! first request     header, see `header`                      │ body
@@ -49,9 +49,9 @@ pub(crate) struct Request<'c> {
     pub(crate) resource: Digest,
     /// The data on which the peer decides whether to accept the request.
     pub(crate) greeting: Bytes,
-    /// Sent without waiting for that decision.
+    /// The payload, which is sent without waiting for the peer to accept the request.
     pub(crate) body: Bytes,
-    /// Set once the peer may have the whole request. Until then, it cannot have started.
+    /// Set once the peer may have received the whole request, and so may be executing it.
     pub(crate) is_sent: &'c AtomicBool,
 }
 
@@ -115,7 +115,7 @@ pub(crate) struct RequestStream {
     send: SendStream,
     recv: Reader,
     link: LinkUse,
-    /// Requests that were sent.
+    /// Number of requests sent on this sub-stream.
     requests: u32,
 }
 
@@ -264,7 +264,7 @@ impl RequestStream {
         };
         if let ConnectionError::ApplicationClosed(close) = &closed {
             let reason = close::known(close.error_code.into_inner());
-            // A peer closes a link as idle, or rejects it, only when serving nothing on it.
+            // The request never started if the peer closed the link as idle or rejected the link.
             if reason == Success::REASON {
                 return Unanswered::NotSent(closed.into());
             }

@@ -29,10 +29,10 @@ pub(crate) struct Conn {
     /// The peer's quotas, shared with its other connections.
     share: Arc<Share>,
     windows: Mutex<Windows>,
-    /// Number of known sub-streams and holds, from either side.
+    /// Number of [`LinkUse`] guards, combined with the [`RETIRED`] flag.
     users: AtomicUsize,
     idle_since: Mutex<Instant>,
-    /// Set when the peer was found silent.
+    /// Set when the peer has stopped responding to pings.
     lost: AtomicBool,
     /// Set once the first valid header arrived, or from the start when this side dialled.
     greeted: AtomicBool,
@@ -43,7 +43,7 @@ pub(crate) struct Conn {
 }
 
 impl Conn {
-    /// A connection whose sub-streams have windows of `window_bytes` each.
+    /// Wraps a connection. `window_bytes` is the receive window of each sub-stream.
     pub(super) fn new(
         connection: Connection,
         dialled: bool,
@@ -77,7 +77,7 @@ impl Conn {
         &self.share
     }
 
-    /// The connection that both sides prefer for new sub-streams: the one the lower id dialled.
+    /// Returns whether the peer with the lower id dialled. Both sides prefer that connection.
     pub(super) fn is_preferred(&self, local: PeerId) -> bool {
         self.dialled == (local < self.peer)
     }
@@ -90,7 +90,7 @@ impl Conn {
         self.users.load(Ordering::Acquire) & !RETIRED > 0
     }
 
-    /// Retires the connection if it is unused. A retired connection serves nothing.
+    /// Marks the connection as closing if it is unused, so that it serves no more sub-streams.
     pub(super) fn retire(&self) -> bool {
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         self.users
@@ -195,7 +195,7 @@ impl LinkUse {
         Self { conn, window: None }
     }
 
-    /// Reserves receive window for a sub-stream, so that its unread bytes block no other.
+    /// Reserves receive window for a sub-stream, so that its unread data cannot block others.
     pub(crate) fn with_window(mut self) -> Self {
         self.window = Some(Arc::new(Window::open(Arc::clone(&self.conn))));
         self

@@ -27,7 +27,7 @@ const MAX_HANDSHAKES: usize = 3;
 /// Scaling the delay avoids adding load to a busy machine.
 const STAGGER_MIN: Duration = Duration::from_secs(2);
 const STAGGER_FACTOR: u32 = 4;
-/// The delay is slept in steps, so that it grows when timers fire late.
+/// Length of each sleep within that delay. Many short sleeps take longer on a busy machine.
 const STEP: Duration = Duration::from_millis(50);
 
 type Outcome = Result<Arc<Conn>, LinkError>;
@@ -64,7 +64,7 @@ impl Dials {
 impl Links {
     /// Dials `addr`, or joins the dial to the same peer that is under way.
     ///
-    /// The dial goes on when its caller stops waiting: another may have joined it.
+    /// The dial continues if this future is dropped, because other callers may be waiting for it.
     pub(super) async fn dial(&self, addr: EndpointAddr) -> Result<LinkUse, LinkError> {
         if addr.id == self.local_id() {
             return Err(LinkError::OwnId);
@@ -107,7 +107,7 @@ impl Links {
         let addr = relay::everywhere(self.relays()).fold(addr, EndpointAddr::with_relay_url);
         let connecting = connect(&self.0.dials, &endpoint, addr);
         let outcome = tokio::time::timeout(self.0.limits.handshake_timeout, connecting).await;
-        // The peer may have dialled us meanwhile; any link serves.
+        // If the peer has dialled us meanwhile, use that link, even if our dial failed.
         if let Some(conn) = self.best(&peer) {
             if let Ok(Ok(connection)) = outcome {
                 self.adopt(connection, true);

@@ -21,7 +21,7 @@ use {
 
 /// A callback for every new connection, run before anything is served. It must not block.
 ///
-/// If the peer has other connections, the new one can be held.
+/// If the peer has other connections, the callback gets a [`Hold`] to pause the new connection.
 pub(crate) type Watcher = dyn Fn(&PeerId, Option<&Hold>) + Send + Sync;
 
 /// A guard that pauses a connection, except for attestation requests. Incoming sub-streams wait,
@@ -113,7 +113,7 @@ impl Links {
         open.map(|conn| LinkUse::new(Arc::clone(conn))).collect()
     }
 
-    /// As [`Links::open`], on this connection and no other.
+    /// Opens a sub-stream like [`Links::open`], but only on the given connection.
     pub(crate) async fn open_over(
         &self,
         link: LinkUse,

@@ -13,7 +13,7 @@ pub enum LinkError {
     /// The peer could not be reached.
     #[error("peer cannot be reached: {0}")]
     Dial(Arc<str>),
-    /// The peer refused, and said why.
+    /// The peer refused with the given reason.
     #[error("peer refused: {0}")]
     Refused(ApplicationClose),
     /// The connection ended before the peer answered.
@@ -27,7 +27,7 @@ pub enum LinkError {
     /// [`Limits::greeting_bytes`]: mosaik_primitives::Limits::greeting_bytes
     #[error("greeting of {len} bytes exceeds the limit of {max}")]
     GreetingTooLarge {
-        /// Its length in bytes.
+        /// The message's length in bytes.
         len: usize,
         /// The limit in bytes.
         max: usize,

@@ -28,7 +28,7 @@ pub(crate) struct AlpnServer {
 
 /// All incoming and outgoing connections of other protocols.
 ///
-/// iroh keeps a peer's last path while any connection is open, so a stale one blocks new paths.
+/// They are tracked so that stale connections can be closed. Until then, iroh tries no new path.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Others(Arc<Mutex<HashMap<PeerId, Vec<WeakConnectionHandle>>>>);
 

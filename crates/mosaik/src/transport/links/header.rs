@@ -1,4 +1,4 @@
-//! What opens a sub-stream: a header from the opener, an answer from the acceptor.
+//! The sub-stream handshake: the opener sends a header, and the acceptor sends an answer.
 //!
 //! ```text
 //! header   length u32 BE │ "mk" │ version u8 │ protocol u8 │ network 32 │ resource 32 │ greeting
@@ -15,7 +15,7 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Version of everything behind the header; peers of another version are refused.
+/// The wire protocol version. Peers with another version are refused.
 pub(crate) const VERSION: u8 = 1;
 const MAGIC: [u8; 2] = *b"mk";
 const FIXED_LEN: usize = 2 + 1 + 1 + 32 + 32;
@@ -57,7 +57,7 @@ impl Protocol {
     }
 }
 
-/// The opener's first bytes.
+/// The message that opens a sub-stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) protocol: Protocol,
@@ -94,7 +94,7 @@ impl Header {
         bytes.freeze()
     }
 
-    /// Decodes what follows the length.
+    /// Decodes the bytes after the length prefix.
     pub(crate) fn decode(body: &Bytes) -> Result<Self, HeaderError> {
         let (fixed, _) = body
             .split_first_chunk::<FIXED_LEN>()
@@ -130,7 +130,7 @@ impl Header {
     }
 }
 
-/// The acceptor's first bytes.
+/// The response to a [`Header`], which accepts or refuses the sub-stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Accepted(Bytes),
@@ -198,7 +198,7 @@ pub(super) enum ReadHeaderError {
     Header(#[from] HeaderError),
 }
 
-/// Reads a `u32` length and as many bytes, refusing more than `max` before allocating.
+/// Reads a body with a `u32` length prefix. Rejects a length above `max` before allocating.
 pub(crate) async fn read_body(recv: &mut RecvStream, max: usize) -> Result<Bytes, ReadBodyError> {
     let len = read_len(recv, max).await?;
     read_exact(recv, len).await

@@ -34,12 +34,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SILENT_POLLS: u32 = 4;
 /// A connection that nothing uses is closed after this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The connection that lost a dial race is closed when unused for this long.
+/// Idle timeout for the redundant connection that is left when both sides dial at once.
 const DUPLICATE_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Watched {
     received: u64,
-    /// Silence so far, counted in time during which this process ran.
+    /// Time since the last received packet, excluding pauses of this process.
     silent: Duration,
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn watch(links: Links) {
     let mut lag = Lag::default();
     loop {
         let now = ticks.tick().await;
-        // A late tick means that we did not run; at most one tick's time counts as silence.
+        // Count at most one tick as silence, because a late tick means this process was paused.
         let ran = now.saturating_duration_since(last).min(TICK);
         let on_clock = |at: Instant| clock::Instant::ZERO + at.duration_since(start);
         lag.woke(on_clock(last + TICK), on_clock(now));
@@ -69,7 +69,7 @@ pub(super) async fn watch(links: Links) {
                     next.insert(id, state);
                 } else {
                     links.0.meter.lost.increment(1);
-                    // The peer may already have reconnected over another path.
+                    // If the peer has already reconnected, close connections left without a path.
                     links.close_unroutable(&conn.peer(), |_| false);
                 }
             } else {
@@ -126,11 +126,11 @@ impl Links {
             let before = Instant::now();
             tokio::time::sleep(POLL_INTERVAL).await;
             let Some(conn) = self.best(peer) else {
-                // The caller's pending request reports the failure.
+                // Never resolve without a link: the caller's own request fails in that case.
                 return std::future::pending().await;
             };
             let received = Some(conn.connection.stats().udp_rx.datagrams);
-            // A late poll means that this process was paused and could not receive.
+            // Restart the count on traffic, or if a late poll shows that this process was paused.
             if heard != received || before.elapsed() > 2 * POLL_INTERVAL {
                 (heard, silent) = (received, 0);
                 continue;

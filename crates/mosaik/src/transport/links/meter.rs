@@ -45,7 +45,7 @@ impl Meter {
         self.refused_substreams.count(reason);
     }
 
-    /// Counts what a connection has carried since it was last counted.
+    /// Adds a connection's traffic since the last call to the byte counters.
     pub(super) fn bytes(&self, conn: &Conn) {
         let (sent, received) = conn.take_bytes();
         self.egress.increment(sent);

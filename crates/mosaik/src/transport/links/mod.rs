@@ -4,9 +4,8 @@
 //! [`Links::ask`] for at-most-once requests. Servers register a [`Protocol`] with [`Links::serve`],
 //! and decide on admission from the authenticated peer and its greeting.
 //!
-//! When both sides dial at once there are two connections for a while. Both work; new
-//! sub-streams go to the one that the lower id dialled, and the other closes once it is unused.
-//! No sub-stream is ever cut by that.
+//! If both sides dial at once, two connections exist for a while. New sub-streams use the
+//! connection dialled by the lower peer id. The other closes once its sub-streams have ended.
 //!
 //! A link in use is closed if its peer ignores pings for [`liveness::SILENCE_TIMEOUT`].
 //!

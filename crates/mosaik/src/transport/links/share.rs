@@ -34,7 +34,7 @@ impl Share {
 pub(super) struct Shares(HashMap<PeerId, Weak<Share>>);
 
 impl Shares {
-    /// Returns a peer's quotas. They live as long as any user, so reconnecting cannot reset them.
+    /// Returns a peer's quotas. They persist while referenced, so reconnecting cannot reset them.
     pub(super) fn of(&mut self, peer: PeerId) -> Arc<Share> {
         if let Some(share) = self.0.get(&peer).and_then(Weak::upgrade) {
             return share;

@@ -60,7 +60,7 @@ pub(crate) struct Opened {
     pub(crate) reply: Bytes,
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
-    /// Keeps the link while the sub-stream is in use.
+    /// Keeps the link open while the sub-stream is in use.
     pub(crate) link: LinkUse,
 }
 
@@ -179,7 +179,7 @@ impl Links {
         let (mut connectivity, mut events) = (self.connectivity(), self.events());
         loop {
             tokio::select! {
-                // Both senders outlive this borrow of `self`.
+                // Neither channel can close, because `self` owns both senders.
                 _ = connectivity.changed() => return,
                 event = events.recv() => if event == Ok(LinkEvent::Up(*peer)) {
                     return;
@@ -255,8 +255,7 @@ impl Links {
         }
     }
 
-    /// Sends a datagram over an existing link; `false` when there is none or the datagram does
-    /// not fit. Delivery is not promised.
+    /// Sends an unreliable datagram. Returns `false` if there is no link or it is too large.
     pub(crate) fn send_datagram(&self, peer: &PeerId, kind: DatagramKind, payload: &[u8]) -> bool {
         let Some(conn) = self.best(peer) else {
             return false;
@@ -409,7 +408,7 @@ impl Links {
         let share = table.shares.of(peer);
         let conn = Conn::new(connection, dialled, share, limits.substream_window_bytes);
         let is_back = table.links.is_empty() && std::mem::replace(&mut table.was_connected, true);
-        // A peer's first connection is served at once.
+        // Let watchers pause the connection only if the peer already has another connection.
         let hold = (held > 0).then(|| Hold::new(Arc::clone(&conn)));
         let conns = table.links.entry(conn.peer()).or_default();
         conns.push(Arc::clone(&conn));
@@ -447,7 +446,7 @@ impl Links {
         self.announce(event, &table);
     }
 
-    /// Sends an event under the table lock, so that events are ordered like the changes.
+    /// Sends an event. Requires the table lock, so that events are in the order of the changes.
     fn announce(&self, event: LinkEvent, _changed: &MutexGuard<'_, Table>) {
         // Fails only without receivers, and new receivers start by reading the table.
         let _ = self.0.events.send(event);
@@ -467,7 +466,6 @@ impl Links {
             .any(|other| other.is_greeted())
     }
 
-    /// How many connections there are with `peer`.
     pub(super) fn connections_with(&self, peer: &PeerId) -> usize {
         let table = self.0.table.lock();
         table.links.get(peer).map_or(0, Vec::len)

@@ -64,8 +64,8 @@ fn event_of(
     }
 }
 
-/// Without the lock, a disconnect event could follow the next connect event, and discovery would
-/// consider the peer disconnected forever.
+/// Events must be sent under the table lock. Otherwise a disconnect event could follow the next
+/// connect event, and discovery would consider the peer disconnected forever.
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_end_is_never_told_after_the_beginning_that_followed_it() {

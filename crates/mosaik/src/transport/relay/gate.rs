@@ -32,18 +32,18 @@ use {
     },
 };
 
-/// iroh opens one connection for each relay that a peer uses.
+/// Maximum number of proxied connections. iroh opens one for each relay that a peer uses.
 const MAX_CONNECTIONS: usize = 1_024;
 const LISTEN_BACKLOG: u32 = 128;
-/// Kept small, because data buffered for a slow relay adds latency.
+/// The socket's receive buffer size. It is small, because buffering for a slow relay adds latency.
 const RECV_BUFFER_BYTES: u32 = 128 << 10;
 const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(1);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// A connection that ends sooner counts as a failure.
+/// A relay connection that lasts less than this counts as a failure.
 const MIN_LIFETIME: Duration = Duration::from_secs(2);
 /// Number of consecutive failures after which attempts are delayed.
 const MAX_FAILURES: u32 = 4;
-/// Must exceed 3 s, the time after which iroh drains the queue of a pending connection.
+/// Delay after repeated failures. iroh drains a relay's queue only once an attempt has lasted 3 s.
 const FAILURE_DELAY: Duration = Duration::from_secs(4);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -71,7 +71,7 @@ impl Gate {
         socket.set_recv_buffer_size(RECV_BUFFER_BYTES)?;
         socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
         let listener = socket.listen(LISTEN_BACKLOG)?;
-        // Binding can succeed even if loopback is down or blocked by a firewall.
+        // Make a test connection, because binding succeeds even if loopback is down or firewalled.
         let through = TcpStream::connect(listener.local_addr()?);
         let both = async { tokio::try_join!(through, listener.accept()) };
         timeout(SELF_TEST_TIMEOUT, both).await??;
@@ -188,7 +188,7 @@ impl ConnectionHandler {
             ended = pass(&mut transport, &mut relay) => ended,
             // The health checker has marked the relay as dead.
             () = until(known, true) => End::Relay,
-            // Behind the proxy, iroh cannot see that the connection's local address is gone.
+            // End the tunnel if its local address is removed, since the proxy hides that from iroh.
             () = is_gone(own) => End::Transport,
         };
         drop(relay);

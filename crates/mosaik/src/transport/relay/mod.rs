@@ -166,7 +166,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
         let is_dead = home.as_ref().is_some_and(|home| relays.is_dead(home.url()));
         let is_down = is_dead || home.as_ref().is_some_and(|home| !home.is_connected());
         if was_down && !is_down && home.is_some() {
-            // Peers may have been unreachable without the relay.
+            // The relay is back, so retry the peers that were unreachable without it.
             links.try_again();
         }
         was_down = is_down;
@@ -190,13 +190,13 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
                 }
                 relays.leave_out_dead(&endpoint).await;
             }
-            // With a dead home relay, iroh already reselects whenever another changes state.
+            // Force a relay selection. If the home relay is marked dead, the branch above does so.
             () = tokio::time::sleep(wait), if is_down && !is_dead && has_others => {
                 wait = (wait * 2).clamp(FAILOVER_INTERVAL_MIN, FAILOVER_INTERVAL_MAX);
                 look_again(&links).await;
             }
             event = events.recv() => match event {
-                // The link may have been lost because the home relay died.
+                // Check the home relay, because its failure may be why the link was lost.
                 Ok(LinkEvent::Lost(_)) => {
                     if let Some(home) = home.filter(|_| !is_down && has_others) {
                         checker.check(home.url()).await;
@@ -209,7 +209,7 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
     }
 }
 
-/// Returns the home relay if it refuses this node, which retrying will not fix.
+/// Returns the home relay's URL if it denies this node access, and logs each new reason.
 fn refusal(home: Option<&RelayStatus>, logged: &mut Option<String>) -> Option<RelayUrl> {
     let home = home?;
     let (relay, why) = (home.url(), home.auth_denied_reason()?);

@@ -29,7 +29,7 @@ impl Request {
         password: &str,
     ) -> io::Result<Self> {
         let mut head = Vec::new();
-        // The client is this process, and sends nothing more until it gets a response.
+        // This never reads past the headers, because iroh sends nothing more until we respond.
         while !head.ends_with(b"\r\n\r\n") {
             let left = HEAD_BYTES.saturating_sub(head.len()) as u64;
             if from.take(left).read_buf(&mut head).await? == 0 {
@@ -49,7 +49,7 @@ impl Request {
         let find = |name| headers.iter().find(|h| h.name.eq_ignore_ascii_case(name));
         let credentials = find("proxy-authorization")?.value.strip_prefix(b"Basic ")?;
         let expected = BASE64.encode(format!("{USER}:{password}").as_bytes());
-        // `blake3::Hash` compares in constant time.
+        // Compare hashes, because `blake3::Hash` equality takes constant time.
         if blake3::hash(credentials) != blake3::hash(expected.as_bytes()) {
             return None;
         }

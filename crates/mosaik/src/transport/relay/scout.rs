@@ -58,7 +58,7 @@ impl HealthChecker {
         self.relays.tasks()
     }
 
-    /// Connects to a relay once it is usable, and presents any ticket that iroh does not have.
+    /// Connects to a relay once it is usable, and sends it any renewed ticket.
     pub(super) async fn reach_when_alive(&self, to: &RelayUrl, known: Option<&Relay>) -> TcpStream {
         loop {
             let Some(relay) = known else {
@@ -72,7 +72,7 @@ impl HealthChecker {
             if let Some(text) = relay.unknown_ticket() {
                 match ticket::show(self, &relay.url, &text).await {
                     Ok(()) | Err(ticket::RenewalError::Unsupported) => relay.knows_ticket(&text),
-                    // iroh gets the error itself when it connects.
+                    // Only log the failure, because iroh gets the same error when it connects.
                     Err(why) => tracing::debug!(relay = %relay.url, %why, "ticket renewal failed"),
                 }
             }
@@ -108,7 +108,7 @@ impl HealthChecker {
                 tokio::select! {
                     () = tokio::time::sleep(wait.delay()) => wait.double(),
                     _ = connectivity.changed() => wait.reset(),
-                    // Another relay may have died, so probe this one sooner.
+                    // Another relay may have died, so shorten the delay until the next probe.
                     _ = changes.changed() => wait.reset(),
                 }
                 if checker.reach(&url).await.is_ok() {
@@ -120,7 +120,7 @@ impl HealthChecker {
         });
     }
 
-    /// Avoids a relay that refused this node for a while, unless no other is left.
+    /// Temporarily stops using a relay that refused this node, if another relay is available.
     pub(super) fn refused(&self, url: &RelayUrl) {
         let Some(relay) = self.relays.at(url) else {
             return;

@@ -76,7 +76,7 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> 
         .take(MAX_RESPONSE_BYTES)
         .read_to_end(&mut answer)
         .await;
-    // Some servers close without a TLS `close_notify`.
+    // Ignore a read error after a response, because some servers omit the TLS `close_notify`.
     if answer.is_empty() {
         read?;
     }
