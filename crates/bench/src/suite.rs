@@ -16,7 +16,6 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// Settings shared by all benchmarks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     /// The measurement time per benchmark and round.
@@ -26,7 +25,8 @@ pub(crate) struct Settings {
 const MEGABYTE: f64 = 1e6;
 const KIB: usize = 1 << 10;
 
-/// Target 8-byte items per second when raw throughput equals [`RAW_BYTES_AT_GOAL`].
+/// The goal for a stream of 8-byte items, in items per second, on a machine where plain QUIC
+/// reaches a throughput of [`RAW_BYTES_AT_GOAL`].
 const SMALL_ITEMS_GOAL: f64 = 3e6;
 
 const FIGURES: &[Figure] = &[

@@ -31,9 +31,7 @@ use {
     tracing_subscriber::EnvFilter,
 };
 
-/// Whether `--quiet` was given.
 static QUIET: AtomicBool = AtomicBool::new(false);
-/// Whether a shutdown signal has arrived.
 static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 /// How long an operation may take before a progress message is printed.
 const PROGRESS_DELAY: Duration = Duration::from_secs(2);
@@ -48,7 +46,7 @@ pub(crate) fn start_logging(draws: bool, quiet: bool) {
     if draws && is_terminal {
         return;
     }
-    // Mute gossip and QUIC warnings about exiting peers, and warnings that `mosaik map` duplicates.
+    // Mute gossip and QUIC warnings about exiting peers, and those that `mosaik map` prints itself.
     let muted = "iroh_gossip=error,noq_proto=error,mosaik::groups::stall=error,\
                  mosaik::collections::displaced=error";
     let default = if quiet { "error" } else { "warn" };
@@ -142,7 +140,6 @@ impl NetworkArgs {
             .with_private_dht(self.private_dht.iter().cloned())
     }
 
-    /// Returns a network builder configured from these arguments.
     pub(crate) async fn builder(&self, tags: Vec<Tag>) -> Result<NetworkBuilder, Failure> {
         warn_odd_names([self.network.as_str()]);
         let mut peers = Vec::new();
@@ -241,7 +238,6 @@ pub(crate) async fn interrupted() {
     let _ = INTERRUPTED.subscribe().wait_for(|asked| *asked).await;
 }
 
-/// Whether the user or the system has asked the process to end.
 pub(crate) fn is_interrupted() -> bool {
     *INTERRUPTED.borrow()
 }

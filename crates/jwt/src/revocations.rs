@@ -230,7 +230,7 @@ impl Revocations {
         was_there
     }
 
-    /// Replaces all entries. If two entries have the same target, the broader one wins.
+    /// Replaces the list. Of two entries for the same target, keeps the one that revokes more.
     pub fn replace(
         &self,
         revocations: impl IntoIterator<Item = Revocation>,

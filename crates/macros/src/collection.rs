@@ -122,7 +122,7 @@ fn implementation(collection: &Declaration<Type>, side: Side) -> TokenStream {
     }
 }
 
-/// Expands `$crate;` followed by the declaration.
+/// Expands `collection!`. `input` is the path of the mosaik crate, a `;`, and the declaration.
 pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let collection = parse.parse2(input)?;
     let definition = collection.definition();

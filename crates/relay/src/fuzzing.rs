@@ -26,7 +26,8 @@ const UPGRADE: &str = "GET /relay HTTP/1.1\r\nconnection: upgrade\r\nupgrade: we
 pub fn handshake(bytes: &[u8]) {
     let bytes = &bytes[..bytes.len().min(INPUT_BYTES)];
     run(async |shared| {
-        // Fill the key and signature fields of an otherwise well-formed response.
+        // Shape the input like a reply to the relay's challenge: message type 1, a 32-byte key, the
+        // signature length (64) and the signature.
         let mut response = bytes.to_vec();
         response.resize(98, 0);
         (response[0], response[33]) = (1, 64);
@@ -55,7 +56,8 @@ pub fn handshake(bytes: &[u8]) {
 pub fn frames(bytes: &[u8]) {
     let bytes = &bytes[..bytes.len().min(INPUT_BYTES)];
     let (sender, recipient) = (*key().public().as_bytes(), [4; 32]);
-    // Start with a valid datagram, so that the recipient is notified when the session ends.
+    // Send one valid datagram first, because the relay reports a client's disconnection only to the
+    // peers that the client has sent to.
     let mut messages = vec![vec![4; 34]];
     let mut rest = bytes;
     while let Some((len, tail)) = rest.split_first() {
@@ -138,7 +140,7 @@ impl Client {
         self.pipe.read_u128().await.unwrap().to_be_bytes()
     }
 
-    /// Signs the challenge, leaving the relay's decision unread.
+    /// Answers the relay's challenge, but does not read whether the relay accepted the answer.
     async fn authenticate(&mut self, token: &str) {
         let (key, challenge) = (key(), self.upgrade(token).await);
         let signature = key

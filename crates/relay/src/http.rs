@@ -40,7 +40,6 @@ const WEBSOCKET: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 const CHALLENGE: &str = "x-iroh-challenge";
 const RESPONSE: &str = "x-iroh-response";
 
-/// Routes a request and returns the response.
 pub(crate) fn answer(
     request: Request<Incoming>,
     shared: &Arc<Shared>,

@@ -12,13 +12,13 @@ use {
 };
 
 const PROTOCOL: &[u8] = b"/iroh-qad/0";
-/// Must exceed the 25 s keep-alive interval of nodes, which stay connected to see address changes.
+/// Idle timeout for QUIC connections. Nodes stay connected to learn of changes to their address, so
+/// this must exceed their keep-alive interval of 25 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
-/// Once the connection count exceeds the limit divided by this value, new clients must validate
-/// their source address with a QUIC retry.
+/// Once more than `1 / UNVALIDATED_DIVISOR` of the allowed connections are in use, new clients must
+/// prove their source address with a QUIC retry.
 const UNVALIDATED_DIVISOR: usize = 8;
 
-/// Binds the QUIC endpoint for address discovery.
 pub(crate) fn bind(address: SocketAddr, mut tls: rustls::ServerConfig) -> Result<Endpoint, Error> {
     tls.alpn_protocols = vec![PROTOCOL.to_vec()];
     let crypto = QuicServerConfig::try_from(tls).map_err(|_| Error::AddressDiscovery)?;

@@ -21,7 +21,6 @@ use {
     tokio_websockets::{Error, Message, WebSocketStream},
 };
 
-/// A client's connection after the upgrade.
 pub(crate) type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
 /// Maximum message size, equal to the limit that clients enforce.
@@ -41,7 +40,7 @@ const MAX_NOTIFIED_PEERS: usize = 1_024;
 mod kind {
     pub(super) const TO_CLIENT: u8 = 4;
     pub(super) const BATCH_TO_CLIENT: u8 = 5;
-    /// Added to the type of a sent message to obtain the type that its recipient sees.
+    /// The relay adds this offset to a message's type byte when it forwards the message.
     pub(super) const RECEIVED: u8 = 2;
     pub(super) const GONE: u8 = 8;
     pub(super) const PING: u8 = 9;
@@ -80,11 +79,10 @@ pub(crate) async fn write(socket: &mut Socket, message: Bytes) -> Result<(), Err
     written.await.unwrap_or(Err(Error::AlreadyClosed))
 }
 
-/// An admitted client.
 pub(crate) struct Client {
     pub(crate) key: [u8; 32],
     pub(crate) admission: Admission,
-    /// The access policy's change count when the client was last validated.
+    /// How many times the access policy had changed when this client was last checked against it.
     pub(crate) changes: u64,
     pub(crate) token: Option<String>,
     pub(crate) version: Version,
@@ -113,7 +111,7 @@ pub(crate) async fn serve(mut socket: Socket, client: Client, shared: Arc<Shared
     notify_disconnect(&shared.registry, name, sent_to, &shared);
 }
 
-/// Notifies a client's recipients that it has disconnected, unless it has another connection.
+/// Tells the peers that a client sent to that it has disconnected, if this was its last connection.
 fn notify_disconnect(
     registry: &Registry,
     name: crate::registry::Name,
@@ -259,7 +257,8 @@ impl Session<'_> {
         let len = message.len();
         let mut for_network = None;
         match message.first() {
-            // An ECN byte follows the key. Batches also have a two-byte segment size.
+            // The recipient's key must be followed by a congestion (ECN) byte and, in a batch, also
+            // by a two-byte segment size.
             Some(&kind::TO_CLIENT) if len > KEY.end => for_network = self.forward(message),
             Some(&kind::BATCH_TO_CLIENT) if len > KEY.end + 2 => {
                 for_network = self.forward(message);

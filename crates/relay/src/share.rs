@@ -77,7 +77,7 @@ impl QuotaPermit {
             return Verdict::Pass(None);
         };
         let mut sends = sends.lock();
-        // Drop messages instead of pausing longer, which could trigger either side's idle timeout.
+        // Drop the message if it needs a pause of 1 s or more: long pauses risk an idle timeout.
         match sends.owes(now) {
             Some(wait) if wait >= Duration::from_secs(1) => Verdict::Drop(wait),
             _ => Verdict::Pass(sends.take(bytes, now)),
@@ -136,7 +136,7 @@ mod tests {
                 }
             }
         }
-        // 10 s at the allowed rate, plus the initial burst and up to one second of debt.
+        // Expect 10 s of traffic at the limit, plus the initial burst and up to 1 s of overshoot.
         assert!((11_000..=12_200).contains(&sent), "{sent}");
         let other = quotas.enter("b".into()).unwrap();
         assert_eq!(other.take(1_000, start), Verdict::Pass(None));

@@ -158,7 +158,6 @@ fn write_and_kill(load: usize, what: &str, enough: usize, acknowledged: &mut [u6
     assert!(heard >= enough, "the writer ended by itself");
 }
 
-/// Fills the disk to the last page.
 fn fill(filler: &Path) -> u64 {
     let file = OpenOptions::new().append(true).create(true).open(filler);
     let mut file = file.expect("opened");
@@ -170,7 +169,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     let [store, filler] = ["store", "filler"].map(|name| disk.join(name));
     let mut acknowledged = vec![0; load.groups as usize];
 
-    // Kill the writer with its journal ahead of its tables, then use up all free space.
+    // Kill the writer while some commits are only in its journal, then use up all free space.
     write_and_kill(number, "0 ", 10, &mut acknowledged);
     fs::remove_file(store.join("reserve")).expect("it was there");
     let filled = fill(&filler);

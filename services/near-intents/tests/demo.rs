@@ -19,7 +19,6 @@ fn every_swap_is_settled_and_the_balances_add_up() {
     );
 }
 
-/// A short form of `load 1000 --rate 50 --kill-leader-every 5s`.
 #[test]
 fn no_intent_is_lost_or_settled_twice_while_leaders_are_killed() {
     let load = Command::new(env!("CARGO_BIN_EXE_near-intents"))

@@ -25,11 +25,11 @@ use {
 const TIMEOUT_SECONDS: u32 = 600;
 const MAX_TESTS_PER_PROCESSOR: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// An extra test starts once idle CPU load samples outnumber busy ones by this count.
+/// CPU load is sampled repeatedly. A test beyond the minimum concurrency starts only once the CPU
+/// has been seen idle this many more times than busy.
 const IDLE_SAMPLES: usize = 8;
 
 struct Outcome {
-    /// `None` if the test passed.
     failure: Option<String>,
     output: String,
 }

@@ -53,7 +53,6 @@ pub(crate) struct DhtArgs {
     pub(crate) json: bool,
 }
 
-/// Queries the DHT and prints the nodes found.
 pub(crate) async fn run(args: DhtArgs) -> Result<(), Failure> {
     if args.network.no_dht {
         return Err(Failure::usage("without the DHT there is nothing to list"));

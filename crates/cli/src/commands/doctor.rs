@@ -80,14 +80,12 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     }
 }
 
-/// The observations on which the diagnosis is based.
 #[derive(Clone, Debug)]
 struct Facts {
     name: String,
     id: NetworkId,
     preset: Preset,
     own: EndpointAddr,
-    /// Peers that have been reached.
     reached: BTreeSet<PeerId>,
     /// Peers named with `--peer`.
     wanted: Vec<PeerId>,
@@ -232,7 +230,6 @@ impl Facts {
     }
 }
 
-/// The outcome of a diagnostic step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Works,
@@ -453,7 +450,6 @@ fn look_at_peers(facts: &Facts) -> Vec<Step> {
     steps
 }
 
-/// Returns whether the peer is unreachable because no address is known for it.
 fn has_no_address(attempt: &Attempt) -> bool {
     let is_unreachable = matches!(attempt.obstacle, Some(Obstacle::Unreachable(_)));
     is_unreachable && attempt.address.is_empty()
@@ -478,7 +474,6 @@ fn advice(obstacle: &Obstacle) -> &'static str {
     }
 }
 
-/// Summarizes the diagnosis by its most important finding.
 fn conclude(facts: &Facts) -> String {
     let reached = facts.reached.len();
     if facts.is_healthy() {

@@ -5,7 +5,6 @@
 
 use std::io::{self, Read};
 
-/// The size of one read.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Decodes a UTF-16 code unit in either big-endian or little-endian byte order.

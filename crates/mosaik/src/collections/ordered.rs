@@ -20,7 +20,7 @@ use {
 
 /// A table's items, sorted by key.
 struct Order<K> {
-    /// The table as of the last index update.
+    /// A copy of the collection's contents from when `items` was last brought up to date.
     table: Table,
     items: OrdMap<K, Item>,
 }
@@ -30,7 +30,6 @@ struct Order<K> {
 pub(super) struct IndexCache(Mutex<Option<Box<dyn Any + Send>>>);
 
 impl<S: State + Tabled> Replicated<S> {
-    /// Updates and returns the sorted index.
     fn in_order<K: OrderedKey>(&self) -> OrdMap<K, Item> {
         // Take the index out, so that a panic in user code cannot leave it half updated.
         let mut kept = self.reader.order.0.lock();
@@ -86,7 +85,7 @@ impl<S: State + Tabled> Replicated<S> {
     }
 }
 
-/// An iterator that narrows its key range with each item.
+/// Iterates over a key range by moving the range's bound past each item that it yields.
 struct Range<K> {
     items: OrdMap<K, Item>,
     from: Bound<K>,

@@ -12,7 +12,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long to retry before leaving the lease to expire. Long enough to outlast an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Retries an idempotent command until it commits. The first attempt is submitted eagerly.
+/// Retries an idempotent command until it commits, for up to `RETRY_TIMEOUT`. The first attempt is
+/// submitted before the returned future is polled.
 pub(super) fn release_with_retry<F>(
     submit: impl Fn() -> F + Send + 'static,
 ) -> impl Future<Output = Result<Version, Error<()>>> + Send + 'static
@@ -57,7 +58,6 @@ mod tests {
         std::sync::atomic::{AtomicU32, Ordering},
     };
 
-    /// Counts attempts, and fails the first few with each retryable error.
     fn answers(
         attempts: &Arc<AtomicU32>,
         failing: u32,

@@ -23,7 +23,7 @@ pub enum Update<T> {
     /// The full content, replacing all earlier state. Sent first, and again if the watcher missed
     /// changes because it lagged or this node installed a snapshot.
     Content {
-        /// The version that has this content.
+        /// The version of the collection at which `entries` was read.
         version: Version,
         /// All entries.
         entries: Vec<T>,
@@ -32,7 +32,7 @@ pub enum Update<T> {
     },
     /// The changes made by one write.
     Changed {
-        /// The version that the write led to.
+        /// The collection's version after the write.
         version: Version,
         /// The changes, in order. There is at least one.
         changes: Vec<Change<T>>,
@@ -42,7 +42,7 @@ pub enum Update<T> {
     Stalled {
         /// The version of the previous update.
         version: Version,
-        /// The missing voters and the remedy.
+        /// Which voters are missing, and what would let the collection commit again.
         stall: Stall,
     },
     /// The stall is over. Only with [`Changes::with_stalls`].
@@ -64,7 +64,8 @@ impl<T> Update<T> {
     }
 }
 
-/// A change to an entry. For a vector, `T` is `(index, value)`, with the index as of the change.
+/// A change to an entry. For a vector, `T` is `(index, value)`, where `index` is the element's
+/// position at the time of the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change<T> {
@@ -85,7 +86,7 @@ pub enum Change<T> {
     Expired(T),
 }
 
-/// Maximum number of irrelevant writes skipped per poll.
+/// Maximum number of writes to unwatched keys that one poll skips before yielding to other tasks.
 const MAX_SKIPPED: usize = 256;
 
 /// A stream of everything that happens to a collection on this node, see [`Update`].
@@ -217,14 +218,13 @@ fn change<T>(noted: &ItemChange, read: impl Fn(u64, &Item) -> Option<T>) -> Opti
     })
 }
 
-/// Yields the receiver after a possible change, or `None` once the collection stops.
+/// Waits for a change notification and hands back the receiver, or `None` if the collection stops.
 type Waiting = Pin<Box<dyn Future<Output = Option<watch::Receiver<()>>> + Send>>;
 
 struct Watcher<S: State> {
     shared: Replicated<S>,
-    /// The version and history epoch of the last update delivered.
+    /// The version of the last update delivered, and a number that identifies its history.
     seen: Option<(u64, u64)>,
-    /// Updates waiting to be delivered.
     steps: std::vec::IntoIter<Step>,
     /// Notified when commands are applied.
     applied: Option<watch::Receiver<()>>,
@@ -282,7 +282,7 @@ impl<S: State> Watcher<S> {
                 tokio::select! {
                     biased;
                     changed = applied.changed() => changed.is_ok().then_some(applied),
-                    // Changes applied before the stop are still delivered.
+                    // Checked last, so that changes applied before the collection stopped are seen.
                     () = ended => None,
                 }
             }));

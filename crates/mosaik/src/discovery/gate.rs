@@ -22,7 +22,8 @@ use {
 const QUEUE_CAPACITY: usize = 1_024;
 /// Maximum number of unknown peers being asked for their entries at once.
 const MAX_UNKNOWN_PEERS: usize = 4_096;
-/// Minimum interval between requests for a peer's entry. They repeat in case it gains a ticket.
+/// Minimum interval between requests for the same peer's catalog entry. The request is repeated
+/// because a peer that is not admitted now may obtain a ticket later.
 pub(super) const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Entries that await validation before the catalog accepts them.
@@ -49,7 +50,6 @@ impl core::fmt::Debug for Gate {
 }
 
 impl Gate {
-    /// Creates a gate. Without validators, it admits every peer.
     pub(super) fn new(
         network: &NetworkId,
         me: PeerId,
@@ -77,7 +77,7 @@ impl Gate {
         self.0.is_none()
     }
 
-    /// Returns whether an entry is admitted. An unvalidated entry is refused for now and queued.
+    /// Returns whether `entry` has passed validation. If not, queues it to be validated.
     pub(super) fn admits(&self, entry: &Arc<SignedPeerEntry>) -> bool {
         let Some(inner) = &self.0 else {
             return true;
@@ -90,14 +90,14 @@ impl Gate {
             .known(&PeerInfo::signed(Arc::clone(entry), None));
         let is_admitted = matches!(known, Some(Ok(_)));
         if !is_admitted {
-            // Queue rejected entries too, so that `keep` removes the peer's older entry from the
-            // catalog. If the queue is full, the entry arrives again with a later sync.
+            // Queue even an entry that is known to be invalid, so that the validation task removes
+            // the peer's older entry from the catalog. If the queue is full, a later sync resends
+            // it.
             let _ = inner.waiting.try_send(Arc::clone(entry));
         }
         is_admitted
     }
 
-    /// Runs the application's validators on a peer.
     pub(super) async fn admit(&self, peer: &PeerInfo) -> Result<(), Denial> {
         match &self.0 {
             None => Ok(()),

@@ -45,9 +45,9 @@ use {
 
 /// Time limit for fetching the entry of an unknown peer that contacted this node.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Queue capacity for suspected duplicate identities that have yet to be contacted.
+/// How many nodes suspected of sharing a key with another node can be queued to be contacted.
 const SUSPECT_QUEUE_CAPACITY: usize = 4;
-/// Number of connected peers to sync with if this node has not synced with any yet.
+/// How many connected peers a node asks for their catalogs if it has not received any catalog yet.
 const INITIAL_SYNC_PEERS: usize = 3;
 
 /// The peers in the network: the local peer's entry, and the entries of all others. Cheap to clone.
@@ -64,8 +64,8 @@ struct Inner {
 
 impl Discovery {
     /// Publishes the local entry, serves the discovery protocols and starts looking for peers in
-    /// the background. A node that `resumes` from stored state delays publishing until it has ruled
-    /// out an earlier process with the same key.
+    /// the background. If the node restarts from stored state (`resumes`), it first checks that no
+    /// earlier process is still running with the same key, and only then publishes its entry.
     #[expect(clippy::unused_async, reason = "must run inside the runtime")]
     pub(crate) async fn start(
         links: &Links,
@@ -289,8 +289,8 @@ impl Discovery {
         async move { outcome.await.unwrap_or(Err(Error::Cancelled)) }
     }
 
-    /// Adds a signed entry that the program received in another way. Returns whether it changed the
-    /// catalog.
+    /// Adds a signed peer entry that the application obtained outside of discovery. Returns whether
+    /// it changed the catalog.
     ///
     /// The entry is ignored if it belongs to another network or to the local peer, is older than
     /// `purge_after`, is dated in the future, or is not newer than the known entry. If discovery
@@ -352,7 +352,6 @@ impl Discovery {
         self.0.state.update_local(change);
     }
 
-    /// Advertises that the local peer produces a stream.
     pub(crate) fn add_stream(&self, stream: StreamId) {
         self.update_local(|entry| entry.add_streams(stream));
     }
@@ -374,7 +373,8 @@ impl Discovery {
         self.0.state.consumer_closed(&stream);
     }
 
-    /// Discovers a function's handlers, even with a partial view, until the guard is dropped.
+    /// Makes discovery look for handlers of `function` until the guard is dropped. This matters in
+    /// large networks, where a node knows only some of the peers.
     pub(crate) fn seek(&self, function: UniqueId) -> SeekGuard {
         self.0.state.seek(function);
         SeekGuard {
@@ -392,7 +392,7 @@ impl Discovery {
         } = &self.0.introducer;
         settling.settled().await;
         if settling.needs_first_sync() {
-            // Request the catalogs of a few connected peers, which may not have sent them yet.
+            // No catalog has arrived yet, so request one from each of a few connected peers.
             let linked = self.0.introducer.transport.links().connected();
             let asked = linked.iter().take(INITIAL_SYNC_PEERS);
             let synced = asked.map(|peer| state.sync_with(peer));
@@ -446,7 +446,6 @@ impl Discovery {
         self.entry(&peer)
     }
 
-    /// Returns all known remote peers.
     pub(crate) fn infos(&self) -> Vec<PeerInfo> {
         self.0.state.infos()
     }
@@ -456,12 +455,11 @@ impl Discovery {
         self.0.state.rtt(peer)
     }
 
-    /// Notifies when a peer's RTT is first measured, changes by an eighth, or is dropped.
+    /// Notifies when a peer's round-trip time is first measured, changes by 12.5%, or is forgotten.
     pub(crate) fn rtts_watch(&self) -> watch::Receiver<()> {
         self.0.state.rtts_watch()
     }
 
-    /// Time between two measurements of a peer.
     pub(crate) fn measure_interval(&self) -> Duration {
         self.0.config.rtt_probe_interval
     }
@@ -513,7 +511,6 @@ impl Discovery {
         &self.0.introducer.gossip
     }
 
-    /// Overrides a peer's measured round-trip time.
     pub(crate) fn pretend_rtt(&self, peer: &PeerId, rtt: Duration) {
         let peer = node_key(peer);
         self.0.state.handle(Input::RttSample { peer, rtt });
@@ -540,7 +537,6 @@ mod tests {
         mosaik_protocol::catalog::LinkLoss,
     };
 
-    /// Creates a standalone state without a driver.
     fn state(mine: &SecretKey) -> State {
         state_of(mine, false)
     }

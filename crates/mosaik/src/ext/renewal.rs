@@ -109,7 +109,6 @@ fn renewal_delay(left: Duration, jitter: f64) -> Duration {
     left.mul_f64(0.6 + 0.1 * jitter).max(RETRY_MIN / 4)
 }
 
-/// Returns the retry delay after `failures` consecutive failures.
 fn retry_delay(failures: u32, jitter: f64) -> Duration {
     let wait = Backoff::new(RETRY_MIN, RETRY_MAX).after(failures - 1);
     wait.mul_f64(0.75 + 0.5 * jitter)

@@ -11,7 +11,8 @@ use {
 /// How long after a failure the text of `Offline` errors mentions its cause.
 const HINT_LIFETIME: Duration = Duration::from_secs(5);
 
-/// A copy of the status fields that block use of a group, for futures to watch.
+/// The reasons why a group is unusable, copied from its status so that pending calls can watch
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Blocked {
     pub(crate) stall: Option<Stall>,
@@ -22,11 +23,11 @@ thread_local! {
     static LATEST: RefCell<Option<(Stall, Instant)>> = const { RefCell::new(None) };
 }
 
-/// Displays the stall behind this thread's latest `Offline` error, if there was one.
+/// Displays why the group was stalled when this thread last returned an `Offline` error, if it was.
 ///
-/// Applications construct and match `Offline(item)`, so no field can be added for the cause. It is
-/// kept in a thread-local instead, like `errno`. The text names the stalled group, because it may
-/// also be displayed with an earlier error from another group.
+/// The cause is kept in a thread-local, like `errno`, because adding a field to `Offline(item)`
+/// would break applications. An older error from another group may therefore display this cause
+/// too, so the text names the group that it applies to.
 pub(crate) struct Hint;
 
 impl Hint {

@@ -1,4 +1,4 @@
-//! [`Carrier`]: lets a collection rewrite the commands that it hands over in a merge.
+//! [`Carrier`]: lets a collection rewrite the commands that one fork sends to another in a merge.
 
 use {
     bytes::Bytes,
@@ -6,40 +6,40 @@ use {
     mosaik_protocol::consensus::{Entry, Term},
 };
 
-/// Consecutive commands that are about to be handed to the winner of a merge.
+/// Consecutive commands that the losing fork of a group is about to send to the winner in a merge.
 pub(crate) struct Handover {
     /// The index of the first command.
     pub(crate) first: u64,
     pub(crate) commands: Vec<Bytes>,
-    /// The number of commands that are known to be committed on this side.
+    /// The number of commands that are known to be committed in the local fork.
     pub(crate) committed: u64,
-    /// The log's uncommitted tail, if `commands` extend into it. This side never applies it.
+    /// The uncommitted log entries, if `commands` includes any. The local fork never applies them.
     pub(crate) uncommitted: Vec<Entry>,
-    /// Bytes by which the commands may grow.
+    /// How many bytes rewriting the commands for the merge may add to their size.
     pub(crate) room: usize,
     /// Whether a connected peer runs an older mosaik version, which merges commands unchanged.
     pub(crate) has_legacy_peer: bool,
 }
 
-/// Replaces the losing side's commands in a merge with commands that reproduce their effects. A
-/// group without a carrier sends its commands unchanged.
+/// Rewrites commands when two forks of a group merge, so that the losing fork's commands have the
+/// same effects on the winning fork. A group without a `Carrier` sends its commands unchanged.
 pub(crate) trait Carrier: Any + Send + Sync {
-    /// Returns a replacement for each command, or `None` if the state has not caught up with the
-    /// commands yet. May block.
+    /// Returns a replacement for each command in `handover`, or `None` if the local state machine
+    /// has not caught up with those commands yet. May block.
     fn rewrite(&self, handover: &Handover) -> Option<Vec<Bytes>>;
 
     /// Logs and counts the writes lost to merge conflicts since the last call. Returns the count.
     fn report_displaced(&self) -> u64;
 
-    /// Discards the merge data of commands up to `upto`, which have been compacted.
+    /// Discards the data kept for merging forks, for the compacted commands up to index `upto`.
     fn forget(&self, upto: u64);
 
-    /// Returns whether commands refer to leases by numbers that a merge invalidates.
+    /// Returns whether commands contain lease numbers, which become invalid when two forks merge.
     fn has_leases(&self) -> bool;
 
-    /// Returns whether older mosaik versions apply this term's commands identically.
+    /// Returns whether older mosaik versions apply the commands of `term` as this version does.
     fn is_portable_term(&self, term: Term) -> bool;
 
-    /// Returns whether older mosaik versions apply this command identically.
+    /// Returns whether older mosaik versions apply `command` as this version does.
     fn is_portable(&self, command: &[u8]) -> bool;
 }

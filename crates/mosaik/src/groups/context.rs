@@ -10,8 +10,8 @@ use {
 
 /// The information available to a state machine while it applies a command.
 pub trait ApplyContext {
-    /// Returns the index and term of the command being applied. In a batch, this is the last
-    /// command that the machine has taken from it.
+    /// Returns the index and term of the command being applied. Inside `apply_batch`, this is the
+    /// command that the state machine most recently took from the iterator.
     ///
     /// Members divide commands into batches differently. A machine that implements `apply_batch`
     /// must not let that influence its state.
@@ -63,7 +63,6 @@ pub(crate) struct Applying {
 }
 
 impl Applying {
-    /// Creates a context for the commands after `committed`.
     pub(crate) fn new(network_id: NetworkId, group_id: GroupId, committed: Cursor) -> Self {
         Self {
             network_id,
@@ -81,8 +80,8 @@ impl Applying {
         self.current_term = current_term;
     }
 
-    /// Applies the next commands in batches of equal committed time. The context advances as the
-    /// machine takes each command.
+    /// Applies `commands`, passing consecutive ones with the same timestamp as one batch. The
+    /// position that `committed` returns advances each time the machine takes a command.
     pub(crate) fn apply<M: StateMachine>(
         &self,
         machine: &mut M,

@@ -24,7 +24,7 @@ pub enum Role {
     Candidate,
     /// Leads the group.
     Leader,
-    /// Sends its commands to the winning side while two forks of the group merge.
+    /// The member's fork of the group is merging into another fork, to which it sends its commands.
     Merging,
     /// Has stopped, or has left the group.
     Stopped,
@@ -68,12 +68,12 @@ impl From<consensus::Standing> for Standing {
 /// A member, as recorded in the group's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The node.
+    /// The id of the node that runs this member.
     pub peer: PeerId,
-    /// Tells successive memberships of the node apart: it gets a new incarnation each time it
-    /// starts without its log, or from a copy of it.
+    /// Distinguishes successive memberships of the same node. The node gets a new incarnation
+    /// number whenever it starts with an empty log or with a log restored from a copy.
     pub incarnation: u64,
-    /// Its part in elections and commits.
+    /// Whether the member votes in elections and counts towards commits.
     pub standing: Standing,
 }
 
@@ -85,16 +85,16 @@ pub struct GroupStatus {
     pub role: Role,
     /// This member's incarnation, see [`GroupMember::incarnation`].
     pub incarnation: u64,
-    /// The lineage (the history that began with one founding of the group) that this member belongs
-    /// to. `None` until it has found the group.
+    /// Identifies the Raft history that this member follows. A group that is founded more than once
+    /// has a separate history each time. `None` until the member has found the group.
     pub lineage: Option<Digest>,
     /// This member's current term.
     pub term: Term,
     /// The leader that this member follows, or itself if it leads.
     pub leader: Option<PeerId>,
-    /// Number of commands in its log, committed or not.
+    /// The number of commands in this member's log, committed or not.
     pub last: Index,
-    /// Number of commands that it knows to be committed.
+    /// The number of commands that this member knows to be committed.
     pub committed: Index,
     /// Number of entries in its log, including those that carry no command, such as membership
     /// changes. Entries that have been compacted away do not count; [`StateSync`](super::StateSync)
@@ -111,8 +111,8 @@ pub struct GroupStatus {
     pub quiet: bool,
     /// Why the group cannot continue, if it has been without a majority for a few seconds.
     pub stall: Option<Stall>,
-    /// A member that rejected this node's tickets. Set only while no member admits this node,
-    /// during which commands and strong queries fail with `NotAllowed`.
+    /// A member that rejected this node's tickets. Set only while no member admits this node. While
+    /// it is set, commands and strong queries fail with `NotAllowed`.
     pub refused_by: Option<PeerId>,
     /// Whether the entry that set this membership is committed.
     pub(crate) is_membership_committed: bool,
@@ -120,7 +120,8 @@ pub struct GroupStatus {
     pub(crate) membership_index: u64,
     /// Voters that have rejoined as new members after losing their data.
     pub(crate) lost_voters: Vec<PeerId>,
-    /// Members to which this leader sends no entries, because their version cannot apply them.
+    /// Members that run a mosaik version too old to apply the log. The leader sends them no
+    /// entries.
     pub(crate) outdated: Vec<PeerId>,
     /// Why the group has stopped on this node, if it has. With [`Halted::CannotStartOver`], only
     /// the state machine has stopped, and the member still takes part in the group.
@@ -160,8 +161,8 @@ pub(crate) fn members(membership: &consensus::Membership) -> Vec<GroupMember> {
         .collect()
 }
 
-/// Returns whether this member is waiting for the group to form. A stall or refusal means that the
-/// group already exists, so advising the user to start `min_voters` nodes would not help.
+/// Returns whether this member is waiting for enough nodes to form a new group. If it has seen a
+/// stall or a peer has refused it, the group already exists and more nodes would not help.
 pub(super) fn is_forming(status: &GroupStatus) -> bool {
     status.role == Role::Joining && status.stall.is_none() && status.refused_by.is_none()
 }

@@ -17,8 +17,8 @@ use {
 /// The database file, which exists if anything was ever stored.
 const STORE_FILE: &str = "groups.redb";
 
-/// Loads the key in `directory`, or creates one if there is neither a key nor a store. A new file
-/// is private to its owner and synced before use.
+/// Loads the node's secret key from `directory`. If the key is missing, generates one and syncs it
+/// to an owner-only file, unless the directory already has a database, which is an error.
 pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
     let path = directory.join(IDENTITY_FILE);
     match File::open(&path) {
@@ -40,7 +40,8 @@ pub(super) fn load(directory: &Path) -> io::Result<SecretKey> {
         io::Error::new(error.kind(), format!("{}: {error}", directory.display()))
     })?;
     let key = SecretKey::generate();
-    // Racing processes each write a temporary file. All use the one that is linked first.
+    // Several processes may get here at once. Each writes its key to a temporary file and tries to
+    // hard-link that file to `path`. Only the first succeeds, and all then use its key.
     let new = directory.join(format!("identity.{}", key.public().fmt_short()));
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);
@@ -88,7 +89,7 @@ fn sync_ancestors(directory: &Path) -> io::Result<()> {
     #[cfg(unix)]
     for directory in directory.canonicalize()?.ancestors() {
         match File::open(directory).and_then(|directory| mosaik_storage::sync_file(&directory)) {
-            // We cannot have created anything in a directory that we may not open.
+            // We created nothing in a directory that we cannot open, so it needs no sync.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
             // Some file systems cannot sync directories.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => break,

@@ -49,7 +49,8 @@ impl From<ShowError> for RelayTokenError {
 
 /// Returns the relays to use, with their tokens.
 ///
-/// Custom relays can tell which nodes share a network. Public relays receive no token.
+/// The default token is derived from the network id, so it tells a custom relay which nodes share a
+/// network. Public relays receive no token.
 pub(super) fn mode(config: &NetworkConfig) -> RelayMode {
     let map = match (&config.relay_mode, config.preset) {
         (Some(RelayMode::Custom(map)), _) => map,
@@ -93,7 +94,6 @@ pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, E
     Ok(read)
 }
 
-/// Derives the default relay token from the network id.
 fn pass(network: &NetworkId) -> String {
     mosaik_primitives::relay::pass(network).to_string()
 }

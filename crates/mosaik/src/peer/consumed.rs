@@ -11,19 +11,20 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Maximum streams listed in an entry. They take about 1 KiB, so most entries fit a gossip message.
+/// Maximum number of consumed streams listed in a peer's catalog entry. A full list takes about 1
+/// KiB, so most entries still fit in one gossip message.
 const MAX_LISTED: usize = 256;
 
-/// Maximum streams listed if the node knows only some peers and relies on the list to find more.
+/// Replaces `MAX_LISTED` on nodes with a partial view, which find peers by the streams they list.
 const MAX_LISTED_PARTIAL_VIEW: usize = 16_384;
 
-/// The first bytes of a stream id. A collision only makes a producer wait briefly.
+/// The first four bytes of a stream id. If two ids share a prefix, the only harm is that a new
+/// producer waits briefly for a consumer that never subscribes.
 type Prefix = [u8; 4];
 
 /// The streams that a peer consumes, each with its number of consumers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Consumed {
-    /// The complete list.
     Listed(BTreeSet<(Prefix, u32)>),
     /// Too many streams to list.
     Many,
@@ -69,7 +70,7 @@ impl Consumed {
 }
 
 impl Consumers {
-    /// Adds a consumer, and returns whether the count exceeds the published one.
+    /// Adds a consumer. Returns whether the stream now has more consumers than were advertised.
     pub(crate) fn open(&mut self, stream: StreamId) -> bool {
         let open = self.open.entry(stream).or_default();
         *open = open.saturating_add(1);
@@ -79,7 +80,7 @@ impl Consumers {
         has_grown
     }
 
-    /// Removes a consumer, and returns whether the published count is now stale.
+    /// Removes a consumer. Returns whether the consumer count advertised to peers is now outdated.
     pub(crate) fn close(&mut self, stream: &StreamId) -> bool {
         let Some(open) = self.open.get_mut(stream) else {
             return false;
@@ -91,7 +92,7 @@ impl Consumers {
         true
     }
 
-    /// Sets the published counts to the actual ones.
+    /// Updates the advertised number of consumers of each stream to the number that are open.
     pub(crate) fn catch_up(&mut self) {
         self.told.clone_from(&self.open);
     }
@@ -112,9 +113,9 @@ impl Consumers {
         *callers == 0 && self.sought.remove(function).is_some()
     }
 
-    /// Returns the list to publish. If the node has only a partial view of the network
-    /// (`in_crowd`), called functions are listed too, with a count of zero, so that it can find
-    /// their handlers.
+    /// Returns the list of consumed streams to advertise. If this node knows only some of the peers
+    /// (`in_crowd`), the list also includes the functions that it calls, each with a count of zero,
+    /// so that discovery finds their handlers.
     pub(crate) fn told(&self, in_crowd: bool) -> Consumed {
         let streams = self.told.iter().map(|(id, count)| (prefix(id), *count));
         if !in_crowd {

@@ -68,7 +68,6 @@ impl Tasks {
         }
     }
 
-    /// Resolves when the network closes.
     pub(crate) fn cancelled(&self) -> impl Future<Output = ()> + Send + 'static {
         self.cancel.clone().cancelled_owned()
     }

@@ -55,9 +55,9 @@ impl ByReason {
     }
 }
 
-/// Returns whether a recorder is installed, relying on the no-op recorder being zero-sized.
-///
-/// A zero-sized application recorder goes undetected, but handles still forward updates to it.
+/// Returns whether a metrics recorder is installed, by its size: the default no-op recorder is
+/// zero-sized. If the application's recorder is zero-sized too, this wrongly returns `false`, but
+/// the metric handles still forward their updates to it.
 fn has_recorder() -> bool {
     metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
 }
@@ -69,7 +69,6 @@ static WAITING: Mutex<Waiting> = Mutex::new(Waiting {
     histograms: None,
 });
 
-/// Handles of one metric type, shared by key.
 type Handles<T> = Option<HashMap<Key, Weak<Handle<T>>>>;
 
 struct Waiting {
@@ -132,12 +131,11 @@ struct Handle<T> {
     /// The handle from the recorder that was current at registration, possibly a no-op.
     under: T,
     real: OnceLock<T>,
-    /// The buffered count, or the bits of a gauge's value.
+    /// The value held until a recorder is installed: a counter's total, or a gauge's `f64` as bits.
     buffered: AtomicU64,
 }
 
 impl<T> Handle<T> {
-    /// Gets or creates the handle for `key`.
     fn of(handles: &mut Handles<T>, key: &Key, under: T) -> Arc<Self> {
         let handles = handles.get_or_insert_default();
         if let Some(known) = handles.get(key).and_then(Weak::upgrade) {
@@ -162,8 +160,8 @@ impl<T> Handle<T> {
         self
     }
 
-    /// Returns the installed recorder's handle, if any. Call this after buffering a value, so that
-    /// the value is not lost if another thread installs the handle concurrently.
+    /// Returns this metric's handle in the application's recorder, once one is installed. Check it
+    /// again after buffering a value, because another thread may just have done the final flush.
     fn real(&self) -> Option<&T> {
         if self.real.get().is_none() && has_recorder() {
             hand_over();
@@ -249,7 +247,8 @@ impl GaugeFn for Handle<Gauge> {
         self.under.set(value);
         self.buffered.swap(value.to_bits(), Ordering::AcqRel);
         if let Some(real) = self.real() {
-            // Clear the buffer and set the gauge directly, since a concurrent flush may miss it.
+            // A recorder was just installed, and another thread may have flushed the buffer before
+            // `value` was stored in it. Set the real gauge directly instead.
             self.buffered.swap(0, Ordering::AcqRel);
             real.set(value);
         }

@@ -17,7 +17,7 @@ pub(crate) struct Quota<const N: usize> {
 #[derive(Debug)]
 struct Used<const N: usize> {
     total: [usize; N],
-    /// Peers that hold nothing have no entry.
+    /// The amount that each peer is using. Peers that use nothing have no entry.
     by_peer: HashMap<PeerId, [usize; N]>,
 }
 
@@ -42,7 +42,7 @@ impl<const N: usize> Quota<N> {
         })
     }
 
-    /// Returns `None` if `amount` would exceed a limit.
+    /// Reserves `amount` for `peer`, or returns `None` if that would exceed a limit.
     pub(crate) fn try_acquire(
         self: &Arc<Self>,
         peer: PeerId,
@@ -101,7 +101,7 @@ impl<const N: usize> Permit<N> {
         fits
     }
 
-    /// Changes the amount, even beyond the limits.
+    /// Sets the amount that this permit holds, without checking the quota's limits.
     pub(crate) fn resize(&mut self, amount: [usize; N]) {
         self.quota
             .used

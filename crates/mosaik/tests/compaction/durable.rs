@@ -38,7 +38,6 @@ impl Gate {
         }
     }
 
-    /// Blocks until the gate is opened.
     fn pass(&self) {
         self.reached.store(true, SeqCst);
         let is_open = self.is_open.lock().unwrap();
@@ -204,7 +203,7 @@ async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
     assert_eq!(groups::sum(&other).await, (210, 20));
     GATE.open();
     for command in commands {
-        // Some commands may have timed out while the save was blocked.
+        // Ignore the result: a command may have timed out while `GATE` blocked saving the state.
         drop(within("a command", command).await);
     }
     let answer = within("an answer", member.group.query((), Consistency::Weak)).await;
@@ -327,7 +326,7 @@ async fn who_goes_on_alone_says_so_and_keeps_its_state() {
             .all(|lost| lost.group.status().voters().count() == 3)
     })
     .await;
-    // Stop two of the three voters. Dead durable voters are not removed, so the majority is lost.
+    // Stop two of three voters. Voters with disk storage stay members, so the majority is lost.
     drop(lost);
     tokio::join!(second.close(), third.close());
     let mut events = member.group.events();

@@ -105,7 +105,7 @@ fn digests_are_made_in_every_documented_way() {
         Digest::from_i128(1),
         Digest::from_isize(1),
     ];
-    // Integers fill the last bytes in little-endian order, so the offset depends on their width.
+    // An n-byte integer occupies the last n of the digest's 32 bytes, in little-endian order.
     assert_eq!(numbers[0].as_bytes()[30..], [1, 0]);
     assert_eq!(numbers[3].as_bytes()[16], 1);
     let hasher: blake3::Hasher = blake3::Hasher::new();

@@ -23,7 +23,7 @@ enum Op {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         value: Option<Value>,
     },
-    /// Fails to decode, because serde buffers the integers of untagged types in 64 bits.
+    /// Fails to decode, because serde's untagged types do not support integers wider than 64 bits.
     Wide { number: Wide },
 }
 

@@ -16,7 +16,8 @@ const NETWORK: &str = "MOSAIK_TEST_OFFLINE_NODE";
 /// The maximum number of warnings and errors that a node may log during the test.
 const MAX_LOG_LINES: usize = 5;
 
-/// Entry point of a child node, which reports its peers until stdin closes. Needs [`NETWORK`] set.
+/// Entry point of the child process, which runs a node and reports its peers until stdin closes.
+/// Does nothing unless the environment variable named by [`NETWORK`] is set.
 #[test]
 fn node() {
     let Ok(network) = std::env::var(NETWORK) else {

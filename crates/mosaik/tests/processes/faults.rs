@@ -112,7 +112,7 @@ fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
     let mut cluster = Cluster::start(3, true);
     cluster.wait_progress(PROGRESS_OPS);
     cluster.stop();
-    // The clients have stopped, so this includes every acknowledged command.
+    // The clients have stopped, so member 0's applied commands include every acknowledged one.
     let held = cluster.held(0);
     for member in 1..3 {
         cluster.kill(member);
@@ -134,7 +134,8 @@ fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
     cluster.conclude();
 }
 
-/// After the restore, the commands acknowledged since the backup exist only on stopped member 1.
+/// Member 0 is restored from an old backup and member 2 is behind, so only member 1 has all
+/// acknowledged commands. The group must stay offline until member 1 returns.
 // Guarantees: G1
 #[test]
 fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {
@@ -202,7 +203,7 @@ fn members_that_cut_their_logs_lose_nothing_when_they_are_killed_or_robbed_of_th
         cluster.spawn(victim);
         cluster.wait_voter(victim);
         cluster.wait_progress_of(&[victim], PROGRESS_OPS);
-        // The member started from its own snapshot, or from a peer's if it was wiped.
+        // The restarted member's log must begin at a snapshot: its own, or a peer's if wiped.
         cluster.wait_compacted(victim);
     }
     cluster.conclude();

@@ -54,7 +54,7 @@ struct Operation {
     asked: u64,
     key: usize,
     call: Call,
-    /// The completion time, value and index.
+    /// The fields `at`, `value` and `index` of `Note::Completed`, once the operation has succeeded.
     told: Option<(u64, Option<u64>, u64)>,
     refused: bool,
 }
@@ -140,9 +140,9 @@ impl History {
         self.explain(&order);
     }
 
-    /// Asserts that `order` explains every result and respects real-time order.
-    ///
-    /// Writes are in log order, and each read follows the last command that it reflects.
+    /// Asserts that running the operations in `order` gives the results that the clients saw, and
+    /// that no operation comes before one that completed before it began. `order` lists the writes
+    /// in log order, with each read placed after the last write that it observed.
     fn explain(&self, order: &[(u64, u64, Id)]) {
         let mut values: BTreeMap<usize, u64> = BTreeMap::new();
         let mut latest = (0, 0);
@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Returns whether the checker accepts a write followed by a read with this result.
+    /// Returns whether the checker accepts writing 7 and then reading `read` at log index `index`.
     fn check(read: u64, index: u64, held: &[Id]) -> bool {
         let notes = [
             asked(1, 10, Call::Swap(7)),

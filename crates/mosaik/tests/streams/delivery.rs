@@ -18,7 +18,6 @@ use {
     std::{thread, time::Duration},
 };
 
-/// Collects items until all producers have finished.
 async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
     let mut got = Vec::new();
     while let Some(item) = within("an item or the end", consumer.recv_until_end()).await {
@@ -280,7 +279,8 @@ async fn what_is_given_up_is_counted() {
     let undelivered = within("given up", producer.finish()).await;
     let undelivered = undelivered.expect_err("nobody read");
     assert_eq!(undelivered.consumers, 1);
-    // The consumer sees the gap after its buffered items, some of which may be unacknowledged.
+    // The consumer gets its buffered items and is then told how many it missed. The producer may
+    // count some buffered items as undelivered, because they were never acknowledged.
     let (mut got, mut missed) = (0, 0);
     let told = async {
         loop {

@@ -42,7 +42,7 @@ impl<T: StateMachineMessage> StateMachine for List<T> {
     }
 }
 
-/// A [`Counter`] that has a leadership preference and cannot start over.
+/// A [`Counter`] with a leadership preference. It does not support being reset to an empty state.
 pub struct Tally(Counter, LeadershipPreference);
 
 impl Tally {

@@ -25,14 +25,14 @@ use {
 
 /// Maximum number of `deserialize` runs per type.
 const MAX_RUNS: usize = 50_000;
-/// Budget of placeholder values for one visit of a tuple, struct or map.
+/// Maximum number of placeholder values generated while probing one tuple, struct or map once.
 const MAX_DUMMIES: u32 = 100_000;
-/// Maximum nesting depth of newtypes. Other recursion is detected by visitor type.
+/// Maximum nesting depth of newtypes. Other kinds of recursive types need no limit, because they
+/// are recognized when the same serde visitor type appears again.
 const MAX_DEPTH: usize = 128;
 /// A field name that no real type uses, to detect `deny_unknown_fields`.
 const UNKNOWN: &str = "\u{1}";
 
-/// The result of probing a type.
 pub(crate) enum Probed {
     Shape(Arc<Shape>),
     /// The shape exceeds the limit on nodes, runs or encoded size.
@@ -41,7 +41,6 @@ pub(crate) enum Probed {
     Nothing,
 }
 
-/// Derives the shape of `T`.
 pub(crate) fn probe<T: DeserializeOwned>() -> Probed {
     // User serde code may panic. Unwinding is safe because partial results are discarded.
     catch_unwind(|| {
@@ -97,7 +96,7 @@ impl de::Error for Stop {
     }
 }
 
-/// Identifies a node by its visitor's type and the deserializer call that it made.
+/// Identifies a probed type by its serde visitor's type and the `deserialize_*` call that it makes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct NodeKey {
     visitor: &'static str,
@@ -106,7 +105,7 @@ struct NodeKey {
     len: usize,
 }
 
-/// The probing state of a node.
+/// What is known so far about the shape of one type.
 enum Draft {
     Known(Node),
     /// An option or sequence whose element type is not known yet.
@@ -118,13 +117,14 @@ enum Draft {
     Enum(EnumDraft),
 }
 
-/// A tuple element's type name, and its position if the name is ambiguous (otherwise 0).
+/// Identifies a tuple element's type as `(type name, position in the tuple)`. The position is 0
+/// unless the name alone is ambiguous.
 type Kind = (&'static str, usize);
 
 struct TupleDraft {
-    /// The number of rejected placeholders for each element.
+    /// For each element, how many placeholder values have failed to deserialize.
     attempts: Vec<u8>,
-    /// The types of the elements that can be reached with placeholders.
+    /// The element types, up to the first element that fails to deserialize from every placeholder.
     kinds: Option<Vec<Kind>>,
     of: Vec<Option<Id>>,
 }
@@ -136,12 +136,11 @@ struct StructDraft {
     is_strict: bool,
 }
 
-/// A field name or alias that a struct accepts.
 #[derive(Default)]
 struct Name {
     text: &'static str,
     of: Option<Id>,
-    /// The number of placeholders that the field has rejected.
+    /// How many placeholder values this field has failed to deserialize from.
     attempt: u8,
     /// The field's primary name, if it is known to have aliases.
     field: Option<&'static str>,
@@ -149,7 +148,6 @@ struct Name {
     is_required: bool,
 }
 
-/// The stages of probing a struct, in order.
 #[derive(Clone, Copy, Default)]
 enum Stage {
     #[default]
@@ -161,7 +159,8 @@ enum Stage {
 
 struct EnumDraft {
     names: &'static [&'static str],
-    /// The number of passed checks (up to two) that each variant has exactly one name.
+    /// How many of the two checks for variant aliases have passed. An enum with n variant names
+    /// must reject index n and accept index n - 1.
     checked: u8,
     of: Vec<Option<Id>>,
 }
@@ -171,7 +170,7 @@ struct Prober {
     drafts: Vec<(Draft, bool)>,
     ids_by_key: HashMap<NodeKey, Id>,
     leaves: HashMap<Node, Id>,
-    /// The node of the most recent deserializer call.
+    /// The shape node of the type that most recently called the deserializer.
     last: Option<Id>,
     is_too_large: bool,
 }
@@ -204,13 +203,14 @@ impl Prober {
         self.is_known(id) || self.drafts[usize::from(id)].1
     }
 
-    /// Returns the node that the last probed child requested, or [`Node::Any`] if it made no call.
+    /// Returns the shape of the child just probed, or [`Node::Any`] if it never used the
+    /// deserializer.
     fn asked(&mut self) -> Id {
         let asked = self.last.take();
         asked.unwrap_or_else(|| self.leaf(Node::Any))
     }
 
-    /// Returns the finished `node` if all `parts` are settled, and [`Draft::Unknown`] otherwise.
+    /// Returns `node()` if none of its child types (`parts`) needs more probing, else `Unknown`.
     fn when_settled(&self, parts: &[Id], node: impl FnOnce() -> Node) -> Draft {
         if parts.iter().all(|id| self.is_settled(*id)) {
             Draft::Known(node())
@@ -248,8 +248,8 @@ impl Probe<'_> {
         Err(Stop::Done)
     }
 
-    /// Runs one probing step for a compound node. `fresh` creates the draft on the first visit, and
-    /// `learn` advances it.
+    /// Runs one step of discovering the shape of a compound type. `fresh` creates an empty draft of
+    /// the shape when the type is first seen, and `learn` adds to that draft.
     fn learn<V, T>(
         self,
         what: &'static str,
@@ -473,7 +473,7 @@ impl TupleDraft {
             let is_made = visitor.visit_seq(&mut elements).is_ok();
             let kinds = elements.kinds;
             match self.attempts.get_mut(kinds.len().wrapping_sub(1)) {
-                // The last element visited may have rejected its placeholder, so try the next one.
+                // The last element visited may have rejected its placeholder. Try another value.
                 Some(attempt) if !is_made && *attempt + 1 < ATTEMPTS => *attempt += 1,
                 _ => {
                     if is_made {
@@ -489,7 +489,8 @@ impl TupleDraft {
             return Draft::Known(self.node());
         };
         let Some(kind) = kinds.get(at) else {
-            // An earlier element rejects all placeholders, so the rest cannot be probed.
+            // The remaining elements cannot be reached, because an earlier one fails to deserialize
+            // from every placeholder value. Record their types as unknown.
             let any = prober.leaf(Node::Any);
             self.of[at..].fill(Some(any));
             return Draft::Known(self.node());
@@ -528,7 +529,7 @@ impl TupleDraft {
     }
 }
 
-/// Gives a visitor placeholder elements up to the index `wanted`, and probes that element.
+/// Probes tuple element number `wanted`, supplying placeholder values for the elements before it.
 struct Elements<'p> {
     prober: &'p mut Prober,
     depth: usize,
@@ -580,7 +581,6 @@ impl<'de> SeqAccess<'de> for Elements<'_> {
     }
 }
 
-/// Probes a map entry: first the key type, and in later runs the value type.
 struct Entry<'p> {
     prober: &'p mut Prober,
     depth: usize,
@@ -674,8 +674,9 @@ impl StructDraft {
         Draft::Struct(self)
     }
 
-    /// Selects the `wanted` fields to fill with placeholders, as indices and (name, attempt) pairs.
-    /// Skips aliases and fields that rejected all placeholders.
+    /// Selects the fields that match `wanted`, skipping aliases and fields that accept no
+    /// placeholder value. Returns their indices, and their names paired with the placeholder to
+    /// use.
     fn given(
         &self,
         wanted: impl Fn(&Name) -> bool,
@@ -710,7 +711,8 @@ impl StructDraft {
         }
     }
 
-    /// Returns `true` if two adjacent names have the same type but could not be tested as aliases.
+    /// Returns `true` if two adjacent field names might be aliases of one field: they have the same
+    /// type, and the test for aliases failed for lack of an accepted placeholder value.
     fn is_ambiguous(&self) -> bool {
         let mut pairs = self.names.windows(2);
         pairs.any(|pair| {
@@ -783,14 +785,14 @@ impl StructDraft {
     }
 }
 
-/// Gives a visitor struct fields: a placeholder if the field has an attempt number, else a probe.
+/// Feeds struct fields to a serde visitor. A field paired with `Some(n)` gets the nth placeholder
+/// value. A field paired with `None` is probed to discover its type.
 struct Given<'p> {
     prober: &'p mut Prober,
     depth: usize,
     fields: Vec<(&'static str, Option<u8>)>,
-    /// The number of field names passed to the visitor so far.
     asked: usize,
-    /// Whether the last field rejected its placeholder.
+    /// Whether the most recent field failed to deserialize from the placeholder value it was given.
     refused: bool,
     left: Cell<u32>,
 }
@@ -873,8 +875,8 @@ impl EnumDraft {
             seen: &mut seen,
         }));
         if self.checked < 2 {
-            // The last index must be valid and the next one invalid. Otherwise the enum has aliases
-            // or a `#[serde(other)]` variant, and names cannot be mapped to indices.
+            // An enum with n variant names must accept index n - 1 and reject index n. Otherwise it
+            // has aliases or a `#[serde(other)]` variant, and names cannot be mapped to indices.
             if seen.is_known != (self.checked == 1) {
                 return Draft::Known(Node::Any);
             }
@@ -908,7 +910,6 @@ struct Seen {
     is_unit: bool,
 }
 
-/// Gives a visitor the enum variant at `index`.
 struct Pick<'p> {
     prober: &'p mut Prober,
     depth: usize,

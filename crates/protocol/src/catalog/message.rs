@@ -12,18 +12,19 @@ use {
 pub enum Gossip {
     /// A complete signed entry that is new or has changed.
     Entry(Bytes),
-    /// Announces an entry that is too large to broadcast, or refutes a suspicion.
+    /// Announces an entry too large to broadcast, or shows that a peer suspected dead is alive.
     Announcement(Announcement),
     /// A peer leaves.
     Farewell(Farewell),
-    /// A peer does not answer.
+    /// Reports that a peer is suspected to have failed because it does not answer.
     Suspicion(Suspicion),
     /// Announces an entry that is too large to broadcast, with its topics, so that only interested
     /// nodes of a large network pull it. Older versions refuse this message.
     Call {
         /// Identifies the new entry.
         announcement: Announcement,
-        /// Some or all of the entry's topics, in ascending order. Only a hint for whether to pull.
+        /// Some or all of the entry's topics, sorted. Only helps receivers decide whether to fetch
+        /// it.
         topics: Vec<Topic>,
     },
 }
@@ -37,20 +38,22 @@ impl Versioned for Gossip {
 pub enum Message {
     /// Content that is usually broadcast, sent to this peer directly.
     Direct(Gossip),
-    /// Starts or continues a comparison.
+    /// Starts or continues a comparison of two catalogs, to find the entries in which they differ.
     Compare {
-        /// Chosen by the peer that started the comparison, and repeated in all its messages.
+        /// The id of the comparison, chosen by the peer that started it and repeated in each
+        /// message.
         session: u32,
         /// Whether the sender started the comparison.
         opener: bool,
         /// Key ranges in ascending order. The first begins at the lowest key.
         ranges: Vec<Range>,
-        /// The ages of the announcements known to the initiator. Sent with a single fingerprint.
+        /// How recent the initiator's announcement of each peer is, to find outdated announcements.
+        /// Sent when `ranges` consists of a single fingerprint.
         ages: Option<AgeWindow>,
     },
     /// The comparison is over.
     End {
-        /// The session of the comparison.
+        /// The id of the comparison that has ended.
         session: u32,
         /// Whether the sender's reply was truncated, so that the receiver should compare again.
         more: bool,
@@ -70,25 +73,26 @@ pub enum Message {
     Pull(Vec<Request>),
     /// Requested entries that the sender does not have.
     Lacking(Vec<NodeKey>),
-    /// The sender's wall-clock time. Sent to a peer whose timestamp was refused, to detect skew.
+    /// The sender's wall-clock time. Sent after rejecting a timestamp from the receiver, so that
+    /// the two nodes can detect that their clocks differ.
     Clock {
         /// The sender's wall clock.
         wall: UnixMillis,
         /// Whether the receiver should reply with its own time.
         asks: bool,
     },
-    /// Like `Compare`, but limited to the landmarks and the entries with one of `topics`. Used in
-    /// large networks. Older versions refuse this message and do not reply.
+    /// Like `Compare`, for large networks. Covers only the entries with one of `topics` and those
+    /// of a sample of peers that every node tracks. Older versions reject it without replying.
     CompareShared {
         /// The topics to compare, in ascending order. The same in all messages of a comparison.
         topics: Vec<Topic>,
-        /// As in `Compare`.
+        /// Identifies the comparison. Chosen by the peer that started it.
         session: u32,
-        /// As in `Compare`.
+        /// Whether the sender is the peer that started the comparison.
         opener: bool,
-        /// As in `Compare`.
+        /// The key ranges to compare, each with a description of the sender's entries in it.
         ranges: Vec<Range>,
-        /// As in `Compare`. Positions count only the entries that are compared.
+        /// The ages of the initiator's announcements, for only the entries in this comparison.
         ages: Option<AgeWindow>,
     },
 }
@@ -113,7 +117,7 @@ pub struct Dated {
     pub issued: UnixMillis,
     /// See [`Announcement::incarnation`].
     pub incarnation: u64,
-    /// The signature of the complete statement.
+    /// The peer's signature over the full announcement, including the fields omitted here.
     pub signature: Signature,
 }
 
@@ -122,9 +126,9 @@ pub struct Dated {
 pub struct Item {
     /// The peer that the entry describes.
     pub peer: NodeKey,
-    /// Its version.
+    /// The version of the entry.
     pub version: Version,
-    /// Its digest.
+    /// The digest of the entry.
     pub digest: Digest,
     /// The date of the peer's latest known announcement.
     pub issued: UnixMillis,
@@ -153,7 +157,7 @@ pub struct Range {
 pub enum RangeContent {
     /// The range needs no further comparison in this round.
     Skip,
-    /// The number of entries and their common fingerprint.
+    /// Summarizes the range by its number of entries and a single hash over all of them.
     Fingerprint {
         /// The number of entries.
         count: u32,
@@ -169,17 +173,17 @@ pub enum RangeContent {
 /// Entries are identified by position, so the ages apply only if both sides have the same entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgeWindow {
-    /// The position of the first of these entries.
+    /// The position, in key order, of the entry that the first byte of `ages` describes.
     pub first: u32,
-    /// `issued` in units of 4 s, modulo 256, as one byte per entry. Compared as serial numbers (RFC
-    /// 1982).
+    /// One byte per entry: the time at which its announcement was signed, in units of 4 s, modulo
+    /// 256. The values wrap around, so they are compared with serial number arithmetic (RFC 1982).
     pub ages: Bytes,
 }
 
 /// The first bytes of a node's key. If several keys match, the signature identifies the right one.
 pub type KeyPrefix = [u8; 4];
 
-/// An [`Announcement`] for a receiver that already has the entry.
+/// A shortened [`Announcement`] that omits what the receiver knows from the peer's catalog entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactAnnouncement {
     /// Identifies the peer that announces itself.
@@ -188,6 +192,6 @@ pub struct CompactAnnouncement {
     pub issued: UnixMillis,
     /// See [`Announcement::incarnation`].
     pub incarnation: u64,
-    /// The signature of the complete statement.
+    /// The peer's signature over the full announcement, including the fields omitted here.
     pub signature: Signature,
 }

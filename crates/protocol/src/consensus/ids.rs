@@ -13,7 +13,7 @@ macro_rules! counter {
         pub struct $name(pub u64);
 
         impl $name {
-            /// The value that precedes the first.
+            /// Zero, which comes before the first value in use.
             pub const ZERO: Self = Self(0);
 
             /// Returns the next value, saturating.
@@ -54,7 +54,7 @@ macro_rules! counter {
 }
 
 counter! {
-    /// A Raft term, which has at most one leader per lineage. The genesis is in term 1.
+    /// A Raft term. A history has at most one leader per term, and its first entry is in term 1.
     Term
 }
 counter! {
@@ -74,8 +74,8 @@ impl Term {
     /// The number of terms per epoch, chosen so that elections alone never reach the next epoch.
     const EPOCH: u64 = 1_000_000;
 
-    /// Returns the epoch, which increases whenever the group continues from a log that may lack
-    /// acknowledged commands.
+    /// Returns the epoch that this term belongs to. A new epoch begins whenever the group recovers
+    /// from a log that may lack acknowledged commands.
     pub const fn epoch(self) -> u64 {
         self.0 / Self::EPOCH
     }
@@ -114,7 +114,7 @@ macro_rules! key {
 }
 
 key! {
-    /// Public key of a node, opaque here.
+    /// The public key of a node. Consensus uses it only as an identifier.
     PeerKey
 }
 key! {
@@ -128,7 +128,7 @@ key! {
 }
 
 impl Lineage {
-    /// The placeholder that a member without a lineage puts in its messages.
+    /// The value that a member puts in its messages until it has joined or founded a group.
     pub const NONE: Self = Self([0; 32]);
 
     /// Returns whether this is [`Self::NONE`].
@@ -140,7 +140,7 @@ impl Lineage {
 /// One incarnation of a node. A node that loses its log returns as a different member.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// The node.
+    /// The key of the node that runs this member.
     pub peer: PeerKey,
     /// Increases whenever the node starts without its previous log.
     pub incarnation: u64,
@@ -195,18 +195,18 @@ impl fmt::Display for Position {
     }
 }
 
-/// The issuer of an operation's sequence number. An operation keeps its id even when it is
-/// resubmitted to another lineage.
+/// The proposer of an operation. The origin and a sequence number form the operation's id, which
+/// stays the same even if the operation is resubmitted to another fork of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
-    /// A member; its sequence numbers only grow.
+    /// A group member, which numbers its operations in increasing order.
     Member(Member),
 }
 
 /// Operations `first .. first + count` of one origin, proposed together and adjacent in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpRun {
-    /// The issuer of the sequence numbers.
+    /// The proposer of the operations, which also assigned their sequence numbers.
     pub origin: Origin,
     /// Sequence number of the first operation.
     pub first: u64,

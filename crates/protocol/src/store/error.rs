@@ -64,9 +64,9 @@ pub enum StoreError {
     /// The batch is larger than [`StoreLimits::batch_bytes`](super::StoreLimits::batch_bytes).
     #[error("batch of {bytes} bytes is larger than the limit of {limit}")]
     TooLarge {
-        /// [`WriteBatch::size_bytes`].
+        /// The size of the batch, as given by [`WriteBatch::size_bytes`].
         bytes: usize,
-        /// The limit.
+        /// The maximum size of a batch, in bytes.
         limit: usize,
     },
 }
@@ -104,23 +104,24 @@ pub enum Invalid {
     /// The group was never created, or was removed.
     #[error("the store does not hold the group")]
     UnknownGroup,
-    /// `create` for a group that exists.
+    /// The batch tries to create a group that already exists.
     #[error("the group exists already")]
     GroupExists,
-    /// A chunk's number is neither 0 nor the next.
+    /// A snapshot chunk neither starts a new snapshot (number 0) nor follows the previous chunk.
     #[error("snapshot chunk {number} staged out of order, expected {expected}")]
     ChunkOutOfOrder {
         /// The chunk's number.
         number: u32,
-        /// The number of chunks staged.
+        /// The expected chunk number, which equals the number of chunks written so far.
         expected: u32,
     },
     /// The chunk count in `install` differs from the number of staged chunks.
     #[error("snapshot of {named} chunks installed with {staged} staged")]
     ChunksMissing {
+        /// The expected number of chunks, from
         /// [`SnapshotMeta::chunks`](super::SnapshotMeta::chunks).
         named: u32,
-        /// Chunks in the staging area.
+        /// The number of snapshot chunks that have been staged so far.
         staged: u32,
     },
     /// The snapshot in `install` is older than the current snapshot or the start of the log.
@@ -128,15 +129,15 @@ pub enum Invalid {
     SnapshotRegressed {
         /// Index of the new snapshot.
         index: u64,
-        /// Index of the snapshot or base that exists.
+        /// The index of the installed snapshot or of the last compacted entry, whichever is higher.
         existing: u64,
     },
     /// `truncate_from` reaches into the compacted prefix.
     #[error("cannot truncate from index {from}: the log is compacted through {base}")]
     TruncateCompacted {
-        /// First index to drop.
+        /// The index of the first log entry to remove.
         from: u64,
-        /// Last index compacted.
+        /// The index of the last log entry that compaction has removed.
         base: u64,
     },
     /// An appended entry does not follow the one before it.
@@ -154,13 +155,13 @@ pub enum Invalid {
         index: u64,
         /// Term of the entry.
         term: u64,
-        /// Term of the entry before it.
+        /// The term of the log entry that precedes the rejected entry.
         last: u64,
     },
     /// `compact_through` names an index that the log does not have yet.
     #[error("compaction through index {through} beyond the last entry {last}")]
     CompactBeyondEnd {
-        /// Last index to drop.
+        /// The index of the last log entry to remove.
         through: u64,
         /// Last index of the log.
         last: u64,

@@ -11,8 +11,8 @@ use {
 pub struct Change {
     /// The group after the batch; `None` when it is removed.
     pub state: Option<GroupState>,
-    /// The indices of the previously stored entries to keep; all others are dropped. The batch's
-    /// entries follow them, except for those at or below `state.base`.
+    /// The indices of the stored entries to keep; all others are dropped. The batch's new entries
+    /// are then appended, except for those that are already compacted (at or below `state.base`).
     pub kept: RangeInclusive<u64>,
 }
 
@@ -27,7 +27,7 @@ pub struct GroupState {
     pub hard_state: Option<Bytes>,
     /// The installed snapshot, if any.
     pub snapshot: Option<SnapshotMeta>,
-    /// The number of chunks in the staging area.
+    /// The number of chunks written so far for a snapshot that is not installed yet.
     pub staged: u32,
     /// Where the log begins: the last entry that was compacted or replaced by a snapshot.
     pub base: Position,

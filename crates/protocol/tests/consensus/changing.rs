@@ -31,8 +31,8 @@ fn a_silent_member_that_was_taken_out_finds_out_and_comes_back() {
     cluster.all_applied(1);
 }
 
-/// Regression test: a paused member forwarded a stale request after its sender had rejoined as a
-/// new incarnation and become leader.
+/// Regression test: a node asked to leave, rejoined and became leader. It then received its own old
+/// leave request, forwarded late by a member that had been paused.
 #[test]
 fn a_leader_does_not_answer_what_it_asked_for_before_it_left() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -58,8 +58,8 @@ fn a_leader_does_not_answer_what_it_asked_for_before_it_left() {
     assert_eq!(said, []);
 }
 
-/// Removing one of three voters leaves the quorum at two, so it gains nothing. It also costs the
-/// group its majority if another voter dies before the removed one has caught up.
+/// A dead voter in a group of three must not be removed. The quorum would still be two, and if
+/// another voter died while the removed one was catching up again, the majority would be lost.
 #[test]
 fn a_voter_that_is_back_before_it_has_caught_up_still_counts() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -84,7 +84,7 @@ fn a_voter_that_is_back_before_it_has_caught_up_still_counts() {
     cluster.all_applied_by(&others, 101);
 }
 
-/// Without replacements, removing two dead voters of five lowers the quorum from three to two.
+/// With no spare members to promote, removing two dead voters of five lowers the quorum to two.
 #[test]
 fn a_second_dead_voter_of_five_makes_both_go() {
     let mut cluster = Cluster::formed([1, 2, 3, 4, 5]);
@@ -127,8 +127,8 @@ fn a_dead_voter_gives_its_place_to_who_stands_by() {
     cluster.execute(leader, "on");
 }
 
-/// A third voter dies just before two dead voters are due for removal. The leader must keep them:
-/// the removal could not commit, and a removed voter that returns could not help elect the leader.
+/// Two of five voters are dead, and a third dies just before they would be removed. The leader must
+/// not remove them: the change could not commit, and their votes are needed if they come back.
 #[test]
 fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
     let mut cluster = Cluster::configured(1..=5, |config| config.quiesce = false);

@@ -52,8 +52,8 @@ fn voters(cluster: &Cluster, count: usize) -> bool {
         })
 }
 
-/// Member 1 is restored from an old copy, so only member 2 has the latest commits. While member 2
-/// is down, the other two must not commit.
+/// Member 1 is restored from an old copy of its disk, which leaves only member 2 with the latest
+/// commits. While member 2 is down, members 1 and 3 must not commit anything.
 pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
@@ -84,7 +84,7 @@ pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
     }
 }
 
-/// The disk is rolled back in place, as when a whole virtual machine is restored.
+/// A member's disk is rolled back in place, as when a whole virtual machine is restored.
 pub(crate) fn a_leader_notices_what_a_member_has_lost() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
@@ -159,7 +159,8 @@ fn a_lone_member_goes_on_wherever_its_data_is_put() {
     assert_eq!(cluster.execute(1, "4"), committed(4));
 }
 
-/// Two members are restored from copies, so nothing proves that the third has every commit.
+/// Two of three members restart from old disk copies. The group must treat its majority as lost,
+/// because it cannot prove that the third member has every committed command.
 // Guarantees: G1
 #[test]
 fn a_majority_of_copies_is_a_majority_lost() {
@@ -188,7 +189,7 @@ fn a_majority_of_copies_is_a_majority_lost() {
     assert_eq!(cluster.execute(1, "6"), committed(6));
 }
 
-/// Models a rolling deployment, which replaces each member once the previous one is online.
+/// Models a rolling deployment: each member is replaced once the previous replacement is online.
 // Guarantees: G4
 #[test]
 fn whoever_waits_for_each_new_member_can_replace_them_all() {
@@ -210,7 +211,7 @@ fn whoever_waits_for_each_new_member_can_replace_them_all() {
     }
 }
 
-/// Each read starts a heartbeat round, possibly before the previous round has any replies.
+/// Each read sends new heartbeats. Voters that have had no time to reply must not count as missing.
 #[test]
 fn reads_that_follow_each_other_closely_make_no_voter_look_missing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -229,7 +230,7 @@ fn reads_that_follow_each_other_closely_make_no_voter_look_missing() {
     }
 }
 
-/// Models a machine whose clock shows the same time at every boot.
+/// Each restore must get a new incarnation number, even if the clock reads the same at every boot.
 #[test]
 fn a_copy_that_is_put_back_again_is_another_life_each_time() {
     let mut cluster = Cluster::formed([1]);
@@ -247,7 +248,8 @@ fn a_copy_that_is_put_back_again_is_another_life_each_time() {
     }
 }
 
-/// The member loses its disk, and its clock yields a lower incarnation number than before.
+/// Incarnation numbers come from the clock. A member that loses its disk must be able to rejoin
+/// even if its clock now gives it a lower number than it had before.
 // Guarantees: G4
 #[test]
 fn a_new_member_with_a_slow_clock_is_let_in() {

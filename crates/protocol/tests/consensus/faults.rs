@@ -253,7 +253,7 @@ fn lineages_that_meet_become_one_and_nothing_acknowledged_is_lost() {
         )
     };
     assert!(cluster.nodes[&1].events.iter().any(merged));
-    // Both members of the losing lineage seal it at the same command.
+    // Both members of the fork that lost the merge must end its history after command 5.
     for id in [1, 2] {
         let sealed = |e: &Event| {
             matches!(
@@ -431,8 +431,8 @@ fn a_genesis_is_stored_before_it_is_answered() {
     assert_eq!(cluster.lead(), 1);
 }
 
-/// Regression test: the removed member kept following a quiescent former leader, and hellos from
-/// other members did not make it rejoin.
+/// Regression test: a member that was removed while unreachable never rejoined. It assumed that its
+/// old leader was merely idle, even after other members contacted it.
 #[test]
 fn a_silent_member_that_the_next_leader_took_out_is_taken_back() {
     let mut cluster = Cluster::configured(1..=4, |config| config.max_voters = 3);

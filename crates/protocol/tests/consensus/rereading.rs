@@ -37,7 +37,8 @@ fn tell(cluster: &mut Cluster, id: Id, input: Input) -> Outputs {
     out
 }
 
-/// Makes the laggard reject `prev` with its log ending at `hint`. Returns the leader's store reads.
+/// Tells the leader that `laggard`, whose log ends at `hint`, rejected an append after index
+/// `prev`. Returns the index ranges that the leader then asks its store for.
 fn reject(
     cluster: &mut Cluster,
     (leader, laggard): (Id, Id),
@@ -166,7 +167,8 @@ fn a_late_answer_holds_nothing_that_has_been_replaced_since() {
         let status = c.nodes[&leader].status();
         c.leader() == Some(leader) && status.commit == status.last.index
     });
-    // While searching for the point where the logs match, the leader repeats its earlier read.
+    // Reject appends at decreasing indices, so that the leader reads the same log range as before.
+    // After each rejection, deliver the outdated result of the earlier read.
     let mut sent: Vec<(LogIndex, Term)> = Vec::new();
     for prev in (1..=cluster.nodes[&leader].status().last.index.0).rev() {
         reject(&mut cluster, (leader, laggard), LogIndex(prev), last);

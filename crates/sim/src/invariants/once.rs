@@ -1,5 +1,6 @@
-//! Each lineage applies an operation at most once, in its origin's sequence order. Command tags are
-//! checked too, to catch duplicates that a merge resubmits.
+//! Checks that each Raft history applies an operation at most once, and in the order in which its
+//! proposer numbered it. The tag in each command is checked too, to catch commands that are
+//! duplicated when a merge resubmits them.
 
 use {
     super::{Fact, Invariant, Scene, Subject},
@@ -16,7 +17,7 @@ pub(super) struct Once {
 }
 
 impl Once {
-    /// Copies the records of `from`, up to `applied`, to its descendant `into`.
+    /// Marks what history `from` applied up to index `applied` as applied in its successor `into`.
     fn share(&mut self, from: Lineage, into: Lineage, applied: LogIndex) {
         let shared = |(lineage, index): (Lineage, LogIndex)| lineage == from && index <= applied;
         let operations = self.operations.iter();

@@ -1,4 +1,5 @@
-//! A leader never admits another incarnation of its own node, which can only be a duplicate.
+//! Checks that a leader never adds another incarnation of its own node to the group. The leader is
+//! still running, so such a member could only be a second process with the same key.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

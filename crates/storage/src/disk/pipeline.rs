@@ -18,7 +18,7 @@ const BACKLOG_BYTES: usize = 32 << 20;
 /// How long the applier collects journaled batches before it commits them to the tables, unless a
 /// read is waiting. A commit of one batch costs about as much as a commit of a hundred.
 const BATCH_LINGER: Duration = Duration::from_millis(10);
-/// Backlog size above which the applier commits without waiting for more batches.
+/// Once this many journaled bytes are waiting, they are committed to the database without delay.
 const FLUSH_BYTES: usize = BACKLOG_BYTES / 8;
 
 /// A commit in the journal that is not in the tables yet.
@@ -71,7 +71,6 @@ impl State {
 }
 
 impl Pipeline {
-    /// A pipeline whose journal and tables have both reached `sequence`.
     pub(super) fn new(sequence: u64) -> Self {
         let state = State {
             journaled: sequence,
@@ -85,8 +84,9 @@ impl Pipeline {
         }
     }
 
-    /// Queues a journaled frame for the applier, and waits if the backlog is too large. Does not
-    /// wait while an error blocks the applier; the journal's size then limits the backlog.
+    /// Queues a journaled frame for the thread that updates the database, and blocks if too much is
+    /// queued. Never blocks while an error stalls that thread; the journal's size then bounds the
+    /// queue.
     pub(super) fn push(&self, frame: Frame) {
         let mut state = lock(&self.state);
         state.journaled = frame.sequence;

@@ -18,7 +18,8 @@ use {
 };
 
 const RESERVE: &str = "reserve";
-/// Bytes reserved per journal byte. The tables need more because pages can be half empty.
+/// Disk space to reserve for each byte in the journal. Data takes up to twice as much space once it
+/// moves from the journal to the database tables, whose pages can be half empty.
 const TABLES_PER_JOURNAL: u64 = 2;
 /// Extra space for copy-on-write. A transaction replaces at least one page per changed group, and
 /// the old pages are freed only after it commits.
@@ -80,7 +81,7 @@ impl Reserve {
         state.held >= state.wanted
     }
 
-    /// Frees the reserved space for the tables. Returns `false` if the reserve was empty.
+    /// Frees the reserved disk space so that the database can use it. Returns `false` if empty.
     pub(super) fn release(&self) -> Result<bool, StoreError> {
         let mut state = lock(&self.state);
         if state.held == 0 {
@@ -97,7 +98,6 @@ impl Reserve {
         cut.map_err(|error| failed(&self.path, "resize", &error))
     }
 
-    /// Grows the reserve back to its target size, as far as free space allows.
     pub(super) fn refill(&self) -> Result<(), StoreError> {
         self.fill(&mut lock(&self.state))
     }

@@ -1,4 +1,5 @@
-//! Runs a [`Plan`] with real processes, checks for silent stalls, and feeds the [`Oracle`].
+//! Runs a [`Plan`] with real processes and passes the results to the [`Oracle`] for checking. Also
+//! fails if a member stops serving reads without reporting a stall.
 
 use {
     super::{
@@ -175,7 +176,6 @@ impl<'w> History<'w> {
         }
     }
 
-    /// Runs a strong read on each of `members`, and returns the successful results by member.
     fn read(&mut self, members: &[usize]) -> BTreeMap<usize, Content> {
         for member in members {
             self.client(*member).send(&Request::ReadStrong);
@@ -192,7 +192,7 @@ impl<'w> History<'w> {
         contents
     }
 
-    /// Waits until each running member either serves a read or reports a stall (guarantee H4).
+    /// Waits until each running member either serves a read or reports that the group is stalled.
     fn settle(&mut self) -> BTreeMap<usize, Content> {
         let mut silent = self.running();
         let mut contents = BTreeMap::new();
@@ -269,7 +269,8 @@ impl<'w> History<'w> {
         if self.world.is_lan() {
             self.act(Action::Partition(0));
         }
-        // Start members with state first. Otherwise the oracle would assume a fork and check less.
+        // Bring back the members that still have their data first. If an empty member started
+        // first, the oracle would assume that the group may fork and would skip some checks.
         let mut members: Vec<_> = self.roles.keys().copied().collect();
         members.sort_by_key(|member| {
             (

@@ -11,8 +11,9 @@ use {
 /// The hash of a lock's name.
 pub(crate) type Name = [u8; 32];
 
-/// The held locks. An item's key is the lock's name, and its value is the attempt id followed by
-/// the node id. Tokens derive from the shared log, so a free lock needs no entry.
+/// The locks that are currently held, by name. Each value is the id of the acquisition attempt
+/// followed by the holder's node id. A free lock needs no entry to keep its fencing tokens
+/// increasing, because tokens are derived from log indices.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases {
     held: OrdMap<Name, Item>,
@@ -20,12 +21,11 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    /// Returns the id of the node that holds a lock.
     pub(crate) fn holder(&self, name: &Name) -> Option<&[u8]> {
         self.held.get(name)?.value().get(ATTEMPT_ID_BYTES..)
     }
 
-    /// Returns the token of this attempt, if it holds the lock.
+    /// Returns the lock's fencing token, if the lock is held by the given acquisition attempt.
     pub(crate) fn token(&self, name: &Name, attempt: &[u8]) -> Option<u64> {
         Some(self.timers.token(self.given(name, attempt)?))
     }

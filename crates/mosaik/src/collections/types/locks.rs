@@ -93,7 +93,7 @@ impl Locks {
         PeerId::try_from(content.state.holder(id.as_bytes())?).ok()
     }
 
-    /// Returns futures that wait for a condition.
+    /// Returns a handle for awaiting conditions on this collection, such as being online.
     pub const fn when(&self) -> &When {
         &self.shared.when
     }

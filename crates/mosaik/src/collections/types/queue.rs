@@ -379,7 +379,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
-/// Returns the `nth` triple of priority, key and value.
 fn pushed(encoded: &Encoded, nth: usize) -> Pushed<'_> {
     Pushed {
         priority: Raw(encoded.nth(3 * nth)),

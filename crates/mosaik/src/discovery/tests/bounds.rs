@@ -85,7 +85,7 @@ async fn a_full_catalog_takes_no_more() {
     close(others.into_iter().chain([limited])).await;
 }
 
-/// Announces 32 MiB of messages, the victim's whole budget, without sending them.
+/// Uses up the victim's 32 MiB receive budget by declaring message lengths but sending no bodies.
 async fn promise(attacker: &Network, victim: &Network) -> Vec<Opened> {
     let longest = victim.discovery().state().max_message_bytes;
     let mut lengths = vec![longest; 25];
@@ -117,7 +117,7 @@ async fn assert_accepts_others(victim: &Network) {
     let peer = other.local().id();
     until(
         victim.discovery(),
-        // Stay below 10 s, after which the attacker's messages time out and free the budget.
+        // Must be under 10 s: then the attacker's messages time out and the test passes trivially.
         seconds(5),
         "the large entry",
         |catalog| {

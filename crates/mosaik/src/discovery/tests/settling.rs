@@ -1,4 +1,4 @@
-//! A settled node knows the peers that started before it.
+//! Tests that once `Discovery::settled` resolves, a node knows the peers that started before it.
 
 use {
     super::{close, fresh, long_timeout, node, node_with_peer, seconds, until, until_complete},
@@ -41,7 +41,7 @@ async fn timed_a_node_that_has_settled_knows_who_consumed_before_it() {
     let entry = catalog.get(&nodes[1].local().id()).unwrap();
     assert_eq!(entry.stream_name(&stream), Some("readings"));
 
-    // The same holds for a node that its peers contact first.
+    // `settled` must also work on a node that has no initial peers and is contacted by one.
     let found = node(id).await;
     let peer = found.local().addr();
     let met = nodes[0].discovery().sync_with(peer);
@@ -74,7 +74,7 @@ async fn who_is_alone_is_settled_at_once_and_nobody_waits_for_a_peer_that_is_not
     let config = crate::discovery::Config::builder().with_bootstrap(absent);
     let waiting = super::start(id, config).await;
     let settled = waiting.discovery().settled();
-    // A node settles after 3 s at most. The rest is a margin for slow machines.
+    // The initial search for peers ends within 3 s. Allow 3 s more for slow machines.
     tokio::time::timeout(seconds(3.0) + Duration::from_secs(3), settled)
         .await
         .expect("settled without the peer");

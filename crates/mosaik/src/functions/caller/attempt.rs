@@ -28,7 +28,6 @@ use {
 /// Time limit for connecting to a handler. It is short, so that another handler can be tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The outcome of an attempt.
 pub(super) enum Ended {
     /// A response or a final failure.
     Settled(Result<Answered, Failure>),
@@ -45,7 +44,7 @@ pub(super) enum Refusal {
 }
 
 impl Pool {
-    /// Sends a request to a handler. Sets `is_sent` once the whole request may have arrived.
+    /// Sends a request to a handler. Sets `is_sent` once the handler could have received all of it.
     pub(super) async fn attempt(
         &self,
         to: &CandidateInfo,
@@ -56,7 +55,7 @@ impl Pool {
         let begun = Instant::now();
         let ended = loop {
             match self.ask(to, slot, encoded_call, is_sent).await {
-                // Retry with the type descriptions, and include them in later calls.
+                // The handler does not know our types. Describe them in a retry and in later calls.
                 Ended::NotRun(Refusal::Rejected(reason))
                     if reason == UnknownType::REASON && !slot.record.needs_types() =>
                 {
@@ -193,7 +192,6 @@ impl Pool {
     }
 }
 
-/// Converts a unary response into an outcome.
 fn settle(frame: Frame, readings: Readings) -> Ended {
     let code = match frame {
         Frame::Answer(answer) => return Ended::Settled(Ok(Answered::One(Ok(answer), readings))),

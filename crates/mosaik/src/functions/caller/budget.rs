@@ -3,10 +3,10 @@
 use parking_lot::Mutex;
 
 const TOKENS_PER_CALL: f64 = 0.2;
-/// Initial and maximum number of tokens.
+/// Capacity of the token bucket that limits retries. The bucket starts full.
 const MAX_TOKENS: f64 = 100.0;
 
-/// A token bucket for retries beyond a call's first failover.
+/// A token bucket that limits retries. A call's first switch to another handler costs no token.
 pub(super) struct Budget(Mutex<f64>);
 
 impl Budget {

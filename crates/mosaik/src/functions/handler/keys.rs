@@ -9,7 +9,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// A claimed request and its outcome.
+/// Records which handler took on the request with a given idempotency key, and the outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClaimedCall {
     /// A random id by which a handler recognizes its own claim.
@@ -20,12 +20,11 @@ pub struct ClaimedCall {
     pub(crate) outcome: Option<Kept>,
 }
 
-/// The serializable form of an [`Outcome`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Kept {
     Answer(Bytes),
     Error(Bytes),
-    /// A reason's code (`transport::close`).
+    /// The call failed. Holds the code of one of the reasons defined in `transport::close`.
     Failure(u32),
 }
 
@@ -49,19 +48,18 @@ impl From<Kept> for Outcome {
     }
 }
 
-/// The result of trying to claim a request.
 pub(crate) enum Claiming<'k> {
-    /// This handler claimed the request.
+    /// This handler claimed the idempotency key, so it is the one to execute the request.
     Mine(Box<dyn SharedClaim + 'k>),
     /// The outcome of an earlier execution.
     Known(Outcome),
-    /// The key was used for another request.
+    /// The idempotency key was already used for a different request.
     Reused,
     /// The shared store cannot be written to.
     Unavailable,
 }
 
-/// The store in which the handlers of a function claim requests.
+/// Shared storage for idempotency keys, in which a handler reserves a request before executing it.
 pub(crate) trait SharedKeys: Send + Sync {
     /// Claims a request, or waits until the handler that holds the claim finishes or disappears.
     fn claim<'k: 'a, 'a>(

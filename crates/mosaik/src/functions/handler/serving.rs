@@ -59,7 +59,6 @@ pub(super) trait Serve: Send + Sync {
 pub(in crate::functions) struct Serving {
     pub(super) id: FunctionId,
     pub(super) config: HandlerConfig,
-    /// The admission policy for callers.
     pub(super) policy: Policy,
     pub(super) types: Types,
     /// Callers whose type mismatch was already logged.
@@ -71,7 +70,6 @@ pub(in crate::functions) struct Serving {
     pub(super) answers: Arc<OutcomeCache>,
     /// Idempotency keys shared with other handlers.
     pub(super) keys: Option<Box<dyn SharedKeys>>,
-    /// Cancelled when the handler stops.
     pub(super) ended: CancellationToken,
     /// Notified when the last call in flight ends.
     pub(super) idle: Notify,
@@ -94,7 +92,6 @@ impl Serving {
         !self.ended.is_cancelled() && self.stats.inflight() < self.config.max_concurrent
     }
 
-    /// Acquires a permit, if one is available.
     pub(super) fn try_acquire(self: &Arc<Self>) -> Option<CallPermit> {
         if self.ended.is_cancelled() {
             return None;

@@ -38,12 +38,12 @@ impl When {
         becomes(&self.online, false)
     }
 
-    /// A condition that is met when there is a handler that can be called. You can refine it.
+    /// Returns a condition that is met while a handler can be called. Its methods add requirements.
     pub fn available(&self) -> HandlerConditions {
         HandlerConditions::new(self.candidates.clone(), 1)
     }
 
-    /// A condition that is met when there is no handler that can be called. You can refine it.
+    /// Returns a condition that is met while no handler can be called: the inverse of `available`.
     pub fn unavailable(&self) -> HandlerConditions {
         self.available().unmet()
     }

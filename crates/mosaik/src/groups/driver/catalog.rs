@@ -1,4 +1,4 @@
-//! Selects each group's bond peers from the discovery catalog.
+//! Uses the discovery catalog to choose the peers that each group connects to.
 
 use {
     super::{
@@ -23,7 +23,7 @@ const OBSERVER_BONDS: usize = 2;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Listed {
     pub(super) peers: BTreeSet<PeerKey>,
-    /// The subset that are observers.
+    /// Those of `peers` that are observers.
     observers: BTreeSet<PeerKey>,
 }
 
@@ -36,8 +36,9 @@ impl Listed {
         }
     }
 
-    /// Returns the peers to bond with. An observer picks all non-observers and the next few
-    /// observers in key order, wrapping around. Other members pick everyone.
+    /// Returns the group members to connect to. That is all of them, except that an observer
+    /// connects to only `OBSERVER_BONDS` other observers: those that follow it in a ring sorted by
+    /// key.
     fn wanted(&self, me: PeerKey, observes: bool) -> BTreeSet<PeerKey> {
         if !observes {
             return self.peers.clone();

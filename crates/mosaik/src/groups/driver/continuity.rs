@@ -1,4 +1,4 @@
-//! Handles stalls, continuations and restores after a group loses its majority.
+//! Handles a group's loss of its majority: reports it, and resumes from a surviving log or backup.
 
 use {
     super::{
@@ -36,8 +36,8 @@ impl Member {
         Event::Stalled(stall)
     }
 
-    /// Switches to lineage `into`, which continues the history of `from`, so the state is kept.
-    /// `complete` means that `into` is known to hold every acknowledged command.
+    /// Switches from the Raft history `from` to its successor `into`, keeping the machine's state.
+    /// `complete` is `true` if `into` is known to contain every acknowledged command.
     pub(super) fn continue_as(&mut self, from: Lineage, into: Lineage, complete: bool) -> Event {
         let group = self.config.group_id();
         if complete {
@@ -51,14 +51,15 @@ impl Member {
         }
         let applied = u64::from(self.shared.progress.borrow().committed);
         if !self.applied.is_zero() && applied > self.core.status().last_command.0 {
-            // Halt: the state is ahead of the new log, so new commands would be skipped as applied.
+            // The state machine has applied more commands than the new log contains. Halt, because
+            // new commands would reuse those indices and be skipped as already applied.
             let why = "the group continued while this member was catching up; restart this node";
             self.halt(Halted::Other(why.into()));
         }
         let (from, into) = (Digest::from_bytes(from.0), Digest::from_bytes(into.0));
         self.machine.continue_lineage(into);
         if let Some(position) = self.compaction.cancel_request() {
-            // Fail the snapshot request, because it refers to the old lineage.
+            // Fail the pending snapshot request: its position is in the history that was just left.
             self.inputs.push_back(Input::SnapshotFailed(position));
         }
         Event::Continued { from, into }
@@ -75,7 +76,7 @@ impl Member {
             let name = format!("{}-{slot}", wall_clock().0);
             let to = store.directory().join("set-aside").join(name);
             let copied = store.back_up_with(&to, &[crate::util::IDENTITY_FILE]);
-            // Drop before reporting the result, because the last handle closes the store.
+            // Drop this handle before reporting completion, so that it cannot keep the store open.
             drop(store);
             let result = copied.map(|_| to).map_err(|error| error.to_string());
             inbox.notify(Command::SetAside { slot, result });

@@ -1,4 +1,4 @@
-//! [`Peers`]: the lanes to and from each peer.
+//! [`Peers`]: manages the lanes (one-way QUIC streams for group messages) to and from each peer.
 
 use {
     super::{
@@ -35,10 +35,10 @@ const STABLE_LANE_AGE: Duration = Duration::from_secs(2);
 /// Maximum probes handled per peer within [`PROBE_WINDOW`].
 const MAX_PROBES: u32 = 64;
 const PROBE_WINDOW: Duration = Duration::from_secs(1);
-/// Refusals kept for a peer while the lane to it is being opened.
+/// Maximum number of refusal messages queued for a peer while the stream to it is being opened.
 const MAX_STASHED: usize = 16;
 
-/// A lane that this node writes.
+/// The state of an outgoing lane: a QUIC stream on which this node sends group messages to a peer.
 #[derive(Debug, Default)]
 pub(super) enum Out {
     /// No lane is needed.
@@ -54,7 +54,7 @@ pub(super) enum Out {
     },
 }
 
-/// A lane that the peer writes.
+/// An incoming lane: a QUIC stream on which the peer sends group messages to this node.
 #[derive(Debug)]
 pub(super) struct In {
     pub(super) lane: LaneId,
@@ -79,7 +79,7 @@ pub(super) struct Peer {
     opened_at: Option<Instant>,
     retry: Option<Instant>,
     stash: Vec<Frame>,
-    /// Probes to send, each with a flag that marks replies.
+    /// The probes waiting to be sent to this peer, as `(group, is_reply)`.
     probes: BTreeSet<(Slot, bool)>,
     /// The start of the rate-limit window, and the number of probes received in it.
     probed: (Instant, u32),
@@ -136,7 +136,6 @@ pub(super) enum Change {
     Lost,
 }
 
-/// The lanes to and from all peers.
 #[derive(Debug)]
 pub(super) struct Peers {
     table: HashMap<PeerId, Peer>,
@@ -144,7 +143,7 @@ pub(super) struct Peers {
     links: Links,
     discovery: Discovery,
     lanes: Arc<AtomicU64>,
-    /// The lanes to be written at the end of the round.
+    /// The lanes with queued frames, which are written at the end of each driver loop iteration.
     flushes: Flushes,
 }
 
@@ -160,7 +159,7 @@ impl Peers {
         }
     }
 
-    /// Writes the frames queued in this round.
+    /// Writes the frames queued during this iteration of the driver loop.
     pub(super) fn flush(&self) {
         self.flushes.flush();
     }
@@ -169,7 +168,6 @@ impl Peers {
         Arc::clone(&self.lanes)
     }
 
-    /// Returns the outgoing main lane, if it is open.
     pub(super) fn main(&self, peer: &PeerId) -> Option<(&Arc<LaneSender>, &Link)> {
         match &self.table.get(peer)?.out {
             Out::Open { sender, link, .. } => Some((sender, link)),
@@ -177,7 +175,6 @@ impl Peers {
         }
     }
 
-    /// Returns the connection that carries the incoming main lane.
     pub(super) fn incoming(&self, peer: &PeerId) -> Option<&Link> {
         Some(&self.table.get(peer)?.incoming.as_ref()?.link)
     }
@@ -198,7 +195,7 @@ impl Peers {
             .unwrap_or_default()
     }
 
-    /// Registers a group with the peer, opening the lane if needed.
+    /// Records that the group in `slot` uses `peer`, and opens a stream to the peer if needed.
     pub(super) fn join(&mut self, peer: PeerId, slot: Slot) {
         let entry = self.table.entry(peer).or_insert_with(Peer::new);
         entry.slots.insert(slot);
@@ -207,7 +204,7 @@ impl Peers {
         }
     }
 
-    /// Unregisters a group from the peer. The lane closes with the last group.
+    /// Records that a group no longer uses `peer`. Closes the lane to it if no other group does.
     pub(super) fn part(&mut self, peer: &PeerId, slot: Slot, timers: &mut Timers) {
         let Some(entry) = self.table.get_mut(peer) else {
             return;
@@ -238,7 +235,8 @@ impl Peers {
         }
     }
 
-    /// Sends a frame that belongs to no bond, opening the lane if need be.
+    /// Sends a reply that does not require a bond (a group session) with the peer, such as a
+    /// refusal.
     pub(super) fn answer(&mut self, peer: PeerId, frame: Frame) {
         let Some(entry) = self.table.get_mut(&peer) else {
             return;
@@ -254,7 +252,7 @@ impl Peers {
         }
     }
 
-    /// Returns the peer's shared entry, initializing it with `entry` if needed.
+    /// Returns the discovery entry that all groups share for `peer`, storing `entry` on first use.
     pub(super) fn cell(
         &mut self,
         peer: &PeerId,
@@ -278,7 +276,6 @@ impl Peers {
         self.add_probe(peer, slot, false);
     }
 
-    /// Queues a reply to the peer's probe.
     pub(super) fn answer_probe(&mut self, peer: PeerId, slot: Slot) {
         self.add_probe(peer, slot, true);
     }
@@ -291,7 +288,6 @@ impl Peers {
         }
     }
 
-    /// Takes the queued probes if the lane to the peer is open.
     pub(super) fn take_probes(&mut self, peer: &PeerId) -> BTreeSet<(Slot, bool)> {
         match self.table.get_mut(peer) {
             Some(entry) if matches!(entry.out, Out::Open { .. }) => {
@@ -301,7 +297,7 @@ impl Peers {
         }
     }
 
-    /// Returns whether the peer is within its probe rate limit.
+    /// Counts a probe for `peer`. Returns `false` if the peer is unknown or over its rate limit.
     pub(super) fn may_probe(&mut self, peer: &PeerId, now: Instant) -> bool {
         let Some(entry) = self.table.get_mut(peer) else {
             return false;
@@ -314,7 +310,7 @@ impl Peers {
         *count <= MAX_PROBES
     }
 
-    /// Closes a lane that no group uses, after its queued frames are written.
+    /// Closes the outgoing stream to `peer` if no group uses it. Queued frames are still written.
     pub(super) fn close_unused(&mut self, peer: &PeerId) {
         if let Some(entry) = self.table.get_mut(peer)
             && entry.slots.is_empty()
@@ -395,7 +391,6 @@ impl Peers {
         }
     }
 
-    /// Handles the reconnect timer.
     pub(super) fn on_timer(&mut self, peer: PeerId) {
         let Some(entry) = self.table.get_mut(&peer) else {
             return;
@@ -455,7 +450,6 @@ impl Peers {
         Change::None
     }
 
-    /// Handles the result of opening a lane.
     pub(super) fn opened(
         &mut self,
         peer: PeerId,
@@ -476,7 +470,8 @@ impl Peers {
                 if kind == LaneKind::Main {
                     entry.opened_at = Some(cx.1);
                     for frame in entry.stash.drain(..) {
-                        // The few stashed frames fit into a new lane's queue.
+                        // Cannot fail: the few frames saved while the lane was opening fit in its
+                        // queue.
                         let _ = sender.send(frame);
                     }
                 }
@@ -511,7 +506,7 @@ impl Peers {
         timers.set(Timer::Lane(peer), &mut entry.retry, Some(at));
     }
 
-    /// Handles the end of an outgoing lane. A long-lived lane is reopened immediately.
+    /// Handles an outgoing lane closing. If it had been open for long, it reopens without backoff.
     pub(super) fn out_ended(
         &mut self,
         peer: PeerId,
@@ -545,7 +540,7 @@ impl Peers {
         Change::Lost
     }
 
-    /// Aborts the lane to a peer that is not reading essential frames.
+    /// Aborts the stream to `peer`. Used when it is too slow to take frames that cannot be dropped.
     pub(super) fn abort(&mut self, peer: &PeerId, code: u32) {
         if let Some(Out::Open { sender, .. }) = self.table.get(peer).map(|peer| &peer.out) {
             tracing::debug!(peer = %peer.fmt_short(), "aborting lane: peer is not reading");

@@ -7,15 +7,15 @@ use {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// A core's tick.
+    /// The next tick of a group's consensus state machine.
     Core(Slot),
     /// A bond's retry, handshake timeout or ticket expiry.
     Bond(Slot, PeerKey),
-    /// A group's departure timeout.
+    /// The time limit for this node to leave a group gracefully.
     Leave(Slot),
-    /// The next round of probes.
+    /// A group's next round of probes, which ask peers whether they hold the group's key.
     Probe(Slot),
-    /// The next release of paced messages.
+    /// When a group next processes the received messages that it has been holding back.
     Pacing(Slot),
     /// The next attempt to open a lane.
     Lane(PeerId),

@@ -1,9 +1,10 @@
-//! The queue from a consumer's workers to the application: one lane per producer, read round-robin.
+//! The queue from a consumer's workers, which each read from one producer, to the application.
 //!
-//! Each lane has a quota, so a fast producer cannot starve the others. The lanes and the receiver's
-//! buffer together exceed the consumer's limits by at most one oversized item. A non-empty lane
-//! outlives its worker and is reused on reconnect, which preserves order and bounds. A blocked
-//! worker has decoded only what its lane had capacity for, or one item.
+//! Each producer has a sub-queue, called a lane. Lanes are read round-robin and have quotas, so a
+//! fast producer cannot starve the others. The lanes and the receiver's buffer together exceed the
+//! consumer's limits by at most one oversized item. A producer that reconnects reuses its non-empty
+//! lane, which keeps its items in order and within the quota. A worker decodes only as many items
+//! as its lane has room for (at least one), so a blocked worker holds little memory.
 
 use {
     crate::util::PeerId,
@@ -21,12 +22,12 @@ pub(super) struct Queue<D>(Mutex<State<D>>);
 
 struct State<D> {
     lanes: Vec<Lane<D>>,
-    /// The lane at which the next round starts.
+    /// The index of the lane to read first in the next round-robin pass.
     turn: usize,
     next_id: LaneId,
     receiver: Option<Waker>,
     closed: bool,
-    /// The total in all lanes, excluding the oversized item.
+    /// The count and size of all queued items. The bytes of an item over the limit are left out.
     held: Amount,
     /// Whether a lane holds an item that exceeded the byte limit.
     has_oversized: bool,
@@ -58,7 +59,8 @@ struct Lane<D> {
     bytes: usize,
     /// Workers that are waiting for capacity.
     waiting: Vec<Waker>,
-    /// Number of attached workers (two during a replacement). At zero, an empty lane is removed.
+    /// The number of tasks that feed this lane: two while a new task takes over from an old one.
+    /// The lane is removed once it has no tasks and no items.
     workers: usize,
 }
 
@@ -110,7 +112,6 @@ impl<D> Batch<D> {
         }
     }
 
-    /// The size of the first item.
     fn first_bytes(&self) -> Option<usize> {
         self.sizes.front().map(|(_, size)| *size)
     }
@@ -125,7 +126,6 @@ impl<D> Batch<D> {
         self.items.pop_front()
     }
 
-    /// Moves all items to the end of `into`.
     fn append_to(&mut self, into: &mut VecDeque<D>) {
         if into.is_empty() {
             std::mem::swap(into, &mut self.items);
@@ -148,7 +148,8 @@ impl<D> Queue<D> {
             closed: false,
             held: Amount::default(),
             has_oversized: false,
-            // Reserve half for the receiver, which drains the whole queue into its own buffer.
+            // The queue gets only half of each limit, because the receiver moves the whole queue
+            // into its own buffer, which counts towards the same limits.
             max: Amount {
                 items: (max_items / 2).max(1),
                 bytes: (max_bytes / 2).max(1),
@@ -249,7 +250,6 @@ impl<D> State<D> {
         self.lanes.iter().position(|lane| lane.id == id)
     }
 
-    /// Returns the quota per lane for the current number of lanes.
     fn quota(&self) -> Amount {
         let lanes = self.lanes.len().max(1);
         Amount {
@@ -258,7 +258,6 @@ impl<D> State<D> {
         }
     }
 
-    /// Moves as many items as fit into a lane, and returns whether any did.
     fn fill(&mut self, at: usize, batch: &mut Batch<D>) -> bool {
         let quota = self.quota();
         let lane = &mut self.lanes[at];
@@ -272,7 +271,7 @@ impl<D> State<D> {
         let mut moved = false;
         while let Some(bytes) = batch.first_bytes() {
             let one = Amount { items: 1, bytes };
-            // An empty lane accepts an item that exceeds its quota.
+            // An empty lane accepts an item of any size, or one above the quota would never fit.
             let by_lane = lane.items.is_empty() || lane.held().leaves_room_for(one, quota);
             if !by_lane || self.held.items >= self.max.items {
                 break;
@@ -280,7 +279,7 @@ impl<D> State<D> {
             if self.held.leaves_room_for(one, self.max) {
                 self.held.add(one);
             } else if lane.items.is_empty() && !self.has_oversized {
-                // Allow one oversized item per round, or it could never be delivered.
+                // Let one item at a time exceed the byte limit, or a large item might never fit.
                 self.has_oversized = true;
                 self.held.items += 1;
             } else {
@@ -301,7 +300,7 @@ pub(super) struct LaneGuard<D> {
 }
 
 impl<D> LaneGuard<D> {
-    /// Returns the lane's free capacity in items, but at least 1.
+    /// Returns how many more items this producer may queue. Returns 1 even if the queue is full.
     pub(super) fn capacity(&self) -> usize {
         let state = self.queue.0.lock();
         let of_lane = state.position(self.id).map_or(0, |at| {
@@ -312,7 +311,7 @@ impl<D> LaneGuard<D> {
         of_lane.min(of_all).max(1)
     }
 
-    /// Moves items from `batch` into the lane as capacity allows. Ready once `batch` is empty.
+    /// Moves items from `batch` into this producer's queue as they fit. Ready once all have moved.
     pub(super) fn poll_push(&self, batch: &mut Batch<D>, cx: &Context<'_>) -> Poll<()> {
         let (receiver, done) = {
             let mut state = self.queue.0.lock();
@@ -454,7 +453,6 @@ mod tests {
     fn a_producer_that_comes_back_goes_on_behind_what_it_left() {
         let queue = Arc::new(Queue::new(64, 1 << 20));
         for _ in 0..3 {
-            // Repeat so that the round starts at different lanes.
             for item in 0..5 {
                 assert!(push(&queue.lane(peer(0)), [item], 1).is_empty());
             }

@@ -13,7 +13,7 @@ use {
 
 /// Maximum number of chunks per read. A chunk is at most one packet's payload.
 const MAX_CHUNKS: usize = 64;
-/// Capacity retained by the buffer that reassembles items spanning chunks.
+/// Maximum capacity that the buffer for partly received items keeps from one item to the next.
 const KEPT_BYTES: usize = 64 << 10;
 
 /// Why reading ended.
@@ -29,12 +29,11 @@ pub(super) enum ReaderError {
     Truncated,
 }
 
-/// The outcome of a parse or fetch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Read {
     /// There may be more to parse.
     More,
-    /// A control frame, which follows the items in the batch.
+    /// A control frame was read. In the stream, it comes after the items decoded so far.
     Control(Control),
     /// All fetched chunks have been parsed.
     Parsed,
@@ -42,7 +41,6 @@ pub(super) enum Read {
     Finished,
 }
 
-/// Reads one subscription.
 pub(super) struct Reader {
     recv: RecvStream,
     chunks: Vec<Bytes>,
@@ -97,7 +95,6 @@ impl Reader {
         }
     }
 
-    /// Tells the producer to stop.
     pub(super) fn stop(&mut self, code: iroh::endpoint::VarInt) {
         // Fails only when the stream has ended already.
         let _ = self.recv.stop(code);
@@ -106,10 +103,10 @@ impl Reader {
 
 /// Parses frames that may span chunks.
 struct Parser {
-    /// An incomplete frame. Grows as data arrives, regardless of the declared length.
+    /// The bytes of an incomplete frame. Not preallocated, since the declared length is untrusted.
     partial: Vec<u8>,
     max_item_bytes: usize,
-    /// How items of the producer's type are read.
+    /// How to decode the items, whose type on the producer may differ from the consumer's.
     reading: Reading,
 }
 

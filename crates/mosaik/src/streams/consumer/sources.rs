@@ -39,9 +39,9 @@ pub struct Source {
     pub state: SourceState,
     /// How many items arrived.
     pub received: u64,
-    /// How many items were announced as missed.
+    /// How many of the producer's items this consumer is known to have missed.
     pub missed: u64,
-    /// Whether an unknown number of further items may be missing.
+    /// Whether a subscription broke off, so that more items may be missing than `missed` counts.
     pub torn: bool,
 }
 
@@ -100,7 +100,7 @@ impl Sources {
         });
     }
 
-    /// Records a producer's state after a subscription or an attempt has ended.
+    /// Records a producer's state after a subscription to it, or an attempt to subscribe, ends.
     pub(super) fn leave(&self, producer: PeerId, state: SourceState, torn: bool) {
         self.change(producer, |known| {
             known.settle();
@@ -169,7 +169,6 @@ impl Sources {
         Some((one.source.state, one.since))
     }
 
-    /// Subscribes to changes of producer states.
     pub(super) fn updates(&self) -> watch::Receiver<()> {
         self.updates.subscribe()
     }

@@ -16,7 +16,8 @@ use {
 const DISCOVERY_DELAY: Duration = Duration::from_millis(200);
 /// Maximum wait for consumers once the producer is online.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Extra time to retain the first items for undiscovered consumers, unless the buffer fills up.
+/// How much longer a new producer keeps its first items, in case it has yet to discover a consumer.
+/// The items are released earlier if the buffer fills up.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// Subscription attempts per peer. Each consumer on a peer subscribes separately.
@@ -47,7 +48,7 @@ impl Drop for Opening<'_> {
     }
 }
 
-/// Retains the first items while consumers are expected.
+/// Makes a new producer keep its items until the consumers known to discovery have subscribed.
 pub(super) async fn run(streams: &Streams, shared: &Shared) {
     let _opening = Opening(shared);
     tokio::select! {
@@ -98,7 +99,7 @@ fn is_anybody_missing(streams: &Streams, shared: &Shared) -> bool {
     let discovery = &streams.0.discovery;
     let stream = &shared.config.stream_id;
     discovery.infos().iter().any(|peer| {
-        // Do not wait for peers that do not list their streams.
+        // A peer that does not advertise which streams it consumes counts as having no consumers.
         let consumers = peer.consumers_of(stream).unwrap_or(0);
         consumers > shared.arrivals.of(peer.id())
             && discovery.is_eligible(peer)

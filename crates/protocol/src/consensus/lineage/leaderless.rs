@@ -19,11 +19,13 @@ pub struct Stall {
     pub missing: Vec<Member>,
     /// The number of voters.
     pub voters: usize,
-    /// How many more writers must start for the group to continue; 0 if new writers do not help.
+    /// How many more writer nodes must start before the group can resume, or 0 if none would help.
     pub writers_needed: usize,
-    /// How many of the missing voters run again as new members, from a copy or an empty store.
+    /// How many of the missing voters have restarted with empty storage or with a restored copy of
+    /// their data, and therefore count as new members.
     pub restarted: usize,
-    /// Set if the stall is a conflict with a side restored from a backup, not a lack of voters.
+    /// Set if the group is stalled because some of its members were restored from a backup and now
+    /// conflict with the others. `None` if the cause is a lack of voters.
     pub generations: Option<Generations>,
 }
 
@@ -33,20 +35,20 @@ pub(crate) struct Leaderless {
     pub(crate) look_at: Instant,
     hello_at: Instant,
     pub(crate) copying: Option<Copying>,
-    /// An operator has asked to recover, and the best copy is being fetched first.
+    /// Whether an operator has requested recovery, which first fetches the best surviving log.
     pub(crate) recovering: bool,
-    /// Whether the driver has completed `Output::SetAside`, or `None` if that was not requested.
+    /// Whether the safety copy of the store, made before a restore replaces its data, is complete.
+    /// `None` if no copy was requested.
     pub(crate) set_aside: Option<bool>,
 }
 
 impl Core {
-    /// Notes when a leader is lost or found.
     pub(crate) fn track_leader(&mut self) {
         let waits = matches!(self.role, Role::Follower | Role::Candidate(_));
         if !waits || self.following.leader.is_some() {
             self.leaderless = None;
         } else if self.leaderless.is_none() {
-            // Let an ordinary election finish before the first check.
+            // Give a normal election time to finish before checking whether the group is stalled.
             let look_at = self.now + self.retry_interval() / 4;
             self.leaderless = Some(Box::new(Leaderless {
                 since: self.now,
@@ -64,8 +66,8 @@ impl Core {
         state.map_or(Duration::ZERO, |state| self.now.since(state.since))
     }
 
-    /// Returns whether this incarnation can vote and is either this member or a reachable peer in
-    /// the same lineage.
+    /// Returns whether `voter` is available to vote: it must be this member or a reachable peer
+    /// that follows the same Raft history, and must not be an observer.
     pub(crate) fn is_present(&self, voter: &Member) -> bool {
         if *voter == self.me() {
             return !self.is_observer();
@@ -74,7 +76,7 @@ impl Core {
             .any(|report| report.member == *voter && report.votes())
     }
 
-    /// Returns whether the voter's node is present in this lineage with a later incarnation.
+    /// Returns whether the node that ran `voter` has rejoined the group as a newer incarnation.
     pub(crate) fn has_restarted(&self, voter: &Member) -> bool {
         let mut members = self
             .fellows()
@@ -109,7 +111,8 @@ impl Core {
         }
         self.update_survey(out);
         if self.storing.is_busy() {
-            // Check again soon: the log must be fully stored before a new lineage builds on it.
+            // The group can resume from this log only once all writes are on disk. Check again
+            // soon.
             if let Some(state) = &mut self.leaderless {
                 state.look_at = now + interval / 32;
             }
@@ -140,7 +143,7 @@ impl Core {
         let writers_help = self.grounds().is_some() || self.only_readers_are_left();
         let lacking = (self.config.min_voters as usize).saturating_sub(self.writers_in_reach());
         let is_electing = !self.is_cut_off();
-        // Do not update the stall during an election or a continuation.
+        // Leave the reported stall as it is while an election or an automatic recovery may end it.
         let is_under_way = is_electing || writers_help && lacking == 0;
         if is_electing && waited < timeout * 2 || is_under_way && self.stall.is_some() {
             return;
@@ -165,7 +168,7 @@ impl Core {
         }
     }
 
-    /// Returns why the group cannot commit, once that has lasted for a while.
+    /// Returns why the group cannot commit, or `None` if it is healthy or only briefly interrupted.
     pub const fn stall(&self) -> Option<&Stall> {
         self.stall.as_ref()
     }

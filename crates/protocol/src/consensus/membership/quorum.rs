@@ -152,12 +152,12 @@ impl Membership {
             || self.replacement.is_some_and(|one| one.old == *member)
     }
 
-    /// Returns the replacement in progress.
+    /// Returns the replacement of one voter by another, if one is in progress.
     pub const fn replacement(&self) -> Option<Replacement> {
         self.replacement
     }
 
-    /// Iterates over the voters, including the outgoing voter of a replacement.
+    /// Iterates over the voters, including a voter that is currently being replaced.
     pub fn counted(&self) -> impl Iterator<Item = &Member> {
         let old = self.replacement.as_ref().map(|one| &one.old);
         self.voters.iter().chain(old)
@@ -171,9 +171,9 @@ impl Membership {
         next
     }
 
-    /// Returns this membership with its replacement completed. This is valid once the replacement
-    /// is committed: a majority of the old voters then has the entry and elects no candidate
-    /// without it.
+    /// Returns this membership with its voter replacement completed, so that only the new voters
+    /// count. Use it only after the replacement has committed: a majority of the old voters then
+    /// has that log entry, and will not elect a candidate that lacks it.
     #[must_use]
     pub fn settled(&self) -> Self {
         Self {

@@ -27,7 +27,7 @@ pub(crate) struct Storing {
     issued: Token,
     confirmed: Token,
     writes: Vec<Write>,
-    /// Last entry of each unconfirmed append.
+    /// For each append that the store has not confirmed yet, its token and its last entry's index.
     appends: VecDeque<(Token, LogIndex)>,
     durable: LogIndex,
     held: VecDeque<(Token, Message)>,
@@ -35,7 +35,7 @@ pub(crate) struct Storing {
     commit_stored: LogIndex,
 }
 
-/// How many entries the persisted commit index may lag before it is added to the next write.
+/// The commit index is saved with the next write once its stored value is this many entries behind.
 const COMMIT_HINT_EVERY: u64 = 1_024;
 
 impl Storing {
@@ -59,13 +59,12 @@ impl Storing {
         &mut self.hard
     }
 
-    /// Updates the commit index without forcing a write. The persisted value is capped at
-    /// `durable`.
+    /// Updates the commit index in memory. A later write saves it, but never saves a value beyond
+    /// the last log entry that is already on disk.
     pub(crate) fn note_commit(&mut self, commit: LogIndex) {
         self.hard.commit = commit;
     }
 
-    /// Returns whether the current hard state is persisted.
     pub(crate) fn hard_stored(&self) -> bool {
         !self.hard_dirty && self.hard_token <= self.confirmed
     }
@@ -80,7 +79,6 @@ impl Storing {
         self.confirmed < self.issued || !self.writes.is_empty() || self.hard_dirty
     }
 
-    /// Returns the number of unconfirmed appends.
     pub(crate) fn appends_waiting(&self) -> usize {
         self.appends.len()
     }
@@ -106,7 +104,8 @@ impl Storing {
         self.withdraw(from.prev());
     }
 
-    /// Drops held acknowledgements of the entries after `last`, which are being removed.
+    /// Discards unsent acknowledgements of entries after `last`, as those entries are being
+    /// removed.
     fn withdraw(&mut self, last: LogIndex) {
         self.held.retain(|(_, message)| match message.body {
             Body::AppendAck { matched } | Body::HeartbeatAck { matched, .. } => matched <= last,
@@ -141,7 +140,7 @@ impl Storing {
         );
     }
 
-    /// Sends a message to a member of `lineage`, which the sender has not joined yet.
+    /// Sends a message to a member of a Raft history (`lineage`) that this node has not joined yet.
     pub(crate) fn send_to_lineage(
         &mut self,
         lineage: Lineage,
@@ -192,7 +191,7 @@ impl Storing {
         self.held.clear();
     }
 
-    /// Emits this step's writes, if there are any.
+    /// Passes the queued writes, if any, to the store as one `Output::Persist`.
     pub(crate) fn flush(&mut self, out: &mut Outputs) {
         // Cap the stored commit index at `durable`. Otherwise, a crash that loses the pending
         // writes could leave stale entries marked as committed.
@@ -205,8 +204,8 @@ impl Storing {
         let mut writes = std::mem::take(&mut self.writes);
         if self.hard_dirty || lags {
             self.commit_stored = commit;
-            // Write the hard state first. A crash must not leave entries without their term, or an
-            // emptied log under the old incarnation.
+            // Write the hard state before any log changes. Otherwise a crash could leave entries
+            // newer than the stored term, or an emptied log with the member's old incarnation.
             let mut hard = self.hard.clone();
             hard.commit = commit;
             hard.vote = hard.vote.filter(|_| !mutant!("vote-not-stored"));

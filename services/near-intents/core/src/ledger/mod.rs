@@ -185,7 +185,8 @@ impl Ledger {
         }
         for ((account, key), allowed) in effects.keys {
             let keys = &mut self.accounts.entry(account.clone()).or_default().keys;
-            // Omit entries that match the default: a key may sign only for its implicit account.
+            // By default, a key may sign only for the account derived from it. Store only
+            // exceptions.
             if allowed == (key.implicit_account() == account) {
                 keys.remove(&key);
             } else {
@@ -201,7 +202,6 @@ impl Ledger {
         }
     }
 
-    /// Uses up a nonce without executing anything.
     pub(crate) fn use_nonce(&mut self, account: &AccountId, nonce: Nonce) {
         self.accounts
             .entry(account.clone())

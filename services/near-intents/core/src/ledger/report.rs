@@ -42,7 +42,7 @@ pub struct Executed {
 pub enum InvariantViolated {
     /// The balance changes of the trades do not sum to zero.
     UnmatchedDeltas {
-        /// The remainder per token.
+        /// For each token, the sum of the balance changes, which should have been zero.
         unmatched_deltas: Deltas,
     },
 }
@@ -50,7 +50,7 @@ pub enum InvariantViolated {
 /// The contract parameters that clients need to sign new intents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct State {
-    /// The fee in pips.
+    /// The fee in pips (millionths of the amount).
     pub fee: u32,
     /// The salt to use in new nonces.
     pub current_salt: Salt,

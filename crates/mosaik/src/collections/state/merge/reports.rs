@@ -23,7 +23,7 @@ fn size(item: &Item) -> usize {
 pub(crate) struct Report {
     /// The log index at which the winning side rejected the write.
     pub(crate) version: u64,
-    /// The index argument of a write to a vector, or 0 if there is none.
+    /// For a write to a vector, the index of the element that it targeted. Otherwise 0.
     pub(crate) position: u64,
     pub(crate) written: Vec<Item>,
     pub(crate) removed: Vec<Item>,

@@ -36,7 +36,7 @@ pub(crate) use presence::Presence;
 #[cfg(unix)]
 pub(in crate::discovery) use watch::{Rendezvous, start};
 
-/// A no-op outside Unix, where only a leave message proves that a node has stopped.
+/// A stub for non-Unix systems, which cannot check whether a local node's process is running.
 #[cfg(not(unix))]
 #[derive(Debug)]
 pub(crate) struct Presence;

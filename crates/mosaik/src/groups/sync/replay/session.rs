@@ -41,14 +41,14 @@ const BUFFERED_COMMANDS: usize = 65_536;
 type Driver<'a, M> = &'a mut dyn SyncSessionContext<LogReplaySync<M>>;
 type Message<M> = LogReplaySyncMessage<<M as StateMachine>::Command>;
 
-/// Fetches the commands that are missing from several members at once, and replays them.
+/// Catches up by fetching this member's missing commands from several peers and replaying them.
 pub struct LogReplaySession<M: StateMachine> {
     plan: Plan,
     /// The position to catch up to, fixed when the session starts.
     target: Cursor,
     /// The commit index. Later commands are stored but not applied.
     commit: Index,
-    /// Commands that follow the target.
+    /// New commands from the leader that come after `target`, buffered until catch-up is complete.
     tail: Vec<(M::Command, Term)>,
     /// Ranges received out of order, keyed by first index.
     arrived: BTreeMap<Index, Arrived<M>>,
@@ -60,7 +60,6 @@ pub struct LogReplaySession<M: StateMachine> {
     waker: Option<Waker>,
 }
 
-/// Commands from one member.
 struct Arrived<M: StateMachine> {
     from: PeerId,
     commands: Vec<Committed<M::Command>>,
@@ -85,7 +84,8 @@ impl<M: StateMachine> LogReplaySession<M> {
     ) -> Self {
         let batch = config.batch_size.get().min(RESPONSE_COMMANDS);
         let wanted = position(cx).index().next()..=target.index();
-        // If our machine supports `freeze`, so do the others, and asking several members is cheap.
+        // Fetching the state from several members at once is cheap only if they support `freeze`.
+        // All members run the same type of state machine, so checking the local one is enough.
         let can_share = cx.state_machine().freeze().is_some();
         let state = Fetch::new(target.index(), config.timeouts(), Arc::clone(&config.left));
         let mut this = Self {
@@ -121,7 +121,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.tail.extend(entries.into_iter().take(capacity));
     }
 
-    /// Accepts a response if it matches a request and is plausible.
+    /// Accepts commands sent by `from`, provided that they were requested and pass validation.
     fn take(
         &mut self,
         from: PeerId,
@@ -151,7 +151,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.arrived.insert(first, Arrived { from, commands });
     }
 
-    /// Checks that the commands are ordered by term and time, with terms from 1 to the target's.
+    /// Checks that `commands` are sorted by term and time, and each term is in `1..=target.term()`.
     fn is_plausible(&self, commands: &[Committed<M::Command>]) -> bool {
         let rising = commands.is_sorted_by_key(|command| (command.term, command.time));
         let (first, last) = (commands.first(), commands.last());
@@ -172,7 +172,7 @@ impl<M: StateMachine> LogReplaySession<M> {
                 break;
             };
             if arrived.commands[0].term < last.term() {
-                // Terms never decrease in a committed log, so fetch the range from another member.
+                // Terms never decrease, so these commands are invalid. Ask another member for them.
                 let first = last.index().next();
                 let upto = last.index() + arrived.commands.len();
                 self.plan.refuse(first, upto);
@@ -183,7 +183,8 @@ impl<M: StateMachine> LogReplaySession<M> {
         }
     }
 
-    /// Asks members which commands they hold, if that is unknown or no progress is possible.
+    /// Asks members which commands they hold: those that have not said yet, or all if sync is
+    /// stuck.
     fn query_availability(&mut self, driver: Driver<'_, M>, now: Instant) {
         let peers: BTreeSet<_> = driver.bonds().peers().into_iter().collect();
         self.plan.keep(&peers);
@@ -197,7 +198,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         let stuck = self.plan.is_stuck();
         for peer in peers {
             if stuck || !self.plan.knows(&peer) {
-                // Encoding this request cannot fail.
+                // The result is ignored because encoding this request cannot fail.
                 drop(driver.send_to(peer, Message::<M>::AvailabilityRequest));
             }
         }
@@ -207,7 +208,7 @@ impl<M: StateMachine> LogReplaySession<M> {
         self.plan.expire(now.into_std());
         let applied = position(driver).index();
         for (peer, range) in self.plan.requests(applied, now.into_std()) {
-            // Encoding this request cannot fail.
+            // The result is ignored because encoding this request cannot fail.
             drop(driver.send_to(peer, Message::<M>::FetchEntriesRequest(range)));
         }
     }
@@ -224,7 +225,8 @@ impl<M: StateMachine> LogReplaySession<M> {
 
     /// Advances the snapshot download. Returns whether a snapshot was restored.
     fn fetch_state(&mut self, driver: Driver<'_, M>, now: Instant) -> bool {
-        // Saving can pause a member, so ask the leader last and spread requests over the others.
+        // Saving a snapshot can pause the member that serves it, so ask the leader last. Start with
+        // the peer whose id follows ours, so that different nodes ask different members.
         let (local, leader) = (driver.local_id(), driver.leader());
         let mut peers = driver.bonds().peers();
         peers.sort_by_key(|peer| (*peer == leader, *peer < local, *peer));
@@ -233,7 +235,7 @@ impl<M: StateMachine> LogReplaySession<M> {
                 Wanted::State => Message::<M>::StateRequest(self.target.index()),
                 Wanted::Part(part) => Message::<M>::PartRequest(part),
             };
-            // Encoding these requests cannot fail.
+            // The result is ignored because encoding these requests cannot fail.
             drop(driver.send_to(peer, request));
         }
         let Some((from, at, state)) = self.state.complete() else {
@@ -418,7 +420,7 @@ impl<M: StateMachine> StateSyncSession for LogReplaySession<M> {
             LogReplaySyncMessage::PartResponse(hash, part) => {
                 self.state.part(sender, hash, part, Instant::now());
             }
-            // The provider handles requests.
+            // A session only consumes responses. Requests are answered by the sync provider.
             LogReplaySyncMessage::AvailabilityRequest
             | LogReplaySyncMessage::FetchEntriesRequest(_)
             | LogReplaySyncMessage::StateRequest(_)
