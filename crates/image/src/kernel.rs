@@ -15,7 +15,6 @@ const DEFAULT_MODULES: &[&str] = &["virtio_pci", "virtio_net", "tdx_guest"];
 /// A kernel image and its available modules.
 #[derive(Debug, Default)]
 pub(crate) struct Kernel {
-    /// The bootable kernel image.
     pub(crate) image: Vec<u8>,
     /// Maps module names to their paths and possibly compressed contents.
     modules: BTreeMap<String, (String, Vec<u8>)>,

@@ -200,7 +200,7 @@ async fn a_ticket_that_ends_ends_the_subscription_and_a_renewed_one_keeps_it() {
 
 fn ends_at(expiration: Expiration) -> chrono::DateTime<Utc> {
     match expiration {
-        // Expiry times in tickets have a resolution of one second.
+        // Tickets store whole seconds, so a ticket may expire up to a second before `end`.
         Expiration::At(end) => end - TimeDelta::seconds(1),
         Expiration::Never => unreachable!("the test has set an end"),
     }
@@ -300,7 +300,7 @@ async fn evidence_from_another_connection_does_not_answer_a_challenge() {
     let replay = Replay(vault.device(), OnceLock::new());
     let tdx = thief.tdx().with_source(replay);
     tdx.install_own_ticket().unwrap();
-    // The thief's ticket is valid, so a stream without a challenge admits it.
+    // The thief's ticket is valid, so a stream that does not ask for a fresh quote admits it.
     vault.gives(&mut consume(&thief), 2).await;
     let mut nothing = consume_guarded(&thief);
     refused(&nothing).await;
@@ -398,7 +398,8 @@ async fn a_machine_with_a_guests_key_and_ticket_and_a_relayed_quote_stays_out_an
     succeeds("it is sent", guarded.send(1)).await;
     assert_eq!(within("it arrives", reader.recv()).await, Some(1));
 
-    // An accomplice challenges the guest, whose quote is then bound to their connection.
+    // The attacker's accomplice asks the genuine guest for a fresh quote. That quote is valid only
+    // for the connection between those two nodes.
     let accomplice = node_knowing(*guest.network_id(), &guest).await;
     let question = accomplice.tdx().challenge(policy());
     let me = guest.discovery().me();

@@ -8,8 +8,8 @@ use {crate::time::Instant, core::time::Duration};
 
 /// The time after which a measured delay counts half as much.
 const HALF_LIFE: Duration = Duration::from_secs(2);
-/// The number of queues that a request and its response pass through on both nodes. Each may add
-/// the measured delay.
+/// The factor from measured delay to timeout extension. A request and its response pass through
+/// this many queues on the two nodes, and may be delayed in each.
 const QUEUES: u32 = 8;
 /// The maximum timeout extension. It is capped because a process that was suspended for minutes is
 /// healthy as soon as it resumes.

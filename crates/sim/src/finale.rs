@@ -136,7 +136,7 @@ pub fn look_back(world: &World, policy: MergePolicy) -> Result<(), Failure> {
         Err(world.failure("no acknowledged command missing", facts))
     };
     if policy == MergePolicy::Resubmit && world.dropped == 0 {
-        // Include leaving nodes: one may hold the last copy of a command until it is handed over.
+        // Include leaving nodes, which may hold the only copy of a command not yet resubmitted.
         let up = world.nodes.iter().filter(|node| node.is_up());
         held(&up.map(|node| node.lineage).collect(), &|_| true)?;
     }

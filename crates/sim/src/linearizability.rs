@@ -199,7 +199,7 @@ pub fn explains<M: Model>(spans: &[Span<M::Call, M::Reply>], order: &[usize]) ->
     let mut seen = vec![false; spans.len()];
     for at in order {
         let span = &spans[*at];
-        // Reject the order if this operation ended before one of its predecessors began.
+        // An operation cannot be ordered after one that began only after it had ended.
         if span
             .end
             .as_ref()

@@ -40,7 +40,7 @@ fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as us
             continue;
         };
         let last: &mut u64 = &mut acknowledged[group];
-        // Keep the maximum, because the kill may have cut digits off the last number.
+        // Killing the writer can truncate its last line to a smaller number, so keep the maximum.
         *last = (*last).max(number);
         count += 1;
         if count == acknowledgements {
@@ -76,7 +76,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
             let acknowledged = acknowledged[group as usize];
             let reached = workload.check(&mut store, model, acknowledged, u64::MAX);
             let reached = reached.unwrap_or_else(|error| panic!("cycle {cycle}: {error}"));
-            // The store may be ahead by the batches that were in flight or not yet reported.
+            // The store may also hold batches that the writer had not reported when it was killed.
             let slack = if acknowledged == 0 {
                 u64::MAX
             } else {

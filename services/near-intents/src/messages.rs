@@ -19,11 +19,11 @@ pub(crate) struct Order {
 /// Announces an intent that is waiting for quotes. Solvers can filter on any field.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Open {
-    /// The first token that the user gives.
+    /// The token that the user gives, or the first one if the intent sells several.
     pub(crate) give: String,
     /// The amount of `give`, in its smallest unit.
     pub(crate) amount: f64,
-    /// The first token that the user gets.
+    /// The token that the user gets, or the first one if the intent buys several.
     pub(crate) get: String,
     /// The intent's hash, which a [`Bid`] refers to.
     pub(crate) intent: Hash,

@@ -66,7 +66,6 @@ pub(crate) fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// Distinguishes a character literal from a lifetime.
 fn is_char(rest: &[char]) -> bool {
     matches!(rest, [_, '\\', ..] | [_, _, '\'', ..])
 }
@@ -83,7 +82,8 @@ fn quoted(rest: &[char], quote: char) -> usize {
     rest.len()
 }
 
-/// Lexes a raw string with a `prefix`-character prefix. If there is none, lexes one code character.
+/// Lexes a raw string whose opening letters (such as `br`) take up `prefix` characters. If no raw
+/// string starts here after all, consumes a single character as code.
 fn raw(rest: &[char], prefix: usize) -> (In, usize) {
     let hashes = rest[prefix..].iter().take_while(|c| **c == '#').count();
     if rest.get(prefix + hashes) != Some(&'"') {

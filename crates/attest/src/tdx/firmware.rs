@@ -18,7 +18,7 @@ const MAX_SECTIONS: usize = 64;
 const PAGE: u64 = 4096;
 const CHUNK: usize = 256;
 
-/// GUID of the table's footer: 96b582de-1fb2-45f7-baea-a366c55a082d.
+/// GUID that ends the firmware's table of entries: 96b582de-1fb2-45f7-baea-a366c55a082d.
 const TABLE: [u8; 16] = [
     0xde, 0x82, 0xb5, 0x96, 0xb2, 0x1f, 0xf7, 0x45, 0xba, 0xea, 0xa3, 0x66, 0xc5, 0x5a, 0x08, 0x2d,
 ];
@@ -26,7 +26,7 @@ const TABLE: [u8; 16] = [
 const METADATA: [u8; 16] = [
     0x35, 0x65, 0x7a, 0xe4, 0x4a, 0x98, 0x98, 0x47, 0x86, 0x5e, 0x46, 0x85, 0xa7, 0xbf, 0x8e, 0xc2,
 ];
-/// Distance in bytes from the end of the table to the end of the image.
+/// Bytes between the end of the firmware's table of GUID-tagged entries and the end of the image.
 const TABLE_END: usize = 0x20;
 
 /// Section attribute: the content is measured as well as the page addresses.

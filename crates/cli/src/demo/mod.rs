@@ -44,9 +44,7 @@ use {
     },
 };
 
-/// How often the full-screen view is redrawn.
 const FRAME_INTERVAL: Duration = Duration::from_millis(100);
-/// How long to wait for the nodes to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often plain output prints a progress line.
 const LINE_INTERVAL: Duration = Duration::from_secs(1);

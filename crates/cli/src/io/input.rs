@@ -9,12 +9,10 @@ use {
     tokio::sync::mpsc,
 };
 
-/// The size of one read.
 const CHUNK_BYTES: usize = 256 << 10;
 /// The capacity of the channel from the reading thread.
 const BATCHES: usize = 4;
 const MAX_LINE_BYTES: usize = 16 << 20;
-/// The UTF-8 byte-order mark.
 const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// How the input is split into items.

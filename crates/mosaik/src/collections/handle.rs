@@ -27,8 +27,9 @@ macro_rules! handle {
 
             $crate::collections::lifecycle::lifecycle!(member);
 
-            /// Returns the type mismatch with another program, if any. Undecodable values are
-            /// skipped, and a reader that opened the wrong kind of collection never comes online.
+            /// Returns how this program's types for the collection differ from another node's, if
+            /// they do. In that case, values that cannot be decoded are skipped, and a reader that
+            /// opened the wrong kind of collection never comes online.
             pub fn mismatch(&self) -> Option<$crate::collections::Mismatch> {
                 self.shared.mismatch()
             }

@@ -37,7 +37,6 @@ impl Metrics {
         }
     }
 
-    /// Counts a rejected message.
     pub(super) fn refused(&self, refusal: Refusal) {
         let reason = match refusal {
             Refusal::Message => "malformed",
@@ -63,7 +62,6 @@ impl Metrics {
         self.refused.count("overloaded");
     }
 
-    /// Counts a protocol violation.
     pub(super) fn violation(&self) {
         self.refused.count("protocol-violation");
     }

@@ -58,8 +58,8 @@ impl Admission {
         drop(tokio::join!(members, writers));
     }
 
-    /// Returns the delay until the next validation. It is capped because clocks jump, machines
-    /// sleep and tickets are revoked.
+    /// Returns how long until the tickets must be checked again: at their expiry, or after
+    /// `RECHECK_INTERVAL` if sooner, since clocks jump, machines sleep and tickets get revoked.
     pub(crate) fn revalidate_after(&self, rights: &Rights) -> Option<Duration> {
         if !self.needs_tickets() {
             return None;

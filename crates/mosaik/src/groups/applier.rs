@@ -48,7 +48,6 @@ const SYNC_OVERHEAD: usize = 128;
 
 pub(super) type Answer<M> = Result<QueryResultAt<M>, QueryError<M>>;
 
-/// A query and its reply channel.
 pub(super) struct PendingQuery<M: StateMachine> {
     pub(super) query: M::Query,
     pub(super) reply: oneshot::Sender<Answer<M>>,
@@ -65,7 +64,6 @@ enum Work<M: StateMachine> {
     Apply(Vec<CommittedEntry>),
     StartOver,
     Resolve(Reply, Outcome),
-    /// A weak query.
     Query(PendingQuery<M>),
     /// A strong query, queued after all entries that it must reflect.
     Answer(PendingQuery<M>),
@@ -107,7 +105,7 @@ pub(super) struct Applier<M: StateMachine> {
     queue: Mutex<Queue<M>>,
     wake: Notify,
     applied: Mutex<Applied>,
-    /// Set when work in progress may be abandoned.
+    /// Set when the applier closes, so that work in progress can stop early.
     is_cancelled: AtomicBool,
     tasks: Tasks,
     carrier: Option<Arc<dyn Carrier>>,

@@ -12,7 +12,7 @@ pub(crate) fn greeting(bytes: &[u8]) -> bool {
     Greeting::from_versioned(bytes, 64).is_ok()
 }
 
-/// Parses a lane's frames. The first byte selects the chunk size.
+/// Parses `bytes[1..]` as a stream of frames, fed to the parser in chunks of `bytes[0] + 1` bytes.
 pub(crate) fn lane(bytes: &[u8]) -> bool {
     let Some((size, rest)) = bytes.split_first() else {
         return false;

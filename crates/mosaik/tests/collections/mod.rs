@@ -36,7 +36,7 @@ fn alone() -> CollectionConfig {
     config(quick())
 }
 
-/// Returns the configuration for writers that start together, and for their readers.
+/// Returns the configuration for all nodes of a test in which `writers` writers start at once.
 fn among(writers: usize) -> CollectionConfig {
     config(together(writers))
 }

@@ -143,7 +143,7 @@ fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
             after += u64::from(saving);
             after > life % 3
         });
-        // A child that takes a snapshot right away may be killed before it commits anything.
+        // The count may be unchanged: the child can be killed before it commits anything new.
         assert!(held >= acknowledged, "{held:?} after {acknowledged:?}");
         acknowledged = held;
     }

@@ -1,4 +1,4 @@
-//! Pins the syntax of the declaration macros and the names that `use mosaik::*` imports.
+//! Guards against changes to the declaration macros' syntax and to what `use mosaik::*` imports.
 
 #![allow(
     clippy::wildcard_imports,

@@ -366,7 +366,7 @@ fn a_synchronisation_of_a_program_s_own_is_part_of_the_id() {
     assert_eq!(id(&Whole(1)), id(&Whole(2)));
 }
 
-/// Pins the methods of `Bonds` and `Bond`.
+/// Fails to compile if a method signature of `Bonds` or `Bond` changes.
 #[expect(dead_code, reason = "compiling is the test")]
 async fn bonds(bonds: &Bonds<Counter>, reason: impl CloseReason, peer: PeerId) {
     let (_, _, _): (usize, bool, bool) =

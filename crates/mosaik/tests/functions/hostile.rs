@@ -58,7 +58,8 @@ async fn whatever_is_no_call_gets_a_reason_and_disturbs_nobody() {
         );
         assert_eq!(succeeds("an answer", caller.call(7)).await, 7);
     }
-    // Fields: version 1, no deadline, 4 GiB request, types, no shapes, no key, no trace, unary.
+    // A call header that claims a 4 GiB request. After its two length bytes come: version 1, no
+    // deadline, the request size, types, no shapes, no key, no trace, and a unary call.
     let mut huge = vec![0u8, 0, 1, 0, 0];
     huge.extend_from_slice(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
     huge.extend_from_slice(&[0; 5]);

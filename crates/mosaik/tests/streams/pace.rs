@@ -18,7 +18,7 @@ use {
     std::time::Duration,
 };
 
-/// Bytes per read. This is an eighth of the receive window, the granularity of window updates.
+/// Bytes per read: an eighth of the receive window, the step in which QUIC grants more room.
 const STEP_BYTES: usize = 4 << 10;
 
 /// A consumer that reads directly from a QUIC stream, without buffering.
@@ -34,7 +34,7 @@ impl Bare {
     async fn subscribe(network: &Network, stream: Digest) -> Self {
         let key = SecretKey::from_bytes(Digest::random().as_bytes());
         let id = *network.network_id();
-        // Start a temporary node with the same key to obtain a signed entry.
+        // The producer needs a signed discovery entry for `key`, so run a node briefly to get one.
         let known = start_node(isolated(id).with_secret_key(key.clone())).await;
         assert!(network.discovery().insert(known.discovery().me()));
         known.close().await;
@@ -115,7 +115,7 @@ async fn a_consumer_that_takes_a_large_item_slowly_but_steadily_is_not_cut_off()
     send_and_read(2 << 20, Duration::from_millis(10)).await;
 }
 
-/// QUIC window updates can be far apart on paths with high latency or low bandwidth.
+/// Long gaps between QUIC window updates, as on a slow path, must not count as a stalled consumer.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_consumer_that_makes_room_in_steps_is_not_cut_off_between_two() {

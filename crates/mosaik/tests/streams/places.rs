@@ -23,7 +23,8 @@ use {
     testkit::seconds,
 };
 
-/// A backoff that returns a few short delays, then `after` forever. `reached` counts each `after`.
+/// A backoff that returns `short` brief delays and from then on always returns `after`. `reached`
+/// counts how often it has returned `after`.
 #[derive(Clone)]
 struct ScriptedBackoff {
     after: Option<Duration>,
@@ -33,7 +34,6 @@ struct ScriptedBackoff {
 
 /// The number of short delays, enough for a peer's entry to propagate.
 const SHORT_DELAYS: u32 = 20;
-/// A delay that outlasts every test.
 const HOUR: Duration = Duration::from_hours(1);
 
 impl ScriptedBackoff {
@@ -150,7 +150,7 @@ async fn a_consumer_whose_backoff_gave_up_is_still_admitted_later() {
         .with_backoff(gives_up.clone())
         .build();
     gives_up.reached().await;
-    // Admit the consumer without changing a discovery entry, so that it must retry unprompted.
+    // Start admitting the consumer. No discovery entry changes, so only its own retry can find out.
     open.store(true, Ordering::Release);
     within("admitted", producer.when().online()).await;
 }

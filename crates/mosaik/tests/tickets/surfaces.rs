@@ -139,7 +139,6 @@ impl Guard {
         guard
     }
 
-    /// Replaces the node's ticket with one from `issuer`.
     fn show(&self, issuer: &Issuer) {
         let ticket = issuer.ticket(&self.node);
         self.node.discovery().replace_ticket(ticket);
@@ -289,7 +288,7 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
     let mut reasons = HashMap::new();
     for (why, visitor) in &mut visitors {
         let id = visitor.node.local().id();
-        // Only the guard learns the reason for the refusal.
+        // Read the reason from the refusing node's events, because the visitor is not told.
         within(why, async {
             while !reasons.contains_key(&id) {
                 let event = events.next().await.expect("the consumer is there");
@@ -345,7 +344,7 @@ async fn timed_what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
     );
     alice.until(&guard, "revoked", false, within_5_s).await;
 
-    // Get admitted with a long-lived ticket first, so that only expiry can end the access.
+    // Regain access with a long-lived ticket, then swap in a short-lived one and let it expire.
     show(old.tickets());
     alice
         .until(&guard, "with another one", true, seconds(60))

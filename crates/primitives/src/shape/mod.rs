@@ -53,7 +53,6 @@ pub(crate) enum Node {
     Enum(Vec<Variant>),
 }
 
-/// A number's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Number {
     I8,
@@ -172,7 +171,6 @@ impl Shape {
         &self.nodes[usize::from(id)]
     }
 
-    /// Returns the children of `node`.
     fn parts(node: &Node) -> Box<dyn Iterator<Item = Id> + '_> {
         match node {
             Node::Any
@@ -229,7 +227,6 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
-/// Displays one node of a shape and its children.
 struct Part<'s> {
     shape: &'s Shape,
     id: Id,

@@ -221,7 +221,8 @@ fn types_that_contain_themselves_have_a_shape() {
     );
 }
 
-/// These types validate their input, so the probe needs valid placeholders to get past them.
+/// Deriving a shape deserializes made-up values. These types reject invalid values, which must not
+/// keep the fields after them from being discovered.
 #[test]
 fn what_follows_a_type_that_is_particular_is_known() {
     use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
@@ -261,7 +262,6 @@ proptest! {
     fn what_is_sent_is_read_with_its_shape(
         value in any::<(Vec<(u32, String)>, Option<i64>, BTreeMap<String, [bool; 2]>, char, u128)>(),
     ) {
-        /// The input tuple with each element type widened.
         type Wider = (Vec<(u64, String)>, Option<i128>, HashMap<String, Vec<bool>>, String, u128);
         let (list, number, map, letter, wide) = value.clone();
         let list = list.into_iter().map(|(n, s)| (n.into(), s)).collect();

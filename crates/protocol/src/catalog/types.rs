@@ -67,7 +67,7 @@ pub struct Head {
     pub peer: NodeKey,
     /// The entry's version.
     pub version: Version,
-    /// When it was signed, according to the signer's wall clock. The signature must cover this.
+    /// When the entry was signed, by the signer's wall clock. Must be part of the signed data.
     pub issued: UnixMillis,
 }
 
@@ -155,13 +155,13 @@ pub trait Authority {
 pub struct Announcement {
     /// The peer that announces itself.
     pub peer: NodeKey,
-    /// The version of its entry.
+    /// The version of the peer's entry.
     pub version: Version,
-    /// The digest of its entry.
+    /// The digest of the peer's entry.
     pub digest: Digest,
     /// When it was signed, according to the signer's wall clock.
     pub issued: UnixMillis,
-    /// The number of suspicions about this version that the peer has refuted.
+    /// How often the peer has refuted a suspicion that it is down, while at this `version`.
     pub incarnation: u64,
     /// The signature of `peer` for [`Announcement::statement`].
     pub signature: Signature,
@@ -172,7 +172,7 @@ pub struct Announcement {
 pub struct Farewell {
     /// The peer that leaves.
     pub peer: NodeKey,
-    /// The version of its last entry.
+    /// The version of the leaving peer's last entry.
     pub version: Version,
     /// When it was signed, according to the signer's wall clock.
     pub issued: UnixMillis,
@@ -189,9 +189,9 @@ pub struct Farewell {
 pub struct Suspicion {
     /// The peer that does not answer.
     pub peer: NodeKey,
-    /// The version of its entry that the reporter knows.
+    /// The version of the suspected peer's entry that the reporter knows.
     pub version: Version,
-    /// The newest incarnation of that version that the reporter knows.
+    /// The highest `Announcement::incarnation` that the reporter has seen for `version`.
     pub incarnation: u64,
     /// The peer that reports it.
     pub reporter: NodeKey,

@@ -11,39 +11,40 @@ use {
 
 /// Bounds on everything a peer can make a member hold or send.
 pub mod limits {
-    /// Members of one group, voters, learners and observers together.
+    /// Maximum number of members in a group, counting voters, learners and observers.
     pub const MEMBERS: usize = 1_024;
-    /// Voters a configuration may ask for.
+    /// Maximum number of voters that can be configured.
     pub const VOTERS: u32 = 31;
-    /// In-memory voters that a member tracks: enough for both the old and the new membership.
+    /// Maximum number of voters without durable storage that a member tracks. It is twice `VOTERS`,
+    /// to hold the voters of both the old and the new membership.
     pub const VOLATILE: usize = 2 * VOTERS as usize;
-    /// Ancestors that a lineage remembers. Older ones are treated like any other fork.
+    /// Maximum number of ancestors that a lineage remembers. It treats older ancestors as forks.
     pub const ANCESTORS: usize = 64;
-    /// Commands in one entry.
+    /// Maximum number of commands in one entry.
     pub const ENTRY_COMMANDS: usize = 65_536;
-    /// Bytes of one encoded entry body.
+    /// Maximum size of an encoded entry body, in bytes.
     pub const ENTRY_BYTES: usize = 32 << 20;
-    /// Runs of operation ids in one entry.
+    /// Maximum number of runs (ranges of consecutive operation ids) in one entry.
     pub const ENTRY_RUNS: usize = 4_096;
-    /// Entries in one append message.
+    /// Maximum number of entries in one append message.
     pub const APPEND_ENTRIES: usize = 1_024;
-    /// Bytes of one encoded message.
+    /// Maximum size of an encoded message, in bytes.
     pub const MESSAGE_BYTES: usize = 48 << 20;
-    /// Origins tracked by the deduplication window.
+    /// Maximum number of command sources (origins) that are tracked to detect duplicate commands.
     pub const WINDOW_ORIGINS: usize = 1_024;
-    /// Runs of applied operations kept per origin. A run covers operations that are consecutive
-    /// both in sequence number and in the log, so a sole writer needs only one.
+    /// Maximum number of runs remembered per command source to detect duplicates. A run's commands
+    /// are consecutive in sequence number and in the log, so a sole writer needs only one run.
     pub const WINDOW_RUNS: usize = 32;
     /// Uncommitted bytes at which a leader stops accepting commands. The last accepted entry may
     /// exceed the limit, so a single entry always fits.
     pub const BACKLOG_BYTES: usize = 64 << 20;
-    /// Messages held back until a write is persisted. Further messages are dropped.
+    /// Maximum number of messages held back until a write is persisted. Any more are dropped.
     pub const HELD_MESSAGES: usize = 4_096;
-    /// Peers without a lineage that a member tracks during bootstrap.
+    /// Maximum number of peers without a lineage that a member tracks during bootstrap.
     pub const FRESH_MEMBERS: usize = 1_024;
-    /// Strong reads that wait at one time, all callers together.
+    /// Maximum number of strong reads that may be pending at the same time, across all callers.
     pub const PENDING_READS: usize = 65_536;
-    /// Proposals that wait at one time.
+    /// Maximum number of proposals that may await their outcome at the same time.
     pub const PENDING_PROPOSALS: usize = 65_536;
 }
 
@@ -55,7 +56,7 @@ pub enum MergePolicy {
     Resubmit,
     /// Join the winner and discard this lineage's commands.
     Discard,
-    /// Never yield. The two lineages stay separate.
+    /// Never join the other lineage, so that the two stay separate.
     Refuse,
 }
 
@@ -71,7 +72,7 @@ pub struct Config {
     pub incarnation: u64,
     /// The role that this member asks for.
     pub preference: Preference,
-    /// This process, if the member keeps its state in memory. `None` for a durable member.
+    /// The id of this process if the member's state is only in memory, or `None` if it is on disk.
     pub process: Option<ProcessId>,
     /// Seed for timer jitter and for the ids of new lineages. It should differ between members.
     pub seed: u64,
@@ -79,8 +80,8 @@ pub struct Config {
     pub heartbeat_interval: Duration,
     /// Maximum random delay added to each heartbeat. Default: 150 ms.
     pub heartbeat_jitter: Duration,
-    /// Missed heartbeats after which a voter is considered dead. A learner then replaces it, or it
-    /// is removed if that shrinks the quorum. Default: 10.
+    /// How many heartbeats a voter may miss before it is considered dead. A dead voter is replaced
+    /// by a learner, or removed if fewer votes are then needed for a majority. Default: 10.
     pub max_missed_heartbeats: u32,
     /// Time without hearing the leader after which a follower may campaign. Default: 2 s.
     pub election_timeout: Duration,
@@ -88,7 +89,8 @@ pub struct Config {
     pub election_timeout_jitter: Duration,
     /// How long fresh members wait for peers before bootstrapping a group. Default: 3 s.
     pub bootstrap_delay: Duration,
-    /// How long all discovered members must stay connected to bootstrap early. Default: 200 ms.
+    /// Bootstrap before `bootstrap_delay` is over if all discovered members have been connected for
+    /// this long. Default: 200 ms.
     pub settle_delay: Duration,
     /// How long a proposal may wait for its outcome. Default: 2 s.
     pub forward_timeout: Duration,
@@ -101,8 +103,8 @@ pub struct Config {
     pub max_voters: u32,
     /// What to do when another lineage of the group wins a merge. Default: resubmit.
     pub merge: MergePolicy,
-    /// Whether pending proposals fail when a merge replaces the state that they may refer to.
-    /// Default: `false`.
+    /// Whether to fail this member's pending proposals when its lineage loses a merge. Set it if
+    /// commands refer to state that the merge replaces, such as leases. Default: `false`.
     pub merge_fails_proposals: bool,
     /// Whether an idle group stops heartbeats and relies on the driver to report lost links.
     pub quiesce: bool,
@@ -118,7 +120,7 @@ pub struct Config {
     pub inflight_appends: usize,
     /// Maximum total size of this member's pending proposals. Default: 64 MiB.
     pub pending_bytes: usize,
-    /// Bytes of stored and applied entries cached for slightly lagging members. Default: 1 MiB.
+    /// Bytes of applied entries kept in memory to send to slightly lagging members. Default: 1 MiB.
     pub cache_bytes: usize,
     /// Limit on bytes emitted to the driver and not yet reported as applied. Default: 16 MiB.
     pub apply_bytes: usize,

@@ -85,13 +85,14 @@ pub struct Core {
     pub(super) log: Log,
     /// The last entry known to be committed.
     pub(super) commit: LogIndex,
-    /// The last entry emitted to the driver.
+    /// The last committed entry that was handed to the driver to be applied.
     pub(super) emitted: LogIndex,
     /// The number of commands emitted to the driver.
     pub(super) emitted_commands: Index,
     /// The last entry that the driver has reported as applied.
     pub(super) applied: LogIndex,
-    /// Emitted entries that are not yet applied: index, cumulative command count and size.
+    /// Entries handed to the driver but not yet applied. Each tuple holds the entry's index, the
+    /// number of commands in the log up to that entry, and the entry's size in bytes.
     pub(super) unapplied: VecDeque<(LogIndex, Index, usize)>,
     pub(super) unapplied_bytes: usize,
     pub(super) role: Role,
@@ -103,24 +104,23 @@ pub struct Core {
     /// Members of other lineages, by peer.
     pub(super) foreign: BTreeMap<PeerKey, Foreign>,
     pub(super) fetches: Fetches,
-    /// The latest snapshot that is stored.
     pub(super) snapshot: Option<Box<SnapshotMeta>>,
     /// The snapshot being fetched.
     pub(super) installing: Option<Box<SnapshotMeta>>,
-    /// Elections started since a leader was last heard. Drives the backoff.
+    /// Elections started since a leader was last heard from, used to back off further elections.
     pub(super) campaigns: u32,
     pub(super) stopping: Option<Stopping>,
     /// When to repeat a join or leave request.
     pub(super) ask_at: Instant,
-    /// For each peer whose incarnation in the membership is outdated, its current incarnation.
+    /// The current incarnations of peers that the membership still lists under an older one.
     pub(super) later: BTreeMap<PeerKey, u64>,
     pub(super) survey: Survey,
     pub(super) leaderless: Option<Box<Leaderless>>,
     pub(super) gathering: Option<Gathering>,
     pub(super) rival: Option<Box<Rival>>,
-    /// The stall that was reported last.
+    /// The last reported reason why the group cannot make progress.
     pub(super) stall: Option<Stall>,
-    /// See [`Input::Refused`].
+    /// Whether a member refuses to admit this node. See [`Input::Refused`].
     pub(super) refused: bool,
 }
 
@@ -215,7 +215,8 @@ impl Core {
             log,
             config,
         };
-        // Operation ids include the start counter, so persist it before sending anything.
+        // Persist the incremented start counter before sending anything. Operation ids contain it,
+        // so losing it in a crash would lead to reused ids.
         core.storing.change();
         if wipe {
             core.storing.reset(core.log.base().at);
@@ -288,7 +289,6 @@ impl Core {
         }
     }
 
-    /// Fires the timers that are due.
     fn tick(&mut self, out: &mut Outputs) {
         match &self.role {
             Role::Fresh(_) => self.fresh_tick(out),
@@ -309,7 +309,7 @@ impl Core {
         self.reads.expire(self.now, out);
     }
 
-    /// Performs the work that this step has unblocked, then emits the step's writes.
+    /// Runs after each input: does the work that has become possible, then emits pending writes.
     pub(super) fn settle(&mut self, out: &mut Outputs) {
         self.lead(out);
         self.emit_committed(out);
@@ -366,7 +366,6 @@ impl Core {
         self.config.preference == Preference::Observer
     }
 
-    /// Returns whether the current membership lists this member as a voter.
     pub(super) fn is_voter(&self) -> bool {
         let me = self.me();
         let membership = self.log.membership();
@@ -378,7 +377,7 @@ impl Core {
         self.storing.send(to, body, out);
     }
 
-    /// Borrows the leader state and its context separately, if this member leads.
+    /// If this member leads, returns the leader's state and a `Cx` that borrows the other fields.
     pub(super) fn leading(&mut self) -> Option<(&mut Leader, Cx<'_>)> {
         let Role::Leader(leader) = &mut self.role else {
             return None;
@@ -440,8 +439,8 @@ fn restore_log(
 ) -> Result<(Log, bool), StartError> {
     let mut log = snapshot.map_or_else(Log::default, Log::after);
     let cache = 1 << 20;
-    // A log that does not lead up to the snapshot must be reset. That includes an empty log,
-    // because the store would otherwise append at its old end.
+    // Reset the stored log if it ends before the snapshot or conflicts with it. Reset an empty log
+    // too, or the store would append at its old end instead of after the snapshot.
     let covered = log.last();
     let falls_short = entries
         .last()
@@ -467,15 +466,16 @@ fn restore_log(
         log.append(entry, &body);
         log.evict(index.min(commit), cache);
         if index <= commit {
-            // Prune the deduplication window: no proposal waits for commands from before the start.
+            // No proposal survives a restart, so none needs to look up these operations' outcomes.
             log.forget_operations(log.end().commands);
         }
     }
     Ok((log, diverges))
 }
 
-/// Returns where the stored log starts, if it reaches the snapshot without gaps. A compacted log
-/// uses its first entry as the starting mark, because the preceding entry's term is unknown.
+/// Returns the point just before the first usable stored entry, or `None` unless `entries` reach
+/// the snapshot without gaps. In a compacted log, the first entry itself serves as that point,
+/// because the term of the entry before it is unknown.
 fn base_below(log: &Log, entries: &[Entry]) -> Result<Option<Mark>, StartError> {
     let end = log.base();
     let count = entries.partition_point(|entry| entry.index <= end.at.index);

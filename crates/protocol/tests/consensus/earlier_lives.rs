@@ -10,7 +10,8 @@ use {
     },
 };
 
-/// A member of the winning lineage still names this node's earlier incarnation as its leader.
+/// During a merge, a member of the winning lineage names an earlier incarnation of node 1 as the
+/// leader. Node 1 must not send its commands to itself.
 // Guarantees: G5
 #[test]
 fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself() {
@@ -36,7 +37,6 @@ fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself(
     let core = cluster.nodes.get_mut(&1).unwrap().core.as_mut();
     let (core, mut out) = (core.unwrap(), Vec::new());
     core.handle(now, Input::Receive(answer), &mut out);
-    // Advance time until the member retries its resubmission.
     for _ in 0..20 {
         now = core.next_deadline().expect("it asks again").max(now);
         core.handle(now, Input::Tick, &mut out);

@@ -6,7 +6,7 @@ use {
     mosaik_protocol::consensus::{Config, Core, GroupKeyId, Input, Restored, Token},
 };
 
-/// Returns the seconds until an isolated node bootstraps, if it is paused for the first `pause_ms`.
+/// Returns the second at which a lone node starts a group if its first tick comes at `pause_ms`.
 fn founds_after(inputs: Vec<Input>, pause_ms: u64) -> u64 {
     let config = Config::new(GroupKeyId([9; 32]), peer(1), 1, 1);
     let mut out = Vec::new();
@@ -31,7 +31,8 @@ fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
     assert_eq!(founds_after(vec![listed(), Input::Connecting(true)], 0), 30);
 }
 
-/// The leader may already count the new member as a voter, and would need its vote after a restart.
+/// The new member must stay in the lineage even with an empty log: the leader may already count it
+/// as a voter, and then needs its vote after restarting.
 #[test]
 fn a_durable_member_that_was_admitted_keeps_its_lineage_without_any_entries() {
     let mut cluster = Cluster::formed([1]);

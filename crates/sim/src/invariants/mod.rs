@@ -81,7 +81,7 @@ pub enum Fact<'f> {
     Reverts,
     /// The node reset its state machine, because it left or joined a lineage.
     Begins,
-    /// The node carries its state into a descendant lineage.
+    /// The node moves to a lineage that continues its previous one, and keeps its applied state.
     Continues {
         /// The previous lineage.
         from: Lineage,
@@ -92,14 +92,14 @@ pub enum Fact<'f> {
     Leads,
     /// The node answered a strong read.
     Reads {
-        /// The lineage and index that had been acknowledged when the read began.
+        /// The lineage and index of the latest write that was acknowledged before the read began.
         floor: (Lineage, LogIndex),
         /// The index at which the read was served.
         index: LogIndex,
     },
     /// The node reported that a command will never be applied.
     Refuses {
-        /// Tag of the command.
+        /// The number by which the simulator identifies the command.
         tag: u64,
     },
 }

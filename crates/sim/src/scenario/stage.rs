@@ -35,7 +35,7 @@ pub(super) struct Stage {
     pub(super) ended: Vec<(OperationId, Ended)>,
     pub(super) remembered: u64,
     pub(super) divided: bool,
-    /// Each node's member id at the time when a duplicate was started.
+    /// Each node's member id, saved by "runs twice" for a later "has kept its place" check.
     pub(super) lives: Vec<Member>,
     policy: MergePolicy,
     end_here: bool,

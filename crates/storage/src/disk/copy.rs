@@ -99,7 +99,6 @@ impl From<StoreError> for BackUpFailure {
     }
 }
 
-/// A directory that a store is copied into.
 struct Target {
     directory: PathBuf,
     is_new: bool,
@@ -171,7 +170,7 @@ pub(super) fn copy(
         copied => copied,
     };
     if copied.is_err() {
-        // Ignore cleanup errors: leftovers cannot be opened, and the original error matters more.
+        // Report the copy's error, not the cleanup's. Leftover files cannot be opened as a store.
         let _ = target.clear(beside);
     }
     copied
@@ -240,11 +239,10 @@ fn copy_file(source: &mut File, to: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// The tables of a copy while they are written.
 struct Copy {
     database: Database,
     copied: BackUp,
-    /// The lowest [`Space`] id above those of all copied groups.
+    /// The copy's next unused [`Space`] id: one more than the highest id copied so far.
     next_space: u64,
     waiting: Vec<(RecordKey, Vec<u8>)>,
     waiting_groups: Vec<([u8; 33], Vec<u8>)>,
@@ -273,7 +271,8 @@ impl Copy {
         wanted: &dyn Fn() -> bool,
     ) -> Result<(), StoreError> {
         let database = from.database()?;
-        // Wait only after getting `database`: reopening the file can revert applied commits.
+        // Get `database` before waiting for commits to reach the tables. In the opposite order, the
+        // file could be reopened between the two steps, which can undo those commits.
         from.pipeline.wait_applied()?;
         let record = guard(&from.file, || {
             read::visit(&database, group, |key, value| {

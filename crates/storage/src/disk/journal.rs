@@ -170,8 +170,8 @@ impl Journal {
         ))
     }
 
-    /// Returns the last sequence number in the file that a frame of `len` bytes would reuse, or 0
-    /// if the frame fits in the active file. The tables must first be durable up to that number.
+    /// Returns the last commit that must be durable in the tables before a frame of `len` bytes is
+    /// written, since writing it overwrites the inactive file. 0 if it fits in the active file.
     pub(super) fn must_be_applied(&self, len: u64) -> u64 {
         match self.next_place(len) {
             (number, _) if number == self.active => 0,
@@ -195,8 +195,8 @@ impl Journal {
         }
     }
 
-    /// Returns the last sequence number in the file that will be reused next. Checkpointing it
-    /// early avoids a wait when the journal switches files.
+    /// Returns the sequence number of the last commit in the inactive file. Checkpointing up to
+    /// that commit early avoids a wait when the journal switches to that file and overwrites it.
     pub(super) fn idle_file_last(&self) -> u64 {
         self.files[1 - self.active].last
     }

@@ -183,7 +183,7 @@ fn a_flipped_bit_is_found_or_harmless() {
             let disk = Arc::new(SimulatedDisk::with_image(1, &damaged));
             found += u64::from(read_damaged(&disk, count).is_err());
         }
-        // The threshold is low because flips in obsolete pages or the free-page map go undetected.
+        // Expect few detections: flips in obsolete pages or the free-page map go unnoticed.
         assert!(found > 15, "many of the used bytes matter: {found}");
     }
 }
@@ -196,7 +196,7 @@ fn damage_of_any_byte_with_which_the_tables_begin_is_named_as_damage() {
             let mut damaged = image.clone();
             damaged[0][offset] ^= 1 << bit;
             let disk = Arc::new(SimulatedDisk::with_image(1, &damaged));
-            // `read_damaged` panics on any error other than corruption.
+            // An error means that corruption was detected: `read_damaged` panics on other errors.
             let found = read_damaged(&disk, 3).is_err();
             assert!(
                 found || offset >= 9,
@@ -211,7 +211,8 @@ fn image_of(count: u64, crashed: bool) -> Vec<Vec<u8>> {
     let disk = written(count);
     if crashed {
         let mut store = open(&disk);
-        // Write the same state twice, because recovery silently discards a damaged last commit.
+        // Write twice. A damaged last commit is silently discarded on opening, so it must be one
+        // whose loss does not change the state.
         for _ in 0..2 {
             store.write(batch().hard_state("vote")).expect("writes");
         }
@@ -411,7 +412,7 @@ fn batches_beyond_a_full_disk_are_refused_and_those_acknowledged_are_kept() {
             Instant::now() < deadline,
             "the store notices that there is room"
         );
-        // Keep trying until the store's periodic retry has updated the tables.
+        // Writes fail until the store's periodic retry notices that there is space again.
         thread::yield_now();
     }
     let expected: Vec<Entry> = (1..=last + 1).map(large).collect();
@@ -463,7 +464,6 @@ fn what_a_faulty_store_does_follows_from_its_seed() {
         store.set_plan(plan);
         let mut trace = Vec::new();
         for index in 1..=300 {
-            // Keep submitting after a failure. The trace also records the resulting rejections.
             store
                 .submit(batch().append([entry(index)]))
                 .expect("there is room");

@@ -58,7 +58,6 @@ impl Desk {
         desk
     }
 
-    /// Subscribes to the events for solvers.
     pub(super) fn events(&self) -> broadcast::Receiver<Arc<Event>> {
         self.0.events.subscribe()
     }
@@ -204,7 +203,7 @@ impl Desk {
         }
         match self.ask(Question::Knows(hash)).await? {
             Reply::Knows(true) => Ok(Ok(())),
-            // The quote passed the local check but was not stored. Assume that it arrived too late.
+            // The quote passed our check, but the auction did not keep it. Assume it was late.
             _ => Ok(Err(Refusal::WindowClosed)),
         }
     }

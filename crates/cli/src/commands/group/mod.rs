@@ -36,7 +36,6 @@ impl From<Refused> for Failure {
     }
 }
 
-/// Runs the subcommand until it finishes or is interrupted.
 pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::Status(args) => unless_interrupted(status(&args)).await,
@@ -122,22 +121,23 @@ const fn can_lead(group: &GroupOverview) -> bool {
     group.joined && !group.is_observer && group.halted.is_none()
 }
 
-/// Chooses the member to recover from. A member that still has a working group is preferred,
-/// because it can explain why recovery is refused.
+/// Chooses the member to recover from. If the group still works on some member, chooses that one,
+/// so that it refuses the needless recovery and tells the user why.
 async fn survivor(args: &RecoverArgs) -> Result<Member, Failure> {
     let (directory, [group]) = members::operands(&args.operands)?;
     let started = Instant::now();
     loop {
         let members = args.nodes.members(directory, &group).await?;
         let is_stalled = members.iter().any(|member| member.group.stall.is_some());
-        // Compare log length last, because the chosen member fetches any entries that it lacks.
+        // Log length matters least, because recovery fetches missing entries from other members.
         let best = members
             .into_iter()
             .max_by_key(|Member { node, group, .. }| {
                 (works(group), can_lead(group), !node.in_memory, group.last)
             });
         let best = best.expect("a group is found through a member");
-        // A stall is reported a few seconds before recovery is allowed, so retry during that gap.
+        // A group reports that it is stalled a few seconds before its silent voters count as lost.
+        // Recovery would be refused until then, so wait and look again.
         let group = &best.group;
         let is_early =
             is_stalled && group.leader.is_none() && can_lead(group) && group.not_alone.is_some();

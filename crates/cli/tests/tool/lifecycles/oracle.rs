@@ -117,9 +117,11 @@ impl Oracle {
             let mut rivals = far.iter().filter(|member| member.role.votes);
             self.may_be_forked |= match (has_voter, has_state) {
                 (true, true) => false,
-                // Voters with stale state can fork only if another voter is gone for good.
+                // The voters here have only outdated state. They continue from it, forking the
+                // group, only if another voter is permanently gone.
                 (true, false) => self.has_lost_voter,
-                // A new voter resumes from a reader. That is a fork if an old voter is still alive.
+                // Only a reader has the state here, and an empty voter will continue from it. That
+                // forks the group if a voter that is out of reach is still alive.
                 (false, true) => rivals.any(|member| member.state != State::Down),
                 (false, false) => !self.expected.is_empty() || rivals.next().is_some(),
             };
@@ -162,7 +164,6 @@ impl Oracle {
         }
     }
 
-    /// Checks the result of a strong read.
     pub(super) fn read(&mut self, member: usize, content: &Content) {
         let votes = self.members[&member].role.votes;
         for value in content.values() {
@@ -239,7 +240,7 @@ mod tests {
         [(SHARED.to_owned(), value)].into()
     }
 
-    /// Returns an oracle whose writer restarted empty, so that only the reader holds the value 2.
+    /// Returns an oracle in which a writer wrote 2, a reader read it, and the writer lost its data.
     fn replaced_beside(reader: State) -> Oracle {
         let mut oracle = Oracle::default();
         oracle.set_state(0, WRITER, State::Running);

@@ -12,7 +12,6 @@ use {
     std::collections::BTreeSet,
 };
 
-/// An entry to insert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry<'a> {
     #[serde(borrow)]
@@ -65,10 +64,9 @@ pub(crate) enum Edit<'a> {
     Remove(#[serde(borrow)] Raw<'a>),
 }
 
-/// A key, and its value if it has one.
 pub(super) type Pair<'a> = (Raw<'a>, Option<Raw<'a>>);
 
-/// An integer type, which determines the encoding.
+/// Describes an integer type, so that `add` can decode and encode values of that type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Integer {
     pub(crate) is_signed: bool,
@@ -76,7 +74,8 @@ pub(crate) struct Integer {
 }
 
 impl Integer {
-    /// Returns the encoded sum, or `None` if it is not valid for this type.
+    /// Adds `delta` to the encoded integer `to` (0 if absent) and returns the encoded sum. Returns
+    /// `None` if decoding fails or the sum overflows.
     pub(super) fn add(self, to: Option<&[u8]>, delta: i64) -> Option<Vec<u8>> {
         fn add<T>(to: Option<&[u8]>, delta: i64) -> Option<Vec<u8>>
         where
@@ -163,14 +162,14 @@ impl<K: Kind> Keyed<K> {
         true
     }
 
-    /// Records that the command depends on an entry with a time to live.
+    /// If the entry at `key` has a TTL, records in `notes` that the current command read it.
     fn note_read(&self, key: Raw<'_>, notes: &mut Notes) {
         if self.timers.get(key.0).is_some() {
             notes.findings.read.extend(self.table.get(key.0).cloned());
         }
     }
 
-    /// Records the entries that a transaction expects but does not replace.
+    /// Calls `note_read` for each key with a TTL that a transaction checks but does not change.
     fn note_conditions(&self, expected: &[Pair<'_>], changes: &[Edit<'_>], notes: &mut Notes) {
         let keys = expected.iter().map(|(key, _)| key.0);
         let mut keys: BTreeSet<_> = keys.filter(|key| self.left(key).is_some()).collect();
@@ -189,7 +188,8 @@ impl<K: Kind> Keyed<K> {
     }
 
     fn set_ttl(&mut self, key: Raw<'_>, ttl: Option<u64>, notes: &mut Notes) {
-        // Record a renewal as a read, so that a merge can tell it from a shortened TTL.
+        // If the TTL is renewed, record the entry as read. A later merge uses that record to
+        // distinguish a renewal from a command that shortened the TTL.
         if ttl.is_some() && ttl >= self.timers.left(key.0) {
             self.note_read(key, notes);
         }

@@ -18,17 +18,19 @@ use {
 
 /// One command advances the clock by at most `1 / STEP_DIVISOR` of the time to the next deadline.
 const STEP_DIVISOR: u64 = 4;
-/// A clock step of this many milliseconds is always allowed.
+/// The cap on how far one command advances the clock is never below this many milliseconds.
 const MIN_STEP_LIMIT_MS: u64 = 250;
 const MAX_EXPIRED_PER_COMMAND: usize = 1_000;
-/// Minimum milliseconds between ticks, unless timers are already due.
+/// Minimum interval between the commands that only advance the clock, unless a timer is due.
 const MIN_TICK_INTERVAL_MS: u64 = 50;
-/// Tokens start at the collection's creation time in milliseconds, multiplied by this.
+/// Fencing tokens start at the collection's creation time in milliseconds times this factor.
 pub(crate) const TOKENS_PER_MS: u64 = 1 << 10;
-/// Minimum advance of the token base per epoch, in milliseconds, even if the clock is behind.
+/// A new epoch adds at least this to `Clock::begun`, so that fencing tokens jump ahead even if the
+/// new leader's clock is behind.
 const EPOCH_SKIP_MS: u64 = 1 << 10;
 
-/// Returns the minimum real duration of a timer set to `time`, if the leader's clock jumps once.
+/// Returns how long a timer set to `time` is sure to last in real time, even if the leader's clock
+/// jumps forward once.
 pub(crate) fn guaranteed(time: Duration) -> Duration {
     let leap = (time / STEP_DIVISOR as u32).max(Duration::from_millis(MIN_STEP_LIMIT_MS));
     time.saturating_sub(leap)
@@ -67,16 +69,17 @@ struct Saved<'a> {
     key: &'a [u8],
 }
 
-/// The replicated clock, saved before the timers.
+/// The clock that all replicas derive from commit times. Snapshots store it ahead of the timers.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Clock {
-    /// Elapsed milliseconds, excluding leader changes and capped clock jumps.
+    /// Elapsed milliseconds. Time between leaders is not counted, and clock jumps are capped.
     now: u64,
     /// The committed time of the latest command.
     seen: u64,
     /// The term of the latest command.
     term: u64,
-    /// The base of fencing tokens. Starts as the first command's commit time, and can be raised.
+    /// The time in milliseconds from which fencing tokens are computed. Initially the first
+    /// command's commit time; it is increased when new tokens must exceed earlier ones.
     begun: u64,
 }
 
@@ -86,18 +89,17 @@ pub(crate) struct Clock {
 pub(crate) struct Epoch {
     /// The index of the epoch's first command.
     start: u64,
-    /// Milliseconds since the epoch began, excluding leader changes.
+    /// Milliseconds since the epoch began, not counting the gaps between two leaders' commands.
     age: u64,
 }
 
-/// Expiry timers by key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timers {
     clock: Clock,
-    /// The period since the last recovery. `None` in epoch 0, and in collections without leases.
+    /// The period since the group's last recovery. `None` if the group was never recovered, or if
+    /// the collection has no leases.
     pub(super) epoch: Option<Epoch>,
     by_key: OrdMap<Arc<[u8]>, Timer>,
-    /// Keys ordered by deadline.
     due: OrdSet<(u64, Arc<[u8]>)>,
 }
 
@@ -116,14 +118,14 @@ impl Timers {
             .map(|timer| timer.due.saturating_sub(self.clock.now))
     }
 
-    /// Sets or replaces the timer for `key`.
     pub(crate) fn set(&mut self, key: &[u8], millis: u64, given: u64) {
         let due = self.clock.now.saturating_add(millis);
         self.put(key.into(), Timer { due, given });
     }
 
-    /// Allows [`Self::shorten`] to lower an entry's deadline, with the deadline of `replaced` as
-    /// the lower bound. If `is_renewal` is set, also extends the deadline to at least that bound.
+    /// Lets [`Self::shorten`] bring the deadline of `key` forward, but not before the earliest
+    /// deadline of its previous timer, `replaced`. If `is_renewal` is set and the new deadline is
+    /// already before that limit, postpones it to the limit.
     pub(super) fn allow_shortening(
         &mut self,
         key: &[u8],
@@ -164,18 +166,21 @@ impl Timers {
         self.clock.begun = self.clock.begun.max(token / TOKENS_PER_MS + 1);
     }
 
-    /// Returns whether a command of this term would begin a new epoch.
+    /// Returns whether the group was recovered, starting a new `Epoch`, between the latest command
+    /// and a command of `term`.
     pub(crate) const fn is_new_epoch(&self, term: u64) -> bool {
         Term(term).epoch() > Term(self.clock.term).epoch()
     }
 
-    /// Returns the epoch's first log index if a pre-recovery lease of `lease` ms may still be held.
+    /// If the group was recovered less than `lease` ms ago, returns the index of the first command
+    /// after the recovery. During that time, a lease granted before the recovery may still be held.
     pub(crate) fn waiting_since(&self, lease: u64) -> Option<u64> {
         let epoch = self.epoch.filter(|epoch| epoch.age < lease)?;
         Some(epoch.start)
     }
 
-    /// Starts a new epoch or ages the current one. Call this before advancing the clock.
+    /// Starts a new `Epoch` if the command is the first after a recovery, or else adds the elapsed
+    /// time to the current epoch's age. Call this before advancing the clock.
     fn pass_epoch(&mut self, cx: Cx) {
         if self.is_new_epoch(cx.term) {
             self.epoch = Some(Epoch {
@@ -214,7 +219,6 @@ impl Timers {
         Some(timer)
     }
 
-    /// Removes all timers and keeps the clock.
     pub(crate) fn clear(&mut self) {
         (self.by_key, self.due) = Default::default();
     }
@@ -225,7 +229,7 @@ impl Timers {
         Some(due.saturating_sub(self.clock.now))
     }
 
-    /// Returns the maximum clock step for one command.
+    /// Returns how many milliseconds a single command may advance the clock at most.
     fn max_step(&self) -> u64 {
         self.next().map_or(MIN_STEP_LIMIT_MS, |left| {
             (left / STEP_DIVISOR).max(MIN_STEP_LIMIT_MS)
@@ -252,7 +256,6 @@ impl Timers {
         };
     }
 
-    /// Removes the next expired timer.
     fn take_due(&mut self) -> Option<(Arc<[u8]>, Timer)> {
         let (due, key) = self.due.get_min()?;
         if *due > self.clock.now {
@@ -266,7 +269,7 @@ impl Timers {
     /// Returns the time until the next tick, or `None` if none is needed.
     pub(crate) fn until_tick(&self) -> Option<Duration> {
         let left = self.next()?;
-        // Leave a margin so that a late tick stays within the maximum step.
+        // Wait at most 3/4 of `max_step`, so that a slightly late tick is still counted in full.
         let wait = match left {
             0 => 0,
             _ => left.min(self.max_step() / 4 * 3).max(MIN_TICK_INTERVAL_MS),
@@ -274,7 +277,6 @@ impl Timers {
         Some(Duration::from_millis(wait))
     }
 
-    /// Returns the term in which the clock last advanced.
     pub(crate) const fn term(&self) -> u64 {
         self.clock.term
     }
@@ -283,7 +285,6 @@ impl Timers {
         self.clock
     }
 
-    /// Encodes the timers in key order.
     pub(crate) fn saved(&self) -> impl Iterator<Item = Vec<u8>> {
         self.by_key.iter().map(|(key, timer)| {
             let saved = Saved { timer: *timer, key };
@@ -315,7 +316,8 @@ impl<S: State> Content<S> {
         }
     }
 
-    /// Restores a timer from [`Timers::saved`], after all items. Returns `false` if it is invalid.
+    /// Restores a timer encoded by [`Timers::saved`], or returns `false` if it is invalid. The
+    /// collection's items must be restored first.
     pub(super) fn restore_timer(&mut self, saved: &[u8]) -> bool {
         let Ok(Saved { timer, key }) = postcard::from_bytes(saved) else {
             return false;

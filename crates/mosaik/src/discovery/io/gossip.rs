@@ -63,7 +63,6 @@ enum End {
     Discovery,
 }
 
-/// The handle to the gossip layer.
 #[derive(Clone)]
 pub(in crate::discovery) struct Gossip {
     /// The running iroh-gossip instance, replaced on each restart.
@@ -86,7 +85,7 @@ pub(in crate::discovery) struct Task {
     transport: Transport,
 }
 
-/// The current neighbours, bounded by the size of the overlay's active view.
+/// The peers that this node gossips with directly. iroh-gossip limits their number.
 type ActiveView = Arc<Mutex<HashSet<PeerId>>>;
 
 /// Passes incoming connections to the gossip layer.
@@ -103,7 +102,7 @@ fn server(layer: &Layer, active_view: &ActiveView, transport: &Transport) -> Alp
                     return connection.close(reason.error_code, &reason.reason);
                 }
                 drop(transport);
-                // Fails only when the layer has been shut down, with the network.
+                // Fails only if the gossip layer has already shut down.
                 let _ = layer.handle_connection(connection).await;
             })
         }),

@@ -1,4 +1,4 @@
-//! Partial views in large networks must be transparent to applications.
+//! Tests that applications still work in networks so large that each node knows only some peers.
 
 use {
     super::{Catalog, Config, close, fresh, long_timeout, until},
@@ -7,7 +7,7 @@ use {
     mosaik_primitives::{Limits, UniqueId},
 };
 
-/// Largest network with full catalogs in these tests.
+/// The network size up to which every node keeps an entry for every peer in these tests.
 const LIMIT: usize = 16;
 const NODES: usize = 24;
 const TEAMS: usize = 6;

@@ -26,7 +26,7 @@ pub(super) async fn run(pool: Arc<Pool>) {
     }
 }
 
-/// Drops idle sub-streams so that links can close.
+/// Drops pooled sub-streams that have gone unused, since they keep their connections open.
 async fn release_idle(pool: &Pool) -> Infallible {
     loop {
         pool.kept.notified().await;
@@ -75,7 +75,6 @@ async fn throttled_change(rtts: &mut watch::Receiver<()>) {
     }
 }
 
-/// Refreshes the candidates from the catalog.
 fn refresh(pool: &Pool, measuring: &mut Measuring) {
     let settings = &pool.settings;
     let discovery = &settings.functions.0.discovery;
@@ -86,7 +85,7 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         if !peer.functions().contains(&settings.id) {
             continue;
         }
-        // Measure a handler if its RTT is unknown, or if its eligibility depends on the RTT.
+        // Measure the round-trip time if it is unknown or decides whether the handler may be used.
         if peer.rtt().is_none() || nearness::decides(&peer, |peer| discovery.is_eligible(peer)) {
             unmeasured.push(peer.clone());
         }
@@ -97,7 +96,7 @@ fn refresh(pool: &Pool, measuring: &mut Measuring) {
         let known = before.get(&id);
         match settings.policy.known(&peer) {
             Some(Ok(_)) => {}
-            // Validation is pending, so keep the existing candidate.
+            // The handler's tickets are still being validated. Keep it if it was a candidate.
             None if known.is_some() => {}
             _ => continue,
         }

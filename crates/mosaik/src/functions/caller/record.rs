@@ -11,18 +11,17 @@ use {
 
 /// How long a load report stays valid.
 const LOAD_TTL: Duration = Duration::from_secs(2);
-/// Consecutive failures after which a handler ranks last.
+/// Consecutive failures after which a handler is chosen only as a last resort.
 const FAILURE_THRESHOLD: u32 = 5;
-/// Initial and maximum time that a failing handler ranks last.
+/// Initial and maximum time for which a failing handler is chosen only as a last resort.
 const BROKEN_MIN: Duration = Duration::from_secs(1);
 const BROKEN_MAX: Duration = Duration::from_secs(30);
-/// Initial and maximum backoff for a full handler.
+/// Initial and maximum delay before retrying a handler that is at capacity.
 const FULL_MIN: Duration = Duration::from_millis(10);
 const FULL_MAX: Duration = Duration::from_millis(500);
 
 /// Maximum number of idle sub-streams pooled per handler.
 const MAX_IDLE_STREAMS: usize = 128;
-/// How long idle sub-streams are kept.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(in crate::functions) struct Record(Mutex<State>);
@@ -30,17 +29,17 @@ pub(in crate::functions) struct Record(Mutex<State>);
 struct State {
     /// Calls in flight.
     open: usize,
-    /// The estimated concurrency limit, set after a refusal.
+    /// How many concurrent calls the handler seems to accept. `None` until it refuses one.
     window: Option<usize>,
     /// Responses received while `open` was at the `window` limit. Enough of them raise the limit.
     answered: usize,
     /// When one call may next exceed `window`, to test whether the handler has more capacity.
     next_probe: Instant,
     pause: Backoff,
-    /// The last reported load from other callers, with its timestamp.
+    /// When the handler last reported its load, and how much of it came from other callers.
     others: Option<(Instant, usize)>,
     failures: u32,
-    /// Time of the last failure. Calls open at that time count as the same failure.
+    /// When the last failure was counted. Calls that began before then add no further failures.
     failed_at: Instant,
     broken_until: Instant,
     /// The turn number at which this handler was last chosen, for breaking ties.
@@ -55,10 +54,9 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FullUntil(pub(super) Instant);
 
-/// A call's reservation at a handler.
+/// Counts one call as open at a handler until it is dropped.
 pub(super) struct Slot {
     pub(super) record: Arc<Record>,
-    /// Notified when a slot is freed.
     slot_freed: Arc<Notify>,
 }
 
@@ -93,7 +91,8 @@ impl Record {
         state.open + others.map_or(0, |(_, others)| others)
     }
 
-    /// Returns `(is_failing, last_turn)` for ranking the handler, or its retry time if it is full.
+    /// Returns whether the handler counts as failing and the turn in which it was last chosen,
+    /// which are used to rank handlers. If it is at capacity, the error says when to try again.
     pub(super) fn standing(&self, now: Instant) -> Result<(bool, u64), FullUntil> {
         let state = self.0.lock();
         let is_full = state.window.is_some_and(|window| state.open >= window);
@@ -111,7 +110,7 @@ impl Record {
     ) -> Slot {
         let mut state = self.0.lock();
         if state.window.is_some_and(|window| state.open >= window) {
-            // This call exceeds the window to test for more capacity. Delay the next such call.
+            // This call exceeds the handler's estimated limit, to test it. Schedule the next test.
             state.next_probe = now + state.pause.delay();
         }
         state.open += 1;
@@ -140,7 +139,8 @@ impl Record {
         state.failures = 0;
         state.broken_until = Instant::now();
         state.pause.reset();
-        // Subtract our own calls, except the one just answered, which `load` already excludes.
+        // `load` counts all calls at the handler except the one just answered. Subtract our other
+        // open calls to get the load from other callers.
         let others = load.saturating_sub(state.open - 1);
         state.others = Some((Instant::now(), others));
         let Some(window) = state.window else {
@@ -169,7 +169,6 @@ impl Record {
         }
     }
 
-    /// Takes an idle sub-stream from the pool.
     pub(super) fn line(&self) -> Option<RequestStream> {
         let mut state = self.0.lock();
         state.idle_streams.pop().map(|(_, line)| line)
@@ -211,7 +210,7 @@ impl Record {
     }
 }
 
-/// A clone keeps the call counted after its attempt ends.
+/// Each clone counts as an open call, so a call that outlives its attempt can stay counted.
 impl Clone for Slot {
     fn clone(&self) -> Self {
         self.record.0.lock().open += 1;

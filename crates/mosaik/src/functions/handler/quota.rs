@@ -11,11 +11,13 @@ const TOTAL_CALLS_FACTOR: usize = 16;
 /// The total byte limit, as a multiple of the per-peer limit.
 const TOTAL_BYTES_FACTOR: usize = 4;
 
-/// A permit is not resized by less than this. The call limit keeps the uncounted total small.
+/// `QuotaPermit::resize` ignores changes smaller than this. The bytes that go uncounted stay few,
+/// because the number of calls is limited too.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// Limits a peer's calls to half of its sub-streams, and their size to twice `Limits::frame_bytes`.
-/// Responses count until they are written, so a peer that does not read them exhausts its quota.
+/// Limits each peer's concurrent calls to half the number of sub-streams that it may open, and
+/// their total size to twice `Limits::frame_bytes`. Responses count until they are written, so a
+/// peer that does not read them exhausts its quota.
 pub(in crate::functions) struct CallQuota(Arc<Quota<2>>);
 
 /// A call's permit, held from reading the request until the response is delivered.
@@ -32,14 +34,13 @@ impl CallQuota {
         Self(Quota::new([calls, bytes], total))
     }
 
-    /// Acquires a permit for a request of `bytes`, if the quota allows.
     pub(super) fn try_acquire(&self, peer: PeerId, bytes: usize) -> Option<QuotaPermit> {
         self.0.try_acquire(peer, [1, bytes]).map(QuotaPermit)
     }
 }
 
 impl QuotaPermit {
-    /// Updates the charged size. Never fails, because the data is already in memory.
+    /// Charges the call for `bytes`, even beyond the quota, because the data is already in memory.
     pub(super) fn resize(&mut self, bytes: usize) {
         let [calls, held] = self.0.amount();
         if bytes.abs_diff(held) >= SMALL_BYTES {

@@ -12,7 +12,8 @@ use {
     std::{fs, path::Path},
 };
 
-/// Minimum silence before a voter counts as lost. Discovery can take this long after a start.
+/// A voter must be silent for at least this long to count as lost, because a node that has just
+/// started can need this long to discover it.
 const LEAST_SILENCE: Duration = Duration::from_secs(10);
 
 /// A node, as its operator sees it.
@@ -24,14 +25,14 @@ pub struct NodeOverview {
     pub node: Option<Digest>,
     /// The node's network, or `None` if the node is stopped.
     pub network: Option<NetworkId>,
-    /// Size of its store, in bytes.
+    /// The size of the node's store, in bytes.
     pub disk_bytes: u64,
-    /// Its groups, by id.
+    /// The node's groups, ordered by id.
     pub groups: Vec<GroupOverview>,
-    /// Whether it has no data directory.
+    /// Whether the node runs without a data directory.
     #[serde(default)]
     pub in_memory: bool,
-    /// The id of its process, if it runs.
+    /// The node's process id, if it is running.
     #[serde(default)]
     pub process: Option<u32>,
 }
@@ -53,7 +54,7 @@ pub struct GroupOverview {
     pub leader: Option<Digest>,
     /// See [`GroupStatus::can_lose`].
     pub can_lose: Option<u32>,
-    /// Number of commands in the log. `None` if a program runs, but has not joined the group.
+    /// Number of commands in the log. `None` if the node is running but has not joined the group.
     pub last: Option<u64>,
     /// Number of commands known to be committed. `None` if the program has not joined the group,
     /// because the stored count may be stale.
@@ -68,9 +69,10 @@ pub struct GroupOverview {
     pub members: Vec<MemberOverview>,
     /// Why the group has stopped on this node.
     pub halted: Option<String>,
-    /// Why recovering the group from this member would be refused. `None` if the majority is lost.
+    /// Why recovering the group from this member would be refused, or `None` if recovery is allowed
+    /// because a majority of the voters is lost.
     pub not_alone: Option<String>,
-    /// Whether the program has joined it only as an observer.
+    /// Whether the node has joined the group only as an observer.
     #[serde(default)]
     pub is_observer: bool,
     /// See [`GroupStatus::stall`].
@@ -94,7 +96,7 @@ pub struct StallOverview {
     pub missing: Vec<Digest>,
     /// The number of voters, including the missing ones.
     pub voters: u64,
-    /// How many more voting writers would let the group continue; zero if none would.
+    /// How many more voting writers must join for the group to continue; zero if that cannot help.
     pub writers_needed: u64,
     /// The cause and the remedy, in words.
     pub message: String,
@@ -114,7 +116,7 @@ pub struct MemberOverview {
     /// How long the queried node has been disconnected from this member, in milliseconds. `None` if
     /// the two are connected or are the same node, or if the queried node is stopped.
     pub silent_ms: Option<u64>,
-    /// Whether the node has restarted without this member's data.
+    /// Whether the member's node has restarted and lost its data for this group.
     pub is_lost: bool,
 }
 
@@ -153,7 +155,7 @@ const fn standing(standing: Standing) -> &'static str {
 }
 
 impl GroupOverview {
-    /// Describes a stored group that is not joined, given only its log length.
+    /// Describes a group that is in the node's store but that the running program has not joined.
     pub(super) fn unused(id: GroupId, log_entries: u64) -> Self {
         Self {
             log_entries,
@@ -192,7 +194,6 @@ impl GroupOverview {
         }
     }
 
-    /// Describes a group that the program has joined.
     pub(super) fn joined(group: &Overview, local: &PeerId) -> Self {
         let status = group.shared.status.lock().clone();
         let id = *group.config.group_id();

@@ -30,7 +30,6 @@ use {
 /// Minimum interval between reactions to round-trip time changes.
 const RTT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A handle to the worker for one producer.
 struct Worker {
     target: watch::Sender<Target>,
     /// The entry version last sent to the worker, or `None` if the producer has left.
@@ -44,7 +43,6 @@ impl Worker {
         self.target.borrow().expiration.is_expired()
     }
 
-    /// Stops the worker and passes it the reason.
     fn end(self, why: Unwanted) {
         self.target.send_if_modified(|target| {
             target.unwanted = Some(why);
@@ -109,11 +107,11 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement
                     return;
                 }
             }
-            // A worker has ended. If its producer is already back, it needs a new worker.
+            // A worker has ended. Check whether its producer has returned and needs a new one.
             () = shared.recheck.notified() => {}
             Ok(()) = admissions.changed() => {}
             _ = recheck.tick(), if shared.policy.needs_tickets() || has_preferred => {}
-            // Fail over from an unavailable preferred producer, or back to it.
+            // Switch away from a preferred producer when it fails, and back when it returns.
             Ok(()) = sources.changed(), if has_preferred => {}
             () = throttled_change(&mut rtts, rtts_checked_at), if rtt_decides => {
                 rtts_checked_at = Instant::now();
@@ -127,7 +125,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, _wanted: Advertisement
 async fn throttled_change(rtts: &mut watch::Receiver<()>, checked_at: Instant) {
     tokio::time::sleep_until(checked_at + RTT_CHECK_INTERVAL).await;
     if rtts.changed().await.is_err() {
-        // The catalog has closed too, which ends the caller's loop.
+        // Discovery has stopped. Stay pending until the calling loop notices that and exits.
         std::future::pending::<()>().await;
     }
 }
@@ -152,7 +150,8 @@ impl Credentials {
 /// Producers with invalid tickets, and the reason last reported to the application.
 type Refused = HashMap<PeerId, &'static str>;
 
-/// Reconciles workers with eligible producers. Returns whether the choice depends on RTTs.
+/// Starts and stops workers so that each eligible producer has one. Returns whether the choice of
+/// producers depends on round-trip times.
 fn reconcile<D: Datum>(
     shared: &Arc<Shared<D>>,
     workers: &mut HashMap<PeerId, Worker>,

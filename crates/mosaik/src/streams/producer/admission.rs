@@ -40,7 +40,7 @@ pub(super) async fn too_far(discovery: &Discovery, consumer: &PeerInfo) {
     }
 }
 
-/// The entry version that admitted a subscriber, and the admission's expiry.
+/// The version of the discovery entry that a subscriber was admitted with, and until when.
 type Validity = (PeerEntryVersion, Expiration);
 
 /// The current admission of each of a producer's subscriptions.
@@ -64,7 +64,8 @@ impl Admissions {
         }
     }
 
-    /// Updates a subscription's expiry, unless an entry newer than `by` was already applied.
+    /// Sets a subscription's expiry from version `by` of the subscriber's discovery entry, unless a
+    /// newer version has already set it.
     pub(super) fn renew(&self, id: SubscriptionId, by: PeerEntryVersion, until: Expiration) {
         if let Some(known) = self.0.lock().get(&id) {
             known.send_if_modified(|known| {
@@ -97,7 +98,7 @@ impl Drop for Admission {
     }
 }
 
-/// Resolves when an admission expires; it may be renewed meanwhile.
+/// Resolves when the expiry that `until` reads from `admission` passes. Renewals extend the wait.
 pub(in crate::streams) async fn expired<T>(
     admission: &mut watch::Receiver<T>,
     until: impl Fn(&T) -> Expiration,
@@ -117,7 +118,7 @@ pub(in crate::streams) async fn expired<T>(
         };
         tokio::select! {
             () = wait => {}
-            // If the sender is gone, the current expiry is final.
+            // Start over after a renewal. If the sender is gone, just keep waiting for the expiry.
             Ok(()) = admission.changed() => {}
         }
     }
@@ -165,7 +166,7 @@ mod tests {
         assert_eq!(admission.validity.borrow().1, Expiration::Never);
         drop(admission);
         assert!(admissions.0.lock().is_empty());
-        // A late renewal is ignored.
+        // Renewing a subscription that has ended has no effect.
         admissions.renew(7, new, Expiration::in_1h());
     }
 
@@ -214,7 +215,6 @@ mod tests {
         in_time("nearer with each measurement", producer.when().online()).await;
     }
 
-    /// Panics unless `future` completes within a minute, scaled by `TIME_FACTOR`.
     async fn in_time(what: &str, future: impl Future<Output = ()>) {
         let ended = tokio::time::timeout(testkit::seconds(60), future).await;
         ended.unwrap_or_else(|_| panic!("not in time: {what}"));

@@ -27,7 +27,6 @@ use {
     tokio::sync::mpsc::UnboundedSender,
 };
 
-/// A predicate that peers must meet.
 pub(in crate::streams) type Require = Box<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 /// Refines the condition that makes a producer or consumer online.
 pub(in crate::streams) type OnlineWhen =
@@ -36,7 +35,7 @@ pub(in crate::streams) type OnlineWhen =
 /// The settings of a producer.
 #[non_exhaustive]
 pub struct ProducerConfig {
-    /// The stream.
+    /// The id of the stream to produce.
     pub stream_id: StreamId,
     /// How many items are buffered for consumers that have not taken them yet.
     pub buffer_size: usize,
@@ -46,9 +45,9 @@ pub struct ProducerConfig {
     pub require: Require,
     /// The condition under which the producer is online.
     pub online_when: OnlineWhen,
-    /// The network.
+    /// The id of the producer's network.
     pub network_id: NetworkId,
-    /// How many subscriptions are served at the same time.
+    /// The maximum number of concurrent subscriptions.
     pub max_consumers: usize,
     /// Validators of the subscribers' tickets. Each must accept at least one ticket of a
     /// subscriber.
@@ -212,7 +211,7 @@ impl<'s, D: Datum> Builder<'s, D> {
         let stream_id = self.config.stream_id;
         let streams = self.streams;
 
-        // Do this before locking, because it runs application code that may be slow.
+        // `Offered::new` runs application code that may be slow, so call it before locking.
         let offered = Arc::new(Offered::new::<D>());
         let mut producers = streams.0.producers.lock();
         let of_stream = producers.entry(stream_id).or_default();

@@ -26,7 +26,7 @@ use {
 
 /// Approximate maximum size of one write. Items are never split.
 const WRITE_BYTES: usize = 256 << 10;
-/// Timeout for a consumer's final report after it stops the sub-stream.
+/// How long to wait for a consumer's last progress report after it has stopped reading.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a subscription ended.
@@ -70,7 +70,7 @@ pub(super) async fn run(
             subscription.shared.confirm(subscription.id, items);
         };
         reported.listen(&mut recv, on_report).await;
-        // Never resolve, because the writing future detects the end of the sub-stream.
+        // The reports have ended. Stay pending, and let the writing future determine the outcome.
         core::future::pending::<Ended>().await
     };
     let stopped = send.stopped();
@@ -80,7 +80,7 @@ pub(super) async fn run(
             Ok(_) => {
                 let mut reports = reported.updates();
                 let last = reports.wait_for(|ended| *ended);
-                // Without a final report, the remaining items stay unconfirmed.
+                // On a timeout, unconfirmed items count as not received.
                 let _ = tokio::time::timeout(FINAL_REPORT_TIMEOUT, last).await;
                 let Subscription { shared, id, .. } = subscription;
                 if shared.is_closed() && shared.outstanding(*id) == 0 {
@@ -113,7 +113,7 @@ pub(super) async fn run(
     ended
 }
 
-/// Classifies an ended connection. A deliberate close by the peer counts as leaving.
+/// Returns `Left` if the peer closed the connection on purpose, and `Lost` otherwise.
 fn lost(link: &LinkUse) -> Ended {
     let is_deliberate = |close: &ApplicationClose| UnexpectedClose != *close;
     match link.connection().close_reason() {
@@ -132,8 +132,8 @@ async fn cut(subscription: &Subscription) -> Ended {
     }
 }
 
-/// Resolves when a consumer stalls after the producer has closed. For a lossless producer, this
-/// applies only during network shutdown.
+/// Resolves when a consumer stops reading after the producer has closed. If `disconnect_lagging` is
+/// off, the check only begins once the network is shutting down.
 async fn stuck(subscription: &Subscription) -> Ended {
     const CHECK_INTERVAL: Duration = Duration::from_millis(500);
     let Subscription {
@@ -170,7 +170,7 @@ async fn serve(
     link: &LinkUse,
 ) -> Ended {
     let Some(ended) = write(subscription, stats, send, reported).await else {
-        // The consumer stopped reading. Stay pending while the caller determines why.
+        // The consumer stopped reading. Stay pending: `run` notices this too and finds out why.
         return core::future::pending().await;
     };
     if ended != Ended::Drained {
@@ -185,7 +185,7 @@ async fn serve(
     let end = Control::End(reason.code).encode().freeze();
     if send.write_chunk(end).await.is_ok() && send.finish().is_ok() {
         let mut reports = reported.updates();
-        // The consumer ends its reports once it has received everything.
+        // Wait for the consumer to stop sending progress reports, as it does after the last item.
         if reports.wait_for(|ended| *ended).await.is_ok()
             && subscription.shared.outstanding(subscription.id) == 0
         {
@@ -214,7 +214,7 @@ fn announcement(missed: Missed) -> Bytes {
     frames.freeze()
 }
 
-/// Returns how the subscription ended, or `None` if the consumer stopped reading.
+/// Writes items until the subscription ends. Returns `None` if the consumer stopped reading.
 async fn write(
     subscription: &Subscription,
     stats: &Stats,

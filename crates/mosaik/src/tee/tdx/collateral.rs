@@ -53,7 +53,7 @@ pub(super) fn restore(store: &CollateralStore, file: &Path) -> io::Result<()> {
     store.restore(&saved, Utc::now()).map_err(io::Error::other)
 }
 
-/// Saves the store's collateral whenever it changes.
+/// Saves the store's collateral (Intel's data for verifying quotes) to `file` after each change.
 pub(super) async fn keep(store: CollateralStore, file: PathBuf) {
     let mut written = None;
     loop {

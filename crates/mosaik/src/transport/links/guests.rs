@@ -21,14 +21,14 @@ use {
 pub(crate) struct AlpnServer {
     /// Takes ownership of an incoming connection.
     pub(crate) take: Box<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
-    /// Returns whether the protocol talks to this peer on any connection. After simultaneous dials,
-    /// one of the two connections may stay silent.
+    /// Returns whether the protocol talks to this peer on any connection. If so, a silent
+    /// connection is left open: when both sides dial at once, one of the two may go unused.
     pub(crate) knows: Box<dyn Fn(&PeerId) -> bool + Send + Sync>,
 }
 
-/// All incoming and outgoing connections of other protocols.
+/// All incoming and outgoing connections that use another ALPN than mosaik's, such as gossip.
 ///
-/// They are tracked so that stale connections can be closed. Until then, iroh tries no new path.
+/// They are tracked in order to close stale ones, which keep iroh from trying new paths to a peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Others(Arc<Mutex<HashMap<PeerId, Vec<WeakConnectionHandle>>>>);
 

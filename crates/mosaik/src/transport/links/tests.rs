@@ -47,7 +47,7 @@ impl Wake for Listener {
     }
 }
 
-/// Changes the table while a listener waits, and captures the event.
+/// Runs `change` while `listener` is waiting on `events`, and returns the resulting event.
 fn event_of(
     listener: &Arc<Listener>,
     events: &mut broadcast::Receiver<LinkEvent>,
@@ -105,7 +105,7 @@ async fn an_end_is_never_told_after_the_beginning_that_followed_it() {
     tasks.wait().await;
 }
 
-/// Callers assume that a request on a link closed as idle was never started.
+/// A link closed as idle must carry no request, because callers assume that none was started.
 #[tokio::test]
 async fn a_link_that_is_closed_as_unused_has_nothing_under_way_and_takes_nothing_on() {
     let (here, there) = (endpoint().await, endpoint().await);
@@ -128,7 +128,7 @@ async fn a_link_that_is_closed_as_unused_has_nothing_under_way_and_takes_nothing
     assert!(!conn.retire() && !conn.is_retired());
     drop(used);
     assert!(conn.retire() && conn.is_retired() && !conn.in_use());
-    // A guard taken after retirement does not revive the connection.
+    // Holding the link after the connection was retired marks it as in use, but it stays retired.
     let late = links.hold(&there.id()).unwrap();
     assert!(conn.is_retired() && conn.in_use());
     drop(late);

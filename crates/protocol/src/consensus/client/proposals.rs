@@ -210,7 +210,7 @@ impl Proposals {
         Ok(())
     }
 
-    /// Completes the proposals whose outcome follows from the first `emitted` commands.
+    /// Reports the outcome of each proposal that the first `emitted` committed commands decide.
     pub(crate) fn settle(
         &mut self,
         me: Member,
@@ -223,8 +223,8 @@ impl Proposals {
             let outcome = match window.settled(&origin, pending.first, emitted) {
                 Seen::New => return,
                 Seen::At(first) => Outcome::Committed { first },
-                // A later proposal has overtaken this proposal. The outcome is still unknown,
-                // because a member with a copy of it may resubmit it to another lineage in a merge.
+                // A later proposal was committed first. This one may still take effect, because a
+                // member that has a copy of it can resubmit it to another lineage during a merge.
                 Seen::Skipped | Seen::Forgotten => Outcome::Unknown,
             };
             let pending = self.remove_front().expect("there is one");
@@ -263,7 +263,7 @@ impl Proposals {
         Some(batch)
     }
 
-    /// Records that the leader appended `count` operations, starting with `first` at index `at`.
+    /// Records that the leader appended `count` commands, numbered from `first`, at index `at`.
     pub(crate) fn taken(
         &mut self,
         first: u64,

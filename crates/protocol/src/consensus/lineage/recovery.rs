@@ -1,8 +1,9 @@
 //! Starts a new lineage from the end of this member's log.
 //!
-//! This happens at an operator's request, under the conditions in `continuation`, and when no
-//! winner accepts a sealed lineage. The new lineage inherits the log, the command indices and the
-//! deduplication window, and treats the whole log as committed. It starts with one voter.
+//! This happens in three cases: an operator requests it, the `continuation` module decides to go on
+//! without a lost majority, or this lineage was sealed for a merge that no winner accepts. The new
+//! lineage inherits the log, the command indices and the deduplication window, and treats the whole
+//! log as committed. It starts with one voter.
 
 use crate::consensus::{
     ancestry::Branch,
@@ -54,7 +55,8 @@ impl Core {
             complete,
             ..self.tip()
         };
-        // Start a new epoch only if all peers support it, or they would disagree on fencing tokens.
+        // A new epoch raises the fencing tokens of locks. Older versions, which send no profile,
+        // would compute different tokens, so start an epoch only if no peer runs one.
         let knows_epochs = self
             .survey
             .reports
@@ -94,7 +96,7 @@ impl Core {
         self.campaign(false, out);
     }
 
-    /// Appends the continuation's first entry, unless the log already has it.
+    /// If this member started its lineage by recovery, appends the `Recovery` entry if missing.
     pub(crate) fn append_recovery(&mut self) {
         let hard = self.storing.hard();
         let Some((index, parent)) = hard.continued else {

@@ -344,7 +344,8 @@ fn put_hello(buf: &mut BytesMut, hello: &Hello) {
     for member in &hello.sees {
         put_member(buf, member);
     }
-    // Bit 1 marks a profile. Without one, the byte is the boolean that earlier versions expect.
+    // Bit 0 is `answer`, and bit 1 says that a profile follows. Without a profile, the byte is 0 or
+    // 1, which earlier versions read as a plain boolean.
     buf.put_u8(u8::from(hello.answer) | u8::from(hello.profile.is_some()) << 1);
     if let Some(profile) = &hello.profile {
         profile.encode(buf);

@@ -21,7 +21,8 @@ pub struct Message {
     pub lineage: Lineage,
     /// The sender.
     pub from: Member,
-    /// The recipient. Its other incarnations accept only [`Body::Hello`] and [`Body::Farewell`].
+    /// The recipient. If another incarnation of that node receives the message, it accepts only
+    /// [`Body::Hello`] and [`Body::Farewell`].
     pub to: Member,
     /// The sender's term in its lineage.
     pub term: Term,
@@ -51,12 +52,12 @@ impl Message {
 pub enum Body {
     /// Describes the sender and the peers that it hears. Also accepted from other lineages.
     Hello(Box<Hello>),
-    /// Proposes the lineage named in the envelope. Carries an encoded
+    /// Proposes to create the lineage in `Message::lineage`. Carries an encoded
     /// [`EntryBody::Genesis`](crate::consensus::EntryBody::Genesis), which becomes the first entry.
     Genesis(Bytes),
-    /// Answer to [`Body::Genesis`]. A grant is a vote in term 1.
+    /// Answer to [`Body::Genesis`]. Accepting also counts as a vote for the proposer in term 1.
     GenesisAnswer {
-        /// Whether the genesis was accepted and persisted.
+        /// Whether the sender accepted the proposed lineage and persisted its first entry.
         granted: bool,
     },
     /// Asks the leader to add `member`. Followers relay the request.
@@ -81,19 +82,19 @@ pub enum Body {
     },
     /// Answer to [`Body::PreVote`].
     PreVoteAnswer {
-        /// The term asked for.
+        /// The term for which the pre-vote was requested.
         term: Term,
         /// Whether the sender would grant its vote.
         granted: bool,
     },
-    /// Requests a vote in the envelope's term.
+    /// Requests a vote in the term given by `Message::term`.
     Vote {
         /// End of the sender's log.
         last: Position,
         /// Whether this is a leadership transfer, in which members vote despite a live leader.
         transfer: bool,
     },
-    /// Answer to [`Body::Vote`], for the envelope's term.
+    /// Answer to [`Body::Vote`], for the term given by `Message::term`.
     VoteAnswer {
         /// Whether the vote was granted and persisted.
         granted: bool,
@@ -112,9 +113,9 @@ pub enum Body {
         /// The last persisted entry known to match the leader's log.
         matched: LogIndex,
     },
-    /// The follower's log does not hold `prev`.
+    /// Rejects an `Append`, because the follower lacks the entry that precedes the new ones.
     AppendReject {
-        /// Index of the `prev` that was refused.
+        /// The index of the `prev` position in the rejected `Append`.
         prev: LogIndex,
         /// Where the logs may match: the follower's last entry at or before `prev` whose term does
         /// not exceed that of `prev`.
@@ -122,27 +123,28 @@ pub enum Body {
     },
     /// The leader is alive.
     Heartbeat {
-        /// The leader's commit index, as far as the receiver's log is known to match.
+        /// The leader's commit index, capped at the last entry that the receiver is known to share.
         commit: LogIndex,
         /// The round number. A response confirms that the sender was still leader in this round.
         round: u64,
-        /// Whether the group is idle, so that the follower may quiesce after responding.
+        /// Whether the group is idle, so the follower can respond and stop expecting heartbeats.
         quiesce: bool,
         /// The group's fault tolerance, as the leader sees it.
         strength: Strength,
     },
     /// Answer to [`Body::Heartbeat`].
     HeartbeatAck {
-        /// The round answered.
+        /// The `round` of the heartbeat that this message answers.
         round: u64,
-        /// The last entry known to match the leader's log, persisted or not. Reveals lost appends.
+        /// The last entry known to match the leader's log, persisted or not. The leader uses it to
+        /// detect lost `Append` messages.
         matched: LogIndex,
-        /// The last matching entry that is persisted. Counts like a [`Body::AppendAck`].
+        /// The last persisted entry that matches the leader's log, as in [`Body::AppendAck`].
         stored: LogIndex,
-        /// The follower's last persisted entry, matching or not. A value below an earlier
-        /// acknowledgement reveals data loss.
+        /// The follower's last persisted entry, whether or not it matches the leader's log. If this
+        /// is below what the follower acknowledged earlier, the follower has lost data.
         end: LogIndex,
-        /// Whether the follower has quiesced.
+        /// Whether the follower has stopped expecting heartbeats because the group is idle.
         quiesced: bool,
     },
     /// The follower needs compacted entries. Its driver must fetch this snapshot from the leader or
@@ -166,7 +168,7 @@ pub enum Body {
     },
     /// Tells the target of a leadership transfer to campaign immediately.
     TimeoutNow,
-    /// Probes a leader whose heartbeat is late. Also wakes a quiescent leader.
+    /// Probes a leader whose heartbeat is late. Also makes an idle leader resume its heartbeats.
     Ping,
     /// Answer to [`Body::Ping`].
     Pong,
@@ -176,10 +178,10 @@ pub enum Body {
     ResubmitAnswer {
         /// The lineage that the commands come from.
         lineage: Lineage,
-        /// Whether the sender is a leader that accepts batches. If not, the progress is
-        /// meaningless.
+        /// Whether the sender is a leader that accepts batches. If not, `taken` and `committed`
+        /// must be ignored.
         leading: bool,
-        /// The leader to contact instead.
+        /// The leader to contact if the sender is not leading, if one is known.
         leader: Option<Member>,
         /// Identifies the batch by its [`Resubmit::upto`].
         upto: Index,
@@ -261,30 +263,31 @@ pub struct Hello {
     pub leader: Option<Member>,
     /// The number of commands known to be committed.
     pub committed: Index,
-    /// The number of voters. A leader reports the peak since its election.
+    /// The number of voters. A leader reports the highest number that it has had in its term.
     pub voters: u32,
     /// The end of the sender's log.
     pub last: Position,
-    /// The parent of the sender's lineage, if the sender started that continuation; otherwise
-    /// [`Lineage::NONE`].
+    /// If the sender itself started its lineage by continuing the log of an earlier one, that
+    /// earlier lineage. Otherwise [`Lineage::NONE`].
     pub continues: Lineage,
-    /// Whether the sender's log ends in a seal.
+    /// Whether the sender's lineage lost a merge and therefore accepts no more entries.
     pub sealed: bool,
-    /// Whether the sender has compacted commands, which it therefore cannot resubmit.
+    /// Whether compaction has removed commands that the sender would have to resubmit in a merge.
     pub cut: bool,
     /// The members that the sender hears from and that have no lineage yet.
     pub sees: Vec<Member>,
     /// Whether the sender requests a hello in return.
     pub answer: bool,
-    /// The sender's storage and history. `None` if either side runs an earlier version.
+    /// How the sender stores its state, and its lineage's history. `None` if the sender or the
+    /// receiver runs a mosaik version that predates this field.
     pub profile: Option<Profile>,
 }
 
 /// Commands on their way to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forward {
-    /// The sender's pending operation before `first`, or 0. To preserve the order, the leader
-    /// refuses these commands until its log has that operation.
+    /// The sequence number of the sender's pending command just before `first`, or 0 if none. To
+    /// preserve the order, the leader refuses this batch until that command is in its log.
     pub after: u64,
     /// Sequence number of the first command.
     pub first: u64,
@@ -310,12 +313,12 @@ pub enum Verdict {
     At(Index),
     /// Refused, because an earlier operation is missing. Resend everything after `last`.
     Missing {
-        /// The last operation of the sender in the log.
+        /// The sequence number of the forwarding member's last command in the leader's log.
         last: u64,
     },
-    /// Refused permanently, because later operations of the sender are already in the log.
+    /// Refused permanently, because the log already has later commands of the forwarding member.
     Skipped,
-    /// Unknown, because the operations are older than the deduplication window.
+    /// The commands are too old for the leader to remember whether they were appended.
     Forgotten,
     /// Refused for now, for example during a leadership transfer or overload. Retry later.
     Busy,
@@ -329,9 +332,9 @@ pub enum Verdict {
 /// A batch of commands from a lineage that lost a merge. Only one batch is in flight at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resubmit {
-    /// The index in the sender's lineage of the last of these commands.
+    /// The index that the batch's last command has in the sender's lineage.
     pub upto: Index,
-    /// Operation ids, one for each command, as runs.
+    /// The operation ids of `commands`, in order, compressed into runs of consecutive ids.
     pub runs: Vec<OpRun>,
     /// The commands. If empty, the message only queries the batch's progress.
     pub commands: Vec<Bytes>,

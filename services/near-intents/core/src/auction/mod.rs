@@ -263,7 +263,8 @@ impl Auction {
         }
         let imbalance = match self.check_intent(&signed, &terms) {
             Ok(imbalance) => imbalance,
-            // Keep the original refusal when an abandoned intent, whose nonce is spent, is resent.
+            // The intent was sent before, and abandoning it used up its nonce. Keep the reason
+            // recorded then instead of overwriting it with `NonceUsed`.
             Err(Refusal::NonceUsed) if before.is_some() => return,
             Err(why) => return self.decide(hash, Status::Refused(why)),
         };
@@ -403,7 +404,7 @@ impl Auction {
         }
     }
 
-    /// Returns the time that a message's deadline must exceed to leave room for settlement.
+    /// Returns now plus the time needed to settle. A message's deadline must be later than this.
     fn soonest_deadline(&self) -> Deadline {
         Deadline::from_millis(self.state.now_ms.saturating_add(self.config.margin_ms))
     }
@@ -594,7 +595,7 @@ impl Auction {
             .filter(|(_, until_ms)| *until_ms > self.state.now_ms)
     }
 
-    /// Returns the position of the last [`Command::Observe`].
+    /// Returns the sequence number of the last on-chain event recorded by [`Command::Observe`].
     pub fn position(&self) -> u64 {
         self.state.position
     }

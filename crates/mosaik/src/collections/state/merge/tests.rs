@@ -122,7 +122,7 @@ fn model<'a>(items: impl IntoIterator<Item = &'a Item>) -> Model {
 enum Write {
     Clear,
     Add(u8),
-    /// The expected values, followed by the new values.
+    /// A transaction: the values that it expects, and the values that it writes.
     Change(Pairs, Pairs),
 }
 
@@ -179,7 +179,8 @@ impl Write {
         }
     }
 
-    /// Models merging a write that turned `before` into `after`. Returns its values on a conflict.
+    /// Applies this write, which turned `before` into `after` on the losing side, to `winner`. If
+    /// it conflicts, returns the entries that it wrote instead.
     fn merge(&self, before: &Model, after: &Model, winner: &mut Model) -> Option<Model> {
         let keys = |pairs: &Pairs| pairs.iter().map(|(key, _)| *key).collect::<Vec<_>>();
         let (read, written) = match self {
@@ -332,7 +333,7 @@ proptest! {
                 displaced.extend(write.merge(&before, &model(loser.state().items()), &mut merged));
             }
         }
-        // Simulate an older mosaik version, which reads each command without its trailer.
+        // Simulate an older mosaik version, which ignores the merge data appended to each command.
         let mut legacy = winner.clone();
         for command in loser.carried(1 << 20, true) {
             let command: Command<'_, KeyedOperation<'_>> = postcard::from_bytes(&command).unwrap();
@@ -341,7 +342,7 @@ proptest! {
         }
         winner.absorb(&loser);
         prop_assert_eq!(legacy.copy.content.digest()?, winner.copy.content.digest()?);
-        // A second merge keeps both the effects and the reports.
+        // Merging the result again must preserve its entries and its reports of discarded writes.
         base.absorb(&winner);
         for side in [winner, base] {
             prop_assert_eq!(&model(side.state().items()), &merged);
@@ -353,7 +354,7 @@ proptest! {
 
     #[test]
     fn without_a_journal_no_value_of_the_winner_is_replaced(won in writes(), mut lost in writes()) {
-        // Leave out additions and conditional writes, because they merge without a journal.
+        // Keep only clears and unconditional writes, the kinds whose merge depends on the journal.
         lost.retain(|write| match write {
             Write::Change(when, _) => when.is_empty(),
             other => matches!(other, Write::Clear),

@@ -27,9 +27,10 @@ const LOOKUP_MIN: Duration = Duration::from_secs(1);
 const LOOKUP_MAX: Duration = Duration::from_mins(5);
 /// Number of initial lookups that run even if peers are known, in order to find other partitions.
 const INITIAL_LOOKUPS: u32 = 5;
-/// Approximate number of lookups per [`LOOKUP_MAX`] in a whole network, however large it is.
+/// The peer count from which a node slows its lookups, so that the whole network makes about this
+/// many per [`LOOKUP_MAX`].
 const LOOKUP_NODES: usize = 8;
-/// Slots read per lookup while few peers are known. `READS_LATER` applies after that.
+/// Slots read per lookup: `READS` with fewer than `LOOKUP_NODES` known peers, else `READS_LATER`.
 const READS: usize = 6;
 const READS_LATER: usize = 3;
 /// Mean interval between publications. BitTorrent nodes keep announcements for at least 30 minutes.
@@ -42,7 +43,7 @@ const PUBLISH_MIN: Duration = Duration::from_secs(30);
 /// Backoff bounds after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_mins(5);
-/// Approximate number of nodes that publish in a large network.
+/// Roughly how many nodes of a large network publish their address in the DHT.
 const PUBLISHERS: usize = 32;
 /// Tolerated clock skew between nodes.
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(1);
@@ -74,20 +75,19 @@ pub(super) enum Input {
 
 #[derive(Debug)]
 pub(super) enum Output {
-    /// Contact some of these peers that are still unknown, in order of preference.
+    /// Contact some of these peers, skipping known ones. The most preferred peers come first.
     Meet(Vec<Record>),
     /// Send a request to the DHT and report the result as an input.
     Ask(Request),
 }
 
-/// A request to the DHT.
 #[derive(Debug)]
 pub(super) enum Request {
     /// Ask which addresses were announced.
     Lookup(Epoch, InfoHash),
     /// Ask what is in a slot.
     Read(SlotId, Slot),
-    /// Write to a slot, then announce its number.
+    /// Store `value` in the DHT at `slot`, then announce the slot's `number` under `info_hash`.
     Publish {
         slot: Slot,
         value: Vec<u8>,
@@ -96,7 +96,6 @@ pub(super) enum Request {
     },
 }
 
-/// This node's keys and DHT settings.
 pub(super) struct Identity {
     pub(super) network: NetworkId,
     pub(super) secret: SecretKey,
@@ -126,11 +125,9 @@ pub(super) struct Machine {
     publishing: bool,
     retry: Backoff,
     seen: BTreeMap<SlotId, Seen>,
-    /// The number of addresses that the last lookup found.
     announced: usize,
 }
 
-/// A lookup in progress.
 #[derive(Debug, Default)]
 struct Lookup {
     /// The number of outstanding requests.
@@ -139,7 +136,6 @@ struct Lookup {
     has_found: bool,
 }
 
-/// The read history of a slot.
 #[derive(Debug, Default)]
 struct Seen {
     /// Number of reads. The least-read slots go first, so that bogus slots cannot starve real ones.
@@ -188,7 +184,6 @@ impl Machine {
         self.announced
     }
 
-    /// Returns when the next tick is due.
     pub(super) fn next_deadline(&self) -> Instant {
         let lookup = if self.lookup.is_none() {
             self.lookup_at
@@ -253,7 +248,7 @@ impl Machine {
         }
     }
 
-    /// Detects a suspend, after which the state may be stale although no timer has fired.
+    /// Detects that the system was suspended, which can make the state stale without firing timers.
     fn detect_suspend(&mut self, now: Instant, wall: UnixMillis) {
         if let Some((then, wall_then)) = self.last_input_at.replace((now, wall)) {
             let passed = u128::from(wall.0.saturating_sub(wall_then.0));
@@ -324,7 +319,7 @@ impl Machine {
         // Look up after publishing, so that if two nodes publish, the second finds the first.
         self.lookup_at = self.lookup_at.min(now);
         self.owes_lookup = self.lookup.is_some();
-        // Republish sooner while alone: the slot may have been hijacked or lost.
+        // With no known peers, republish sooner, in case our record was overwritten or lost.
         let alone = (self.lookup_delay.delay() * 8).max(PUBLISH_MIN).min(usual);
         self.publish_at = now + if self.known == 0 { alone } else { usual };
     }
@@ -370,7 +365,7 @@ impl Machine {
         let mut requests = 0;
         for slot in self.choose(announced) {
             if !self.seen.contains_key(&slot) && self.seen.len() >= MAX_SEEN_SLOTS {
-                // Only a flood of bogus slots fills the table. Clear it; live peers reappear.
+                // Only a flood of fake slots fills `seen`. Later lookups find real peers again.
                 self.seen.clear();
             }
             self.seen.entry(slot).or_default().reads += 1;
@@ -411,7 +406,8 @@ impl Machine {
         } else {
             READS_LATER
         };
-        // Read fewer slots while found peers await contact, so that fake peers cannot starve them.
+        // Read one slot less for each peer that was found but not yet contacted. Otherwise, a
+        // steady supply of fake records could keep those peers from ever being contacted.
         let is_waiting = |seen: &&Seen| seen.record.is_some() && seen.contact_attempts == 0;
         let waiting = self.seen.values().filter(is_waiting).count();
         let limit = limit.saturating_sub(waiting);
@@ -506,7 +502,7 @@ impl Machine {
     }
 }
 
-/// Entropy for the machine's jitter and choices.
+/// Returns a random seed for a `Machine`.
 pub(super) fn seed() -> u64 {
     let random = Digest::random();
     let (seed, _) = random

@@ -37,7 +37,8 @@ pub(super) fn save(data_dir: &Path, nodes: &[String]) {
     }
 }
 
-/// Runs `work` on a blocking thread.
+/// Runs `work` with the data directory on a blocking thread. Returns the default value if there is
+/// no data directory or the runtime is shutting down.
 pub(super) async fn blocking<T: Send + Default + 'static>(
     data_dir: Option<PathBuf>,
     work: impl FnOnce(&Path) -> T + Send + 'static,
@@ -45,7 +46,6 @@ pub(super) async fn blocking<T: Send + Default + 'static>(
     let Some(data_dir) = data_dir else {
         return T::default();
     };
-    // Fails if the runtime is shutting down.
     let done = tokio::task::spawn_blocking(move || work(&data_dir)).await;
     done.unwrap_or_default()
 }

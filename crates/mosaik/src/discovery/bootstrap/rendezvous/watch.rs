@@ -1,4 +1,5 @@
-//! Refreshes this node's note and contacts the peers that wrote other notes.
+//! Finds peers on this machine through notes: files with a node's address in a shared directory.
+//! Keeps this node's note fresh and contacts the authors of the other notes.
 
 use {
     super::{
@@ -99,19 +100,18 @@ struct NoteFiles {
     secret: SecretKey,
     life: Life,
     state: Arc<State>,
-    /// Held while the directories are written to.
+    /// The notes that this node has written. Keep this locked while writing to the directories.
     own: Mutex<OwnNotes>,
 }
 
-/// This node's notes.
 struct OwnNotes {
-    /// Set once the notes have been removed.
+    /// Set when this node leaves and removes its notes, so that they are not written again.
     left: bool,
     /// The last note written to each location.
     notes: Vec<Option<Bytes>>,
 }
 
-/// Caches verified notes until their bytes change.
+/// Each peer's note file, raw and decoded, so that an unchanged file is not verified again.
 type Seen = HashMap<PeerId, (Vec<u8>, Option<Note>)>;
 
 impl Watcher {
@@ -173,7 +173,7 @@ impl Watcher {
     }
 }
 
-/// Returns the endpoint's address including loopback, which survives network changes.
+/// Returns the endpoint's addresses plus loopback ones, which still work after a network change.
 fn with_loopback(endpoint: &Endpoint) -> EndpointAddr {
     let sockets = endpoint.bound_sockets().into_iter();
     let everywhere = sockets.filter(|socket| socket.ip().is_unspecified());
@@ -226,8 +226,8 @@ impl NoteFiles {
         Ok(unknown.into_values().collect())
     }
 
-    /// Writes `new`, or restores the previous note `ours` if it is missing. Yields to an older
-    /// process that uses the same key.
+    /// Writes `new` as this node's note, or rewrites the previous note `ours` if it is gone. After
+    /// the first write, leaves the file alone if an older process with the same key wrote it.
     fn keep_note(
         &self,
         directory: &Directory,
@@ -249,7 +249,8 @@ impl NoteFiles {
             let was_first = other.life < self.life;
             let address = other.address;
             self.state.key_is_shared(SharedKey { address, was_first });
-            // Overwrite an older process's note only once, which lets it detect the shared key.
+            // Another process uses this node's key. If it started first, overwrite its note only on
+            // our first write, which is enough for it to notice the conflict too.
             if was_first && ours.is_some() {
                 return Ok(());
             }
