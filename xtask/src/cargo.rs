@@ -22,7 +22,8 @@ pub(crate) fn fresh() -> Command {
     without_package(Command::new("cargo"))
 }
 
-/// Unsets Cargo's environment variables for `xtask`, which would make some build scripts rerun.
+/// Removes the variables that Cargo set to describe the `xtask` package from `command`'s
+/// environment. Inheriting them would make some build scripts rerun.
 pub(crate) fn without_package(mut command: Command) -> Command {
     let describes_package = |name: &str| {
         let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_"];

@@ -20,7 +20,7 @@ const FLAGS: &str = "--cfg fuzzing -Zsanitizer=address -Cpasses=sancov-module \
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 /// The memory limit per fuzz target. Exceeding it indicates an unbounded allocation in a decoder.
 const RSS_LIMIT_MIB: u32 = 2_048;
-/// The maximum input size, in bytes. Inputs can still test larger limits through length fields.
+/// Maximum input size in bytes. An input can still hit larger limits by declaring a large length.
 const MAX_LEN: u32 = 65_536;
 
 /// Runs each fuzz target whose name contains `filter` for `seconds` seconds.

@@ -111,7 +111,7 @@ pub(crate) fn run(root: &Path, runs: u32) -> Result<()> {
     Ok(())
 }
 
-/// On Debian 12, writes apt sources for the next release, whose keys apt already trusts.
+/// If the host runs Debian 12, writes apt sources for Debian 13, whose signing keys it trusts.
 fn next_release(directory: &Path) -> Result<Option<PathBuf>> {
     // A system without this file is not Debian.
     let system = fs::read_to_string("/etc/os-release").unwrap_or_default();
@@ -203,7 +203,7 @@ impl Guest {
         let (lines, said) = mpsc::sync_channel(64);
         let reader = std::thread::spawn(move || {
             for line in BufReader::new(console).split(b'\n').map_while(Result::ok) {
-                // The receiver is dropped once the id is known.
+                // Sending fails once the loop below has found the peer id and stopped listening.
                 let _ = lines.send(String::from_utf8_lossy(&line).into_owned());
             }
         });

@@ -14,7 +14,6 @@ use {
     },
 };
 
-/// The oldest supported version of Rust.
 const MSRV: &str = env!("CARGO_PKG_RUST_VERSION");
 /// The environment variable that points to an [`MSRV`] toolchain to use instead of rustup's.
 const SYSROOT: &str = "MOSAIK_MSRV_SYSROOT";
@@ -86,7 +85,7 @@ fn targets(root: &Path) -> Result<()> {
         .env("RUSTC", sysroot.join("bin/rustc"))
         .args(["check", "--locked", "--keep-going", "--all-features"])
         .args(["--package", "mosaik", "--package", "mosaik-cli"])
-        // Build separately, so that real builds never link the empty libraries from `no-cc.sh`.
+        // Use a separate directory, so real builds never link the stub libraries `no-cc.sh` writes.
         .args(["--target-dir", "target/type-check"]);
     let no_cc = root.join("xtask/no-cc.sh");
     for target in TARGETS {

@@ -70,7 +70,7 @@ impl Files {
                     .map_err(Error::archive(name))?;
                 self.add(&path, mode, Node::File(content))?;
             }
-            // Skip device nodes, which the guest's kernel creates.
+            // Other entry types are ignored. The guest's kernel creates device nodes itself.
         }
         Ok(())
     }

@@ -15,8 +15,8 @@ use {
 
 /// Parses a JSON object, rejecting duplicate keys at any depth.
 pub(crate) fn object(text: &[u8]) -> Result<Map<String, Value>, serde_json::Error> {
-    // Check for duplicates in a separate pass and let `serde_json` build the values. Its handling
-    // of numbers depends on features that any crate in the program can enable.
+    // Parse twice: first to find duplicate keys, then to build the values. The latter is left to
+    // `serde_json`, whose number handling depends on Cargo features that any crate can enable.
     serde_json::from_slice::<Checked>(text)?;
     serde_json::from_slice(text)
 }

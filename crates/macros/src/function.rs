@@ -207,7 +207,7 @@ fn caller(function: &Declaration<Signature>) -> TokenStream {
     }
 }
 
-/// Expands `$crate;` followed by the declaration.
+/// Expands `function!`. The input is the crate's path (`$crate`), a `;`, and the declaration.
 pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let parse = |input: ParseStream<'_>| Declaration::parse(input, &GRAMMAR);
     let function: Declaration<Signature> = parse.parse2(input)?;

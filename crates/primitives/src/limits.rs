@@ -62,7 +62,7 @@ pub struct Limits {
     /// Encoded size of the items that a producer buffers, in bytes. One item is always accepted,
     /// whatever its size. Default: 8 MiB.
     pub producer_bytes: usize,
-    /// Nodes in the selection expression of one subscription. Default: 1,024.
+    /// Maximum number of nodes in the expression tree of a subscription's filter. Default: 1,024.
     pub criteria_nodes: usize,
 }
 
@@ -160,9 +160,9 @@ const MAX_UNIT_BYTES: usize = 1 << 30;
 /// Highest value of [`Limits::entry_bytes`]: a message with an entry must fit into discovery's
 /// buffers.
 const MAX_ENTRY_BYTES: usize = 16 << 20;
-/// See [`Limits::substream_window_bytes`].
+/// The highest allowed value of [`Limits::substream_window_bytes`].
 const MAX_WINDOW_BYTES: usize = 640 << 10;
-/// See [`Limits::gossip_bytes`].
+/// The lowest allowed value of [`Limits::gossip_bytes`].
 const MIN_GOSSIP_BYTES: usize = 512;
 
 /// Why a node cannot work with the given limits.
@@ -172,7 +172,7 @@ pub enum LimitsError {
     /// A limit is outside its allowed range.
     #[error("{name} must be {min} to {max}, is {value}")]
     OutOfRange {
-        /// The field of [`Limits`].
+        /// The name of the field of [`Limits`] that is out of range.
         name: &'static str,
         /// The given value.
         value: usize,

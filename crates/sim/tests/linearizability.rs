@@ -104,7 +104,7 @@ fn a_compare_and_set_that_lied_is_rejected() {
     for seed in 0..50 {
         let history = truthful(seed, 120);
         for (position, operation) in history.operations().iter().enumerate() {
-            // Make a compare-and-set report failure, although another operation saw its value.
+            // Falsify the history: mark a compare-and-set as failed although its write was seen.
             if let (Call::CompareAndSet { new, .. }, Some((end, Reply::Done(true)))) =
                 (operation.call, operation.answered)
                 && history.operations().iter().any(|other| {

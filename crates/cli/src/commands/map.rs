@@ -126,7 +126,6 @@ pub(crate) enum MapCommand {
     },
 }
 
-/// The arguments that identify a map.
 #[derive(Debug, Args)]
 pub(crate) struct MapArgs {
     #[command(flatten)]
@@ -150,7 +149,6 @@ fn parse_ttl(text: &str) -> Result<Duration, &'static str> {
     }
 }
 
-/// Starts a node, opens the map and runs the subcommand.
 pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
     let (map, directory) = match &command {
         MapCommand::Keep { map, data_dir } | MapCommand::Delete { map, data_dir, .. } => {
@@ -188,7 +186,7 @@ pub(crate) async fn run(command: MapCommand) -> Result<(), Failure> {
         ..ConsensusConfig::default()
     };
     let config = CollectionConfig::default().with_consensus(consensus);
-    // Only keepers vote: a majority must not depend on short-lived processes.
+    // Only the map's keepers vote, so that a majority never depends on short-lived commands.
     let config = if is_kept || retired.is_some() {
         config
     } else {
@@ -223,7 +221,8 @@ async fn close(network: Network, map: JsonMap) {
     network.close().await;
 }
 
-/// Reads a stopped keeper's data directly. Starting a node would create the directory if missing.
+/// Reads the status of the keeper in `directory`, and fails if it is still running. Does not start
+/// a node, because that would create the directory if it is missing.
 async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
     let node = control::status(directory).await?;
     if node.running {
@@ -238,7 +237,7 @@ async fn stopped_keeper(directory: &Path) -> Result<NodeOverview, Failure> {
 /// Warns if the directory holds this map with a different `--min-keepers`. The library warns too,
 /// but knows neither the map's name nor the flag.
 async fn warn_other_settings(directory: &Path, name: &str, min_keepers: u32) {
-    // Ignore failure (no control socket), because the library logs it and still gives its warning.
+    // Without a control socket, skip this warning. The library logs that error and its own warning.
     let node = control::status(directory).await.unwrap_or_default();
     let others = node.groups.iter().flat_map(|group| &group.other_settings);
     for stored in others
@@ -269,7 +268,8 @@ async fn report_events(map: &JsonMap, with_conflicts: bool) -> Infallible {
             Event::Mismatch { differs, .. } => {
                 *differs != [Mismatch::Consensus] || std::mem::replace(&mut has_mismatch, true)
             }
-            // Skip this event if it is a repeat, or if a stall message already gives better advice.
+            // Skip the event if it repeats the last `Apart`, or if the map is stalled, in which
+            // case the stall message gives better advice.
             Event::Apart(other) => {
                 current().is_some() || apart_from.replace(*other) == Some(*other)
             }
@@ -365,7 +365,7 @@ async fn execute(
     map: &JsonMap,
     timeout: &TimeoutArgs,
 ) -> Result<(), Failure> {
-    // Even `leave` waits until the map is online, so that it cannot erase the only copy.
+    // Wait until the map is online. `leave` must wait too, or it could erase the only copy.
     if !matches!(command, MapCommand::Keep { .. }) {
         online(map, timeout).await?;
     }
@@ -410,7 +410,7 @@ async fn execute(
     }
 }
 
-/// Reports changes in availability, so that an operator knows when to replace the next keeper.
+/// Prints when the map goes online or offline, so an operator can replace keepers one at a time.
 async fn keep(map: &JsonMap) -> Result<(), Failure> {
     loop {
         map.when().online().await;

@@ -34,8 +34,8 @@ use {
 
 /// The timeout for each step, such as discovery, failover or delivery of the remaining items.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The producer's buffer size in seconds of traffic, capped by the two limits below. If the buffer
-/// filled up before the killed consumer timed out, the other consumers would stall.
+/// How many seconds of traffic the producer buffers, within the two limits below. It must last
+/// until the consumer that the demo kills has timed out, or the other consumers would stall.
 const BUFFER_SECONDS: u64 = 20;
 const MAX_BUFFER_ITEMS: u64 = 2_000_000;
 const MAX_BUFFER_BYTES: usize = 128 << 20;
@@ -52,7 +52,7 @@ pub(crate) struct Nodes {
     started: Instant,
 }
 
-/// A node's counters, which the board samples.
+/// A node's counters, which the terminal display reads periodically.
 #[derive(Debug)]
 pub(crate) struct Tally {
     pub(crate) items: AtomicU64,
@@ -63,7 +63,6 @@ pub(crate) struct Tally {
 
 /// The demo's final result.
 pub(crate) struct Report {
-    /// Items sent.
     pub(crate) sent: u64,
     /// How long sending took.
     pub(crate) took: Duration,
@@ -72,7 +71,7 @@ pub(crate) struct Report {
     /// The group's result, or `None` if there are too few nodes for a group.
     pub(crate) group: Option<GroupReport>,
     pub(crate) map: MapReport,
-    /// The discovery progress when sending began, as returned by `Nodes::acquaintance`.
+    /// Peers discovered when sending began, summed over all nodes, and the maximum possible sum.
     pub(crate) acquaintance: (usize, usize),
     /// The time from the start until sending began.
     pub(crate) acquainted_after: Duration,
@@ -191,7 +190,8 @@ impl Nodes {
         let consumers = self.consume(stream_id);
         let others = consumers.len();
         let held = u64::from(rate) * BUFFER_SECONDS;
-        // If the rate is too high to buffer items for a dead node, kill the leader only at the end.
+        // Kill the group's leader a third of the way through, if the producer can buffer the items
+        // that pile up for the dead node. Otherwise, kill it at the end.
         let (buffer, strike) = if (1..=MAX_BUFFER_ITEMS).contains(&held) {
             (held.max(1_024), length / 3)
         } else {
@@ -272,7 +272,8 @@ impl Nodes {
             .collect()
     }
 
-    /// Waits until all surviving consumers have `sent` items, or none arrives for `STEP_TIMEOUT`.
+    /// Waits until each live consumer has received `sent` items, or `STEP_TIMEOUT` passes without a
+    /// new item.
     async fn finish(
         &self,
         consumers: Vec<JoinHandle<Audit>>,
@@ -315,7 +316,6 @@ impl Nodes {
         for network in &self.networks {
             let mut catalog = network.discovery().catalog_watch();
             let others = self.networks.len() - 1;
-            // This fails only if the network has been dropped.
             if catalog
                 .wait_for(|catalog| catalog.peers_count() >= others)
                 .await

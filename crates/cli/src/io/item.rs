@@ -19,12 +19,12 @@ use {
     std::borrow::Cow,
 };
 
-/// A line of input.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
-    /// The text without its line ending. Invalid UTF-8 is sent as bytes, with a newline appended.
+    /// The line without its line ending. If it is not valid UTF-8, a newline is appended here,
+    /// because subscribers print raw bytes unchanged.
     content: Bytes,
-    /// Whether this line has already been counted in [`OPAQUE`].
+    /// Whether this line is already included in [`OPAQUE`], the count of lines that are not JSON.
     opaque: Cell<bool>,
 }
 
@@ -72,7 +72,7 @@ impl<'de> Deserialize<'de> for Line {
         let content = deserializer.deserialize_string(Content)?;
         Ok(Self {
             content,
-            // Do not count the line again: it was counted when it was first sent.
+            // Keep this line out of the count of non-JSON lines: its original sender counts it.
             opaque: Cell::new(true),
         })
     }
@@ -112,7 +112,7 @@ impl Serialize for Frame {
     }
 }
 
-/// Serializes an item for a selection to evaluate. Calls `opaque` if the item is not JSON.
+/// Serializes an item so that a `--where` filter can test it. Calls `opaque` if it is not JSON.
 fn inspect<S: Serializer>(
     bytes: &[u8],
     serializer: S,

@@ -1,4 +1,4 @@
-//! [`Target`]: the lock that an attempt or a guard refers to.
+//! [`Target`]: identifies the lock being acquired or held, either standalone or in a collection.
 
 use {
     super::{
@@ -14,7 +14,7 @@ use {
 
 #[derive(Clone)]
 pub(super) enum Target {
-    /// A lock with a group of its own.
+    /// A standalone lock, replicated by its own consensus group.
     Single(Replicated<Lease>, Option<Disposal>),
     /// One named lock of a `Locks` collection.
     Named(Replicated<Leases>, Digest),
@@ -43,7 +43,7 @@ impl Target {
         }
     }
 
-    /// Returns the token of this attempt, if it holds the lock.
+    /// Returns the fencing token if the acquisition attempt with id `attempt` holds the lock.
     pub(super) fn token(&self, attempt: &[u8]) -> Option<u64> {
         match self {
             Self::Single(shared, _) => shared.store.read().state.token(attempt),

@@ -29,7 +29,8 @@ type Recent = VecDeque<(Digest, Arc<SignedPeerEntry>)>;
 pub(super) struct Keys {
     secret: SecretKey,
     network: NetworkId,
-    /// Recently verified entries, cached because the catalog machine returns only their bytes.
+    /// Recently verified entries, kept to avoid decoding them again when the catalog hands back
+    /// their raw bytes.
     recent: Arc<Mutex<Recent>>,
     heads: Mutex<HeadCache>,
     life: Life,
@@ -124,7 +125,7 @@ impl Authority for Keys {
 
     fn inspect(&self, entry: &[u8]) -> Result<Head, EntryFault> {
         let digest = Digest::hash(entry);
-        // Cache only if no ticket is required, since tickets can become invalid.
+        // Use cached results only if no ticket is required, since tickets can become invalid.
         if self.gate.is_open() {
             if let Some(known) = find(&self.recent.lock(), &digest) {
                 return Ok(head(known));
@@ -172,7 +173,6 @@ impl Verified {
         Arc::new(entry)
     }
 
-    /// Caches a verified entry.
     pub(super) fn remember(&self, digest: Digest, entry: Arc<SignedPeerEntry>) {
         let mut recent = self.recent.lock();
         if recent.len() == RECENT_CAPACITY {

@@ -1,4 +1,4 @@
-//! Feeds network and timer events to the catalog machine, and performs the I/O that it requests.
+//! Feeds network and timer events to the catalog's state machine and performs the I/O it requests.
 
 use {
     super::{
@@ -28,30 +28,29 @@ use {
     },
 };
 
-/// Maximum number of incoming messages handled per loop iteration.
 const MAX_BATCH: usize = 64;
 /// Backoff bounds for rejoining the gossip overlay while this node has no neighbours.
 const REJOIN_MIN: Duration = Duration::from_secs(1);
 const REJOIN_MAX: Duration = Duration::from_secs(10);
 /// Number of known peers contacted per rejoin attempt.
 const REJOIN_PEERS: usize = 3;
-/// Largest network in which a new node joins the gossip overlay immediately. Larger ones delay the
-/// join, which costs about ten connections, because many nodes may be starting together. Meanwhile,
-/// catalog syncs deliver entries over existing links.
+/// Up to this network size, a new node joins the gossip overlay immediately. In a larger network it
+/// waits, because joining opens about ten connections and many nodes may be starting together.
+/// While waiting, it receives peer entries through catalog syncs over its existing links.
 const MAX_NODES_TO_JOIN_AT_ONCE: usize = 8;
-/// Base join delay in larger networks. A capped random delay per known node is added.
+/// In a large network, a node waits `JOIN_AFTER` before joining gossip, plus a random time of up to
+/// `JOIN_SPREAD_PER_NODE` per known node, capped at `JOIN_SPREAD_MAX`.
 const JOIN_AFTER: Duration = Duration::from_secs(1);
 const JOIN_SPREAD_PER_NODE: Duration = Duration::from_millis(40);
 const JOIN_SPREAD_MAX: Duration = Duration::from_secs(10);
 /// Mean interval between checks for another process that uses this node's key.
 const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
-/// Timeout of the initial duplicate identity check, for nodes that wait for its result.
+/// How long a starting node waits to learn whether another process is using its key.
 const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
-/// Maximum number of queued gossip neighbour candidates.
 const MAX_CANDIDATES: usize = 16;
 /// Maximum number of lost peers to redial after an outage.
 const MAX_LOST_PEERS: usize = 16;
-/// Number of peers that get local changes directly while there is no gossip neighbour.
+/// How many peers are sent this node's updates directly while it has no gossip neighbour.
 const DIRECT_FANOUT: usize = 8;
 
 /// The task that owns discovery's I/O.
@@ -63,15 +62,15 @@ pub(super) struct Driver {
     pub(super) neighbor_events: mpsc::Receiver<Neighbor>,
     pub(super) bootstrap: Vec<PeerId>,
     pub(super) rtt_probe_interval: Duration,
-    /// Gossip neighbours. Gossip uses its own connections.
+    /// Current gossip neighbours. They can differ from `linked`, as gossip has its own connections.
     pub(super) neighbors: BTreeSet<PeerId>,
     pub(super) linked: HashSet<PeerId>,
-    /// Addresses of peers whose links were lost. After a local outage this node must redial them,
-    /// because all peers may have forgotten it.
+    /// Addresses of peers to which the connection was lost. This node redials them after its own
+    /// network outage, because by then every peer may have forgotten this node.
     pub(super) lost: VecDeque<EndpointAddr>,
-    /// Gossip neighbour candidates, contacted when the join timer fires.
+    /// Peers to ask to become gossip neighbours when the delay before joining gossip has passed.
     pub(super) wanted: Vec<PeerId>,
-    /// Queues the addresses of processes suspected of using this node's key, to be contacted.
+    /// Queue of addresses to contact because a process there may be using this node's key.
     pub(super) calls: mpsc::Sender<EndpointAddr>,
 }
 
@@ -80,7 +79,7 @@ struct Timers {
     forget_consumers: Option<Instant>,
     return_after_yielding: Option<Instant>,
     who_am_i: Instant,
-    /// Deadline after which this node joins without a result from the duplicate identity check.
+    /// When to stop waiting to learn whether another process uses this node's key, and join anyway.
     duplicate_check: Option<Instant>,
     join: Option<Instant>,
     rejoin: Instant,
@@ -141,8 +140,8 @@ impl Driver {
                 }
                 Ok(()) = connectivity.changed() => {
                     timers.hurry_rejoin();
-                    // Contact a few peers again, because a network change probably broke the
-                    // connections. Any peer that responds announces this node to the others.
+                    // This machine's network changed, which probably broke its connections, so
+                    // contact a few peers again. Any that responds announces this node to the rest.
                     for peer in self.some_peers() {
                         self.transport.who_am_i(peer);
                     }
@@ -193,10 +192,12 @@ impl Driver {
                 }
                 Action::Join(peer) => self.want(peer, timers),
                 Action::Call(address) => {
-                    // Ignore a full queue, because the duplicate identity will be reported again.
+                    // If the queue is full, drop the address: the process that may be using this
+                    // node's key will be reported again.
                     let _ = self.calls.try_send(address);
                 }
-                // Acknowledge through the gossip queue, since only broadcasts can still be pending.
+                // `done` must follow all earlier actions. Only broadcasts may still be waiting, so
+                // queue it behind them.
                 Action::Acknowledge(done) => self.gossip.acknowledge(done),
             }
         }
@@ -342,7 +343,7 @@ impl Driver {
         });
     }
 
-    /// Resynchronizes with the link table after missing link events.
+    /// Rereads the set of connected peers, after some connect or disconnect events were missed.
     fn relink(&mut self) {
         let now: HashSet<PeerId> = self.transport.links().connected().into_iter().collect();
         let gone: Vec<PeerId> = self.linked.difference(&now).copied().collect();
@@ -363,7 +364,6 @@ impl Driver {
         }
     }
 
-    /// Picks a few peers through which to rejoin the network.
     fn some_peers(&self) -> Vec<PeerId> {
         let catalog = self.state.snapshot();
         let mut known: Vec<PeerId> = catalog.signed_peers().map(|entry| *entry.id()).collect();
@@ -371,7 +371,7 @@ impl Driver {
         while chosen.len() < REJOIN_PEERS && !known.is_empty() {
             chosen.push(known.swap_remove(random_below(known.len())));
         }
-        // A bootstrap peer may be the only route to undiscovered peers.
+        // Also pick a bootstrap peer, which may be the only way to reach peers not yet discovered.
         if let Some(peer) = self
             .bootstrap
             .get(random_below(self.bootstrap.len().max(1)))
@@ -401,7 +401,6 @@ impl Driver {
     /// Returns a random delay of 0.5 to 1.5 times the probe interval.
     fn measure_delay(&self) -> Duration {
         let part = 0.5 + random_below(1_000) as f64 / 1_000.0;
-        // Cap the interval at an hour to avoid overflow.
         self.rtt_probe_interval
             .min(Duration::from_hours(1))
             .mul_f64(part)
@@ -434,7 +433,6 @@ impl Timers {
     }
 }
 
-/// Returns a uniform random number in `0.0..1.0`, with 20 bits of precision.
 fn random_unit() -> f64 {
     random_below(1 << 20) as f64 / f64::from(1 << 20)
 }

@@ -14,7 +14,7 @@ use {
 pub(super) struct LocalEntry {
     secret: SecretKey,
     began: Instant,
-    /// `None` only during an update.
+    /// The unsigned entry. It is `None` only while an update has temporarily taken it out.
     entry: Option<PeerEntry>,
     signed: Arc<SignedPeerEntry>,
 }
@@ -64,7 +64,7 @@ impl LocalEntry {
         self.began.elapsed()
     }
 
-    /// Creates a new version after a clock jump, since peers may have rejected the last timestamp.
+    /// Updates the entry's timestamps after a clock jump, as peers may have rejected the old ones.
     pub(super) fn redate(&mut self) {
         let uptime_ms = u64::try_from(self.uptime().as_millis()).unwrap_or(u64::MAX);
         let started_ms = (unix_micros() / 1_000).saturating_sub(uptime_ms);

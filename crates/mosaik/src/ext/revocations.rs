@@ -91,7 +91,7 @@ impl File {
         }
     }
 
-    /// Parses the content and updates the list.
+    /// Updates the revocation list from the file content that was last read.
     fn apply(&mut self) -> Result<(), String> {
         self.applied = Some(self.seen.clone());
         let applied = apply(&self.list, &self.seen);
@@ -126,7 +126,7 @@ fn apply(list: &Revocations, content: &Content) -> Result<(), String> {
 ///
 /// Each value is one [`Revocation`] as text. Invalid values are skipped with a warning. Any writer
 /// can revoke, so [restrict the writers](crate::collections::CollectionConfig). `unreadable`
-/// applies until the set first syncs; after that, the local replica is used.
+/// decides how peers are treated until the set first syncs. After that, the local replica is used.
 pub fn revocations_from_set<const IS_WRITER: bool>(
     network: &Network,
     set: &Set<String, IS_WRITER>,

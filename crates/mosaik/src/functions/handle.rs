@@ -52,7 +52,7 @@ impl Functions {
             meter: Meter::new(links.network_id()),
             handlers: RwLock::default(),
         }));
-        // Avoid a reference cycle with the links.
+        // `Functions` owns `links`, so a strong reference in this callback would form a cycle.
         let weak = Arc::downgrade(&functions.0);
         links.serve(Protocol::Function, move |incoming| {
             let functions = weak.upgrade().map(Self);
@@ -65,7 +65,6 @@ impl Functions {
         functions
     }
 
-    /// Returns the local handler of a function.
     pub(super) fn serving(&self, id: &FunctionId) -> Option<Arc<Serving>> {
         self.0.handlers.read().serving.get(id).cloned()
     }

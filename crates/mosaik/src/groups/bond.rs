@@ -246,7 +246,6 @@ impl BondsSender {
         }
     }
 
-    /// Returns the public view of the bonds.
     pub(crate) fn bonds<M: StateMachine>(&self) -> Bonds<M> {
         Bonds {
             bonds: Mutex::new(self.bonds.subscribe()),
@@ -257,7 +256,7 @@ impl BondsSender {
 
 /// A live view of this node's bonds in a group.
 pub struct Bonds<M: StateMachine> {
-    /// The current bonds. Behind a mutex, because reading them marks them as seen.
+    /// The current bonds. The mutex lets `&self` methods mark the channel's value as seen.
     bonds: Mutex<watch::Receiver<Arc<Map>>>,
     machine: PhantomData<fn() -> M>,
 }
@@ -291,7 +290,7 @@ impl<M: StateMachine> Bonds<M> {
         self.now().keys().copied().collect()
     }
 
-    /// Returns the peers that may write. Only they are trusted as sources of state.
+    /// Returns the connected peers with write permission. State is fetched only from these peers.
     pub(crate) fn peers(&self) -> Vec<PeerId> {
         let now = self.now();
         let writers = now.iter().filter(|(_, bond)| bond.may_write());
@@ -303,7 +302,7 @@ impl<M: StateMachine> Bonds<M> {
         self.now().get(peer).is_some_and(|bond| bond.may_write())
     }
 
-    /// Returns the bonds and marks them as seen.
+    /// Returns the current bonds, so that `changed` then waits for a later change.
     fn now(&self) -> Arc<Map> {
         Arc::clone(&self.bonds.lock().borrow_and_update())
     }

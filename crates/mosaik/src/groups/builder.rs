@@ -129,7 +129,7 @@ impl<'g, M: StateMachine> GroupBuilder<'g, InMemoryLogStore<M::Command>, M> {
 }
 
 impl<S, M> GroupBuilder<'_, S, M> {
-    /// Sets timing and sizes. Default: [`ConsensusConfig::default`].
+    /// Sets the consensus timeouts and size limits. Default: [`ConsensusConfig::default`].
     pub const fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
         self.consensus = consensus;
         self
@@ -155,7 +155,7 @@ impl<S, M> GroupBuilder<'_, S, M> {
         self
     }
 
-    /// Sets the value that [`Group::view`] returns.
+    /// Attaches a collection's shared state, which its handles retrieve with [`Group::view`].
     pub(crate) fn with_view(mut self, view: View) -> Self {
         self.view = Some(view);
         self

@@ -99,7 +99,7 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.leadership.borrow().leader
     }
 
-    /// Returns the members that this node has a bond with.
+    /// Returns this node's bonds: its authenticated sessions with other members of the group.
     pub fn bonds(&self) -> Bonds<M> {
         self.0.shared.bonds.bonds()
     }
@@ -115,8 +115,8 @@ impl<M: StateMachine> Group<M> {
         view.downcast().ok()
     }
 
-    /// Erases the stored group when it stops, if this node was always its only member and
-    /// `can_discard` returns `true` for the index of the last command.
+    /// Arranges for the group's stored data to be erased when the group stops, provided that this
+    /// node was always the only member and `can_discard(last command's index)` returns `true`.
     pub(crate) fn dispose_if(&self, can_discard: impl Fn(Index) -> bool + Send + Sync + 'static) {
         self.0
             .shared
@@ -189,7 +189,7 @@ impl<M: StateMachine> Group<M> {
         async move { indices.await.map(|indices| *indices.start()) }
     }
 
-    /// Sends several commands to the leader, for consecutive indices. See [`Group::feed`].
+    /// Sends several commands to the leader, to be logged consecutively. See [`Group::feed`].
     pub fn feed_many<I: IntoIterator<Item = M::Command>>(
         &self,
         commands: I,
@@ -390,12 +390,12 @@ impl NotSent {
     }
 }
 
-/// Encodes the commands into one allocation, and returns them with their accounted size.
+/// Encodes the commands into one allocation. Also returns their size, with per-command overhead.
 ///
 /// Checks that each command decodes. An undecodable command would halt every member for as long as
 /// it stays in the log.
 fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize), NotSent> {
-    /// Bytes that the core adds to the size of each command.
+    /// Overhead in bytes that the consensus core counts per command when checking size limits.
     const OVERHEAD: usize = 8;
     if commands.is_empty() {
         return Err(NotSent::Nothing);
@@ -436,7 +436,7 @@ fn encode<M: StateMachine>(commands: &[M::Command]) -> Result<(Vec<Bytes>, usize
     Ok((encoded, bytes))
 }
 
-/// Builds the error for commands that are not known to be committed.
+/// Builds the error to return when commands failed or their outcome is unknown.
 fn not_done<M: StateMachine>(
     settled: Settled,
     commands: Vec<M::Command>,

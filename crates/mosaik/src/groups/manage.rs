@@ -11,7 +11,7 @@ use {
 
 /// How often a pending change is checked, and requested again.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Time allowed for the group to detect and report a stall.
+/// Time added to the consensus timeouts when polling the status, so that a stall can be reported.
 const STALL_REPORTED: Duration = Duration::from_secs(10);
 
 /// Why removing a member, or leaving, deleting or recovering a collection failed.
@@ -41,7 +41,7 @@ pub enum ManageError {
     /// The member to be removed is this node or is connected to it, so it would join again.
     #[error("the member is still running: stop it first, or have it leave")]
     StillRunning,
-    /// Leaving would destroy the content.
+    /// This node is the collection's last voter, so leaving would destroy the collection's content.
     #[error("this node is the collection's last voter: start another writer first, or delete it")]
     LastVoter,
     /// A lock is held, or other nodes are members of a collection that cannot be emptied.
@@ -53,7 +53,7 @@ pub enum ManageError {
     /// The group has a leader, so recovering would split it.
     #[error("the group has a leader and needs no recovery")]
     NotStalled,
-    /// Readers and writers without a vote cannot lead a recovered group.
+    /// This node is not a voter, so it cannot recover the group and become its leader.
     #[error("only a writer that votes can recover the group: open one, and recover there")]
     CannotVote,
 }
@@ -81,7 +81,7 @@ impl<M: StateMachine> Group<M> {
                 let is_certain = status.is_membership_committed && !status.members.is_empty();
                 return is_certain.then(|| was_member.then_some(()).ok_or(ManageError::NotAMember));
             }
-            // Wait until the member is disconnected. After a kill, that takes a few seconds.
+            // Remove the member only once it is disconnected. Noticing a crash takes seconds.
             if !self.bonds().contains_peer(&peer) {
                 self.send_action(Action::Remove(peer));
                 timed_out = ManageError::Unknown;

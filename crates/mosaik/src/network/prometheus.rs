@@ -38,7 +38,6 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after `accept` fails, usually for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The handle of the global recorder, once installed.
 static RECORDER: Mutex<Option<PrometheusHandle>> = Mutex::new(None);
 
 /// A metrics endpoint that is bound but not yet serving.
@@ -143,7 +142,7 @@ async fn answer(
     http1::Builder::new()
         .keep_alive(false)
         .half_close(true)
-        // `REQUEST_TIMEOUT` covers the headers too.
+        // No separate header timeout is needed: `REQUEST_TIMEOUT` limits the whole request.
         .header_read_timeout(None)
         .max_buf_size(HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service)

@@ -28,11 +28,12 @@ use {
     tokio::sync::watch,
 };
 
-/// Writes of at least this size do not count as small.
+/// Writes of at least this many bytes do not count towards the `SMALL_WRITES` limit.
 pub(super) const FULL_WRITE_BYTES: usize = 8 << 10;
-/// Maximum number of unreported small writes.
+/// How many writes below `FULL_WRITE_BYTES` may be unacknowledged before the producer pauses.
 const SMALL_WRITES: usize = 256;
-/// A consumer reports after this many items. Every small write contains at least one.
+/// A consumer acknowledges after this many items. Must be below `SMALL_WRITES`, the number of
+/// unacknowledged small writes (of at least one item each) at which a producer pauses.
 const REPORT_ITEMS: u64 = 128;
 /// A consumer reports after receiving this many bytes.
 const REPORT_BYTES: usize = 256 << 10;
@@ -42,7 +43,7 @@ const _: () = assert!(
 );
 /// A consumer reports after receiving nothing for this long.
 pub(super) const IDLE_DELAY: Duration = Duration::from_millis(20);
-/// Interval at which a consumer with a full queue checks for application progress.
+/// How often a consumer with a full queue repeats its report, if the application is still reading.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The latest report that a producer has received from a consumer.
@@ -58,7 +59,7 @@ impl Reported {
     pub(super) async fn listen(&self, recv: &mut RecvStream, mut on_report: impl FnMut(u64)) {
         let mut report = [0; 8];
         while recv.read_exact(&mut report).await.is_ok() {
-            // Not validated: a false count harms only the consumer's own link.
+            // The count needs no validation: a consumer that lies harms only its own connection.
             let items = u64::from_le_bytes(report);
             self.items.store(items, Ordering::Release);
             on_report(items);
@@ -67,16 +68,16 @@ impl Reported {
         self.ended.send_replace(true);
     }
 
-    /// Subscribes to reports. The value is `true` once they have ended.
+    /// Returns a receiver that is notified of each report, and holds `true` once no more can come.
     pub(super) fn updates(&self) -> watch::Receiver<bool> {
         self.ended.subscribe()
     }
 }
 
-/// Tracks a producer's unreported small writes.
+/// Tracks the writes below `FULL_WRITE_BYTES` that the consumer has not acknowledged yet.
 #[derive(Default)]
 pub(super) struct SmallWrites {
-    /// The cumulative item count at the end of each write.
+    /// For each small write, the total number of items sent up to and including that write.
     ends: VecDeque<u64>,
     sent: u64,
 }
@@ -89,7 +90,7 @@ impl SmallWrites {
         }
     }
 
-    /// Returns whether the limit on unreported small writes has been reached.
+    /// Returns whether `SMALL_WRITES` or more small writes await the consumer's acknowledgement.
     pub(super) fn are_too_many(&mut self, reported: &Reported) -> bool {
         if self.ends.len() >= SMALL_WRITES {
             let items = reported.items.load(Ordering::Acquire);
@@ -104,7 +105,6 @@ impl SmallWrites {
 pub(super) struct Reporter {
     send: SendStream,
     reported: u64,
-    /// Bytes received since the last report.
     bytes: usize,
 }
 
@@ -117,12 +117,11 @@ impl Reporter {
         }
     }
 
-    /// Returns whether any of the `items` received so far are unreported.
+    /// Returns whether `items`, the total received, exceeds the count last sent to the producer.
     pub(super) const fn is_behind(&self, items: u64) -> bool {
         items > self.reported
     }
 
-    /// Counts received bytes.
     pub(super) const fn got(&mut self, bytes: usize) {
         self.bytes += bytes;
     }

@@ -13,7 +13,7 @@ use {
 };
 
 const MAX_JOBS: usize = 2;
-/// A job that runs longer than this no longer delays other jobs.
+/// A job that runs longer than this stops counting towards `MAX_JOBS`, so another one can start.
 const SLOW_JOB_THRESHOLD: Duration = Duration::from_millis(20);
 /// A thread exits after being idle for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,7 +65,7 @@ impl Pool {
             .spawn(work);
         match started {
             Ok(_) => self.idle += 1,
-            // The next job retries the spawn.
+            // The job stays queued. Spawning is tried again when the next job is submitted.
             Err(error) => tracing::error!(%error, "cannot spawn a ticket validation thread"),
         }
     }
@@ -89,7 +89,7 @@ impl Pool {
 }
 
 fn work() {
-    // Only Linux applies the nice value per thread.
+    // Lower this thread's priority. Outside Linux, `nice` would affect the whole process.
     #[cfg(target_os = "linux")]
     if let Err(why) = rustix::process::nice(NICE_LEVEL) {
         tracing::debug!(%why, "cannot lower the priority of ticket validation");

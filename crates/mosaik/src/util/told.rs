@@ -2,10 +2,10 @@
 
 use {crate::util::PeerId, parking_lot::Mutex, std::collections::HashSet};
 
-/// Number of peers remembered. Beyond it, a peer may be logged again.
+/// Maximum number of peers remembered. When full, the set is cleared, so messages may repeat.
 const PEERS: usize = 1_024;
 
-/// The peers that have already been logged.
+/// Remembers which peers a message has been logged about, to avoid repeating the message.
 #[derive(Default)]
 pub(crate) struct Told(Mutex<HashSet<PeerId>>);
 

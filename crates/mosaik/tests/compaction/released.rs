@@ -22,7 +22,7 @@ use {
     testkit::TempDir,
 };
 
-/// A command type that the fixture's version could encode but not decode.
+/// A command type that the mosaik version which wrote the fixture could encode but not decode.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "lowercase")]
 enum Change {
@@ -59,7 +59,7 @@ impl StateMachine for Tagged {
     }
 }
 
-/// Locks the fixture, so that parallel tests never run two nodes with its identity at once.
+/// Locks the fixture file, so that parallel tests do not both use the node identity stored in it.
 fn lock_fixture() -> std::fs::File {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tgz");
     let file = std::fs::File::open(path).expect("the fixture exists");
@@ -67,7 +67,6 @@ fn lock_fixture() -> std::fs::File {
     file
 }
 
-/// Unpacks a fixture into a temporary directory.
 fn unpacked(name: &str) -> TempDir {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     let directory = TempDir::new("data");
@@ -113,7 +112,7 @@ async fn directories_of_released_versions_open_whole() {
     }
 }
 
-/// A backup must be detected as a copy, even if the old version did not record where it was stored.
+/// A backup must be recognized as a copy, even of an old store that did not record its location.
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_from_a_backup_of_a_released_directory_is_a_new_incarnation() {

@@ -85,7 +85,7 @@ impl Slow {
         let told = self.cancelled.clone();
         tokio::spawn(async move {
             cancelled.await;
-            // The test may have ended.
+            // Sending fails only if the test has already ended.
             let _ = told.send(left.unwrap_or_default()).await;
         });
         self.begun.fetch_add(1, Ordering::SeqCst);
@@ -300,7 +300,6 @@ async fn types_that_grew_are_understood_and_others_refused_before_anything_runs(
     assert_eq!(new.stats().served() + new.stats().failed(), 2);
 }
 
-/// A handler with its own state.
 struct Discount {
     percent: u32,
 }
@@ -392,7 +391,7 @@ async fn requests_that_need_more_room_than_there_is_wait_for_it() {
         Ok(request)
     });
     let caller = second.functions().caller_of(ECHO).build();
-    // Only two of these requests fit within the limit at a time.
+    // The handler's memory limit fits only two of these requests at a time.
     let calls = (0..16).map(|_| caller.call(vec![7; 500_000]));
     for answer in within("all are answered", join_all(calls)).await {
         assert_eq!(answer.unwrap().len(), 500_000);

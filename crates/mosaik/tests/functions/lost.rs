@@ -47,7 +47,7 @@ fn doomed(id: Digest, to: EndpointAddr) -> (Arc<AtomicUsize>, mpsc::Sender<()>) 
             });
             (node, handler.unwrap())
         });
-        // An error means that the test dropped the sender, so shut down in either case.
+        // Wait for the signal to shut down. A dropped sender (an error) counts as that signal too.
         let _ = told.recv();
         std::mem::forget(held);
         runtime.shutdown_background();
@@ -126,7 +126,7 @@ async fn calls_of_a_handler_that_dies_are_unknown_if_they_may_not_run_twice() {
     assert_eq!(succeeds("the next", caller.call(1)).await, 2);
 }
 
-/// A dead handler's claim on the idempotency key must stop others from executing the request again.
+/// If a handler dies during a request, no other handler may run one with the same idempotency key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_their_keys() {
     let nodes = nodes(network_id(), 4).await;

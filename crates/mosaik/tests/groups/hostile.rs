@@ -18,7 +18,7 @@ use {
     std::time::Duration,
 };
 
-/// The version 1 handshake for the main lane.
+/// The handshake bytes that open the main group sub-stream, in protocol version 1.
 const MAIN_LANE: &[u8] = &[1, 0, 0];
 
 const CORE: u8 = 0;
@@ -69,7 +69,7 @@ impl Stranger {
         send
     }
 
-    /// Writes `bytes` to a new lane, and returns the code with which the node stops the lane.
+    /// Writes `bytes` to a new group sub-stream, and returns the code with which the node stops it.
     async fn stop_code_for(&self, bytes: &[u8]) -> Option<u64> {
         let mut lane = self.lane().await;
         lane.write_all(bytes).await.expect("written");
@@ -77,7 +77,7 @@ impl Stranger {
         stopped.expect("the link lives").map(VarInt::into_inner)
     }
 
-    /// Accepts the first lane that the node opens, and returns all its data.
+    /// Accepts the first group sub-stream that the node opens, and returns all its data.
     async fn told(&self) -> Vec<u8> {
         loop {
             let (mut answer, mut theirs) =
@@ -93,8 +93,8 @@ impl Stranger {
         }
     }
 
-    /// Bonds with the first node, using the group key and a valid entry. Returns the lanes to and
-    /// from the node, and the node's slot number for the group.
+    /// Authenticates to the first node as a group member, using the group key and a valid entry.
+    /// Returns the sub-streams to and from the node, and the number that it uses for the group.
     async fn is_bonded(&self) -> (SendStream, RecvStream, u32) {
         let group = &self.groups[0];
         let secret = self.endpoint.secret_key();
@@ -136,7 +136,8 @@ impl Stranger {
         (lane, from, slot)
     }
 
-    /// Accepts the node's lane. Also returns the slot and nonce from its hello message for `group`.
+    /// Accepts the node's group sub-stream. Returns it with two values from the node's hello
+    /// message: the number that stands for `group` in frames, and the nonce.
     async fn hello_of(&self, group: &Digest) -> (RecvStream, u32, u64) {
         loop {
             let (mut answer, mut theirs) =
@@ -253,7 +254,7 @@ async fn lanes_with_nonsense_are_cut_and_the_group_goes_on() {
     for (what, bytes) in cases {
         assert_eq!(stranger.stop_code_for(&bytes).await, Some(400), "{what}");
     }
-    // A message without a bond is tolerated: it may have been in flight when a bond ended.
+    // A message from a peer without a session is not an error: a session may just have ended.
     let mut lane = stranger.lane().await;
     let unbonded = frame(CORE, &[&0u32.to_be_bytes()[..], b"nonsense"].concat());
     lane.write_all(&unbonded).await.expect("written");
@@ -304,12 +305,11 @@ async fn a_flood_of_hellos_costs_nobody_else_anything() {
     let mut lane = stranger.lane().await;
     let id = *stranger.groups[0].id();
     let flood: Vec<u8> = (1..2_000).flat_map(|nonce| hello(&id, nonce)).collect();
-    // The stranger never reads the replies.
     lane.write_all(&flood).await.expect("written");
     stranger.group_goes_on(0).await;
 }
 
-/// Regression test: a silent lane stayed open forever and kept its link in use.
+/// Regression test: an idle group sub-stream used to stay open forever, and its connection with it.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lane_on_which_nobody_proves_anything_is_closed() {
@@ -319,7 +319,7 @@ async fn a_lane_on_which_nobody_proves_anything_is_closed() {
     let stranger = Stranger::meets(network, vec![node.expect("a node")]).await;
     let (mut silent, mut talking) = (stranger.lane().await, None);
     for lane in [&mut silent, talking.insert(stranger.lane().await)] {
-        // The lane either times out or is replaced by the next one.
+        // The node stops each idle sub-stream, on timeout or because a newer one replaces it.
         let stopped = within("the end of a silent lane", lane.stopped()).await;
         assert!(stopped.expect("the link lives").is_some());
     }

@@ -182,7 +182,7 @@ async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() 
     let node = node.expect("a node starts without its data");
     let kept = node.set_aside().expect("its data was set aside");
     assert!(kept.starts_with(place));
-    // Compare only the first three files, because the identity file is not moved.
+    // The first three files are the store, which was moved. The identity file stays in place.
     assert!(contents(kept)[..3] == bad[..3], "as it was");
     assert_eq!(node.local().id(), id, "it is the same node");
     let group = join(&node);
@@ -218,7 +218,7 @@ async fn damage_below_what_a_crash_cut_short_is_refused_and_can_be_set_aside() {
     let node = start(network, alive.path(), DamagedData::Refuse, None).await;
     let node = node.expect("a node starts");
     let group = join(&node);
-    // Commit separately: corruption in the last commit could be mistaken for a torn write.
+    // Use ten commits, since damage to the last one could be mistaken for an interrupted write.
     for number in 0..10 {
         write(&group, number..number + 1).await;
     }

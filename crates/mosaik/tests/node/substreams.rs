@@ -52,7 +52,7 @@ async fn answer(mut answer: RecvStream) -> Vec<u8> {
     succeeds("an answer", answer.read_to_end(1 << 20)).await
 }
 
-/// Links do not use unidirectional QUIC streams, so their data would never be read.
+/// Opening a unidirectional QUIC stream is a protocol violation, since a node never reads one.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
@@ -112,8 +112,8 @@ async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() 
     within("all are answered", join_all((0..500).map(|_| ask()))).await;
 }
 
-/// Admitting a subscriber may need a discovery sub-stream. If both protocols shared their permits,
-/// two nodes with many consumers could deadlock.
+/// Each protocol needs its own sub-stream limit. Accepting a subscription may require a discovery
+/// sub-stream, so with a shared limit two nodes with many consumers could deadlock.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn substreams_of_one_protocol_take_no_places_of_another() {
@@ -166,7 +166,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
     for _ in 0..3 {
         held.push(ask(&links[0], &probe[..8]).await);
     }
-    // The three incomplete headers may still be in flight, so probe until one is refused.
+    // The three sub-streams above use up the limit once they arrive, so retry until refused.
     let refused = [0, 0, 0, 5, 1, 0, 0, 1, 173];
     within("one too many is refused", async {
         while answer(ask(&links[1], &probe).await.1).await != refused {}
@@ -203,7 +203,7 @@ async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_toget
     }
     let written = || written.load(Ordering::Relaxed);
     until("the bound is reached", || written() >= BOUND - (128 << 10)).await;
-    // Stream between other nodes for a while, giving the writers time to exceed the bound.
+    // Run an unrelated stream for a while, so `writers` would pass `BOUND` if nothing stopped them.
     let second = node_knowing(id, &first).await;
     let mut producer = first.streams().produce::<u64>();
     let mut consumer = second.streams().consume::<u64>();

@@ -8,7 +8,8 @@ use {
     testkit::seconds,
 };
 
-/// Models a disk image that boots twice. Across hosts, only discovery can detect the duplicate.
+/// Simulates booting one disk image on two hosts. The two nodes share no file locks, so only
+/// discovery can detect that they have the same identity.
 // Guarantees: D1
 #[test]
 fn timed_a_copy_of_a_running_member_is_told_so_and_nobody_else_notices() {

@@ -56,7 +56,7 @@ impl Shape {
         }
     }
 
-    /// Returns the members that may make progress during the partition. At least one must.
+    /// Returns the members that might commit during the partition. The test requires that one does.
     pub(crate) fn working(self, members: usize) -> Vec<usize> {
         let all = 0..members;
         match self {
@@ -79,7 +79,7 @@ fn check_partition(cluster: &mut Cluster, shape: Shape) {
         cluster.wait_online(*member, false);
         cluster.wait_failure(*member);
     }
-    // If no member has to go offline, run long enough for heartbeats to be missed.
+    // If the loop above waited for nobody, run longer, so that heartbeats have time to be missed.
     let operations = if silent.is_empty() {
         20 * PROGRESS_OPS
     } else {
@@ -175,7 +175,7 @@ fn a_member_that_nobody_hears_leaves_all_the_same() {
         cluster.cut(&Shape::Alone(member).cut(3));
         cluster.quit(member);
         cluster.spawn(member);
-        // The new process is isolated too. It must shut down without ever having been online.
+        // The restarted member is still cut off, and must be able to shut down in that state.
         cluster.stop_member(member);
         cluster.quit(member);
         cluster.cut(&BTreeSet::new());

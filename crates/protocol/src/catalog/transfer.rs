@@ -1,4 +1,4 @@
-//! Transfers the entries and announcements that a comparison found to differ.
+//! Transfers the entries and announcements in which two nodes' catalogs differ.
 
 use {
     super::{
@@ -15,7 +15,7 @@ use {
     mosaik_primitives::time::{Instant, UnixMillis},
 };
 
-/// Entries up to this size are pushed to a peer that lacks them. Larger ones are offered.
+/// Largest entry sent unasked to a peer that lacks it. Larger ones are listed for it to request.
 const MAX_PUSH_BYTES: usize = 8 << 10;
 /// Maximum total size of the entries sent in reply to one message.
 const ANSWER_BYTES: usize = 4 << 20;
@@ -24,14 +24,14 @@ const PIECE_BYTES: usize = 32 << 10;
 /// Resolution at which announcement timestamps are compared.
 const AGE_UNIT_MS: u64 = 4_000;
 
-/// Compresses an announcement's timestamp into one wrapping byte.
+/// Reduces a timestamp to one byte: the time in units of `AGE_UNIT_MS`, modulo 256.
 pub(super) const fn age(issued: UnixMillis) -> u8 {
     (issued.0 / AGE_UNIT_MS % 256) as u8
 }
 
 impl<A: Authority> Catalog<A> {
-    /// Sends the entries of `peers`, or offers them if they are large. Returns whether any were
-    /// omitted because of the size limits.
+    /// Sends the catalog entries of `peers` to `to`. Large entries are only listed, for `to` to
+    /// request. Returns whether any entries were left out because of the size limits.
     pub(super) fn push_entries(&self, to: NodeKey, peers: &[NodeKey], out: &mut Outputs) -> bool {
         let mut offers = Vec::new();
         let mut pieces = Pieces::default();
@@ -66,13 +66,13 @@ impl<A: Authority> Catalog<A> {
         let mut pieces = Pieces::default();
         let mut lacking = Vec::new();
         for request in requests.iter().take(MAX_ITEMS) {
-            // Serve a down peer its own entry. It may have restarted with a lower version after its
-            // clock was set back, and needs the old entry to publish a higher one.
+            // A peer that is marked as down may still fetch its own entry. If it restarted with its
+            // clock set back, it needs that entry to choose a higher version for its new one.
             let down = self.store.down().get(&request.peer);
             let down = down.filter(|_| request.peer == from);
             match self.store.up().get(&request.peer).or(down) {
                 Some(slot) if slot.record.version >= request.version => {
-                    // Report entries that do not fit as lacking, so that the peer retries.
+                    // If the reply is full, list the entry as missing, so the peer asks again.
                     if !pieces.add(slot.carried()) {
                         lacking.push(request.peer);
                     }
@@ -96,8 +96,8 @@ impl<A: Authority> Catalog<A> {
         for carried in entries {
             match self.take_entry(now, Route::direct(from), carried, out) {
                 Ok((_, Merged::Refreshed)) => {}
-                // Sync sooner only for the entry of a topic peer. In a large network, unrelated
-                // entries arrive all the time.
+                // Bring the next sync forward only if this node monitors that peer for failure. In
+                // a large network, entries of unrelated peers arrive all the time.
                 Ok((peer, _)) if self.belongs_on_rings(&peer) => self.syncs.hurry(now),
                 Ok(_) => {}
                 Err(reason) => self.refuse(Some(from), reason, out),
@@ -202,8 +202,8 @@ impl<A: Authority> Catalog<A> {
                 signature: compact.signature,
             })
             .collect();
-        // If the signature matches no candidate, the entry has probably changed since the
-        // comparison, so the refusal is only counted.
+        // Try each candidate until the signature verifies. If none does, the entry probably changed
+        // after the catalogs were compared, so count the failure but do not report it.
         let mut outcome = Err(Refusal::Superseded);
         for announcement in &candidates {
             outcome = self.take_announcement(now, Route::direct(from), announcement, out);

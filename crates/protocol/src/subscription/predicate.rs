@@ -1,4 +1,4 @@
-//! A test of one field.
+//! Conditions on a single field of an item, from which subscription filters are built.
 
 use {
     super::literal::{Literal, Scalar},
@@ -88,7 +88,7 @@ impl Predicate {
 }
 
 fn is_member(set: &[Literal], value: Scalar<'_>) -> bool {
-    // Unordered values (NaN, structs, maps and sequences) match no member.
+    // A value that cannot be ordered (NaN, struct, map, sequence) is never in the set.
     set.binary_search_by(|literal| {
         value
             .position(literal)

@@ -26,7 +26,7 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    /// Returns the results for a value that lacks all tested fields.
+    /// Returns the result that each test has if the field that it checks is missing.
     pub(super) fn of_absent(tests: &[Test]) -> Self {
         let spilled = if tests.len() > INLINE_TESTS {
             vec![0; tests.len().div_ceil(64)]
@@ -80,13 +80,13 @@ impl ser::Error for Unreadable {
 
 /// A position in the value, with the tests whose paths end there or lead through it.
 pub(super) struct Walk<'w> {
-    /// The relevant tests, sorted by path. Their paths share the first `depth` segments.
+    /// The tests on this value or its fields, sorted by path. The first `depth` segments are equal.
     tests: &'w [Test],
     /// The index of `tests[0]` among all tests.
     base: usize,
     depth: usize,
-    /// Whether the value is an element of a sequence at the end of a path. Then only
-    /// [`Predicate::Has`] applies.
+    /// Whether this value is an element of the sequence being tested. If so, only
+    /// [`Predicate::Has`] tests are evaluated against it.
     element: bool,
     outcomes: &'w mut Outcomes,
 }
@@ -146,12 +146,12 @@ pub(super) struct Compound<'w> {
     through: &'w [Test],
     asks_elements: bool,
     index: usize,
-    /// The range of tests in `through` for the current map key.
+    /// The index range, within `through`, of the tests whose paths continue with the current key.
     key: (usize, usize),
 }
 
 impl Compound<'_> {
-    /// The range of tests in `through` whose next segment is `name`.
+    /// Returns the index range of the tests in `self.through` whose next path segment is `name`.
     fn find(&self, name: &str) -> (usize, usize) {
         let depth = self.walk.depth;
         let segment = |test: &Test| test.path[depth].as_str().cmp(name);

@@ -465,7 +465,7 @@ impl Cluster {
                 .map(|(id, _)| *id)
                 .collect();
             for id in due {
-                // A tick may set a deadline that is already due, but only a few times in a row.
+                // A tick may leave another timer due at once. After five ticks, the node is stuck.
                 let due = |c: &Self| c.nodes[&id].core.as_ref().and_then(Core::next_deadline);
                 for _ in 0..5 {
                     self.input(id, Input::Tick);

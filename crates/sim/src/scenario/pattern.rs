@@ -73,7 +73,6 @@ fn take_nodes<'w, 's>(
     (!nodes.is_empty()).then_some((nodes, rest))
 }
 
-/// Splits a sentence into lower-case words.
 pub(super) fn words(sentence: &str) -> Vec<String> {
     sentence
         .split_whitespace()
@@ -82,7 +81,8 @@ pub(super) fn words(sentence: &str) -> Vec<String> {
         .collect()
 }
 
-/// Matches a whole sentence. `everybody` is the total number of nodes.
+/// Matches all of `sentence` against `pattern`, and returns the values of the placeholders.
+/// `everybody` is the number of nodes that the word "everybody" stands for.
 pub(super) fn matches(pattern: &str, sentence: &[&str], everybody: usize) -> Option<Holes> {
     let mut holes = Holes::default();
     let mut rest = sentence;

@@ -14,10 +14,11 @@ use {
     },
 };
 
-/// How an operation ended.
+/// The outcome of a client's operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// Succeeded. There is no reply if the node received the command's effect in a snapshot.
+    /// The operation succeeded. Holds `None` if the node caught up from a snapshot instead of
+    /// applying the command, and so never computed a reply.
     Answered(Option<Reply>),
     /// Definitely not applied.
     Refused,

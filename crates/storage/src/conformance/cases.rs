@@ -1,4 +1,4 @@
-//! The contract of a store, one test function per promise.
+//! Tests that every store implementation must pass, with one function per guarantee.
 
 use {
     super::{Fixture, waiting::wait_for},
@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// The text of a promise, and the function that tests it.
+/// A description of one guarantee that a store must provide, and the function that tests it.
 pub type Case<F> = (&'static str, fn(&mut F));
 
 /// Returns all conformance test cases.

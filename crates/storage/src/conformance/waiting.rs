@@ -1,4 +1,4 @@
-//! Waits for completions through the waker, with a deadline.
+//! Blocks until a store signals through its waker that a write is complete, or a timeout passes.
 
 use {
     core::{task::Waker, time::Duration},

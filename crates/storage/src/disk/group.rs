@@ -11,7 +11,6 @@ use {
     std::{collections::BTreeMap, ops::RangeInclusive},
 };
 
-/// The tables within a transaction.
 pub(super) struct Tables<'t> {
     database: &'t Database,
     meta: MetaTable<'t>,
@@ -85,7 +84,7 @@ impl<'t> Tables<'t> {
         Ok(())
     }
 
-    /// Deletes up to `budget` unused records. Returns false if none are left.
+    /// Deletes up to `budget` obsolete records. Returns `false` if there are no more to delete.
     fn collect_garbage(&mut self, budget: usize) -> Result<bool, StoreError> {
         let error = self.error();
         let mut deleted = 0;
@@ -105,8 +104,8 @@ impl<'t> Tables<'t> {
             if deleted < budget {
                 let key = record::garbage_key(space);
                 self.meta.remove(key.as_slice()).map_err(&error)?;
-                // Count the removed `Garbage` entry against the budget too, so that the loop stays
-                // bounded even if many entries cover no records.
+                // Removing the `Garbage` marker counts as a deletion too. Otherwise, markers with
+                // no records left to delete could keep the loop running past its budget.
                 deleted += 1;
             }
         }
@@ -167,7 +166,7 @@ impl Attempt {
         tables.put_garbage(garbage)
     }
 
-    /// Applies a batch from the journal. Damage to the batch's group stops only that group.
+    /// Applies a batch from the journal. If its group's data is corrupt, stops just that group.
     pub(super) fn apply_checked(
         &mut self,
         tables: &mut Tables<'_>,
@@ -181,12 +180,13 @@ impl Attempt {
                 shared.stop_group(batch.group, &error);
                 Ok(())
             }
-            // The batch was validated before it was journaled, so the tables must be corrupt.
+            // The batch was valid when written to the journal, so a failure means corrupt tables.
             Err(error) => Err(tables.database.corrupt("table meta", error.to_string())),
         }
     }
 
-    /// Applies one batch. An inner error affects only the batch's group, an outer error the file.
+    /// Applies one batch. An error in the inner `Result` affects only the batch's group, whereas
+    /// one in the outer `Result` affects the whole database file.
     fn apply(
         &mut self,
         tables: &mut Tables<'_>,
@@ -322,7 +322,7 @@ impl Attempt {
         Ok(())
     }
 
-    /// Writes the changed group records, and deletes up to `garbage` unused records.
+    /// Writes the metadata of changed groups, and deletes at most `garbage` obsolete records.
     pub(super) fn finish(
         &mut self,
         tables: &mut Tables<'_>,

@@ -21,7 +21,7 @@ pub(crate) struct Member {
     pub(crate) group: GroupOverview,
 }
 
-/// Splits operands of the form `[DIR] ID…` that end with `N` ids.
+/// Splits positional arguments into an optional leading directory and exactly `N` ids.
 pub(crate) fn operands<const N: usize>(
     operands: &[PathBuf],
 ) -> Result<(Option<&Path>, [String; N]), Failure> {

@@ -117,7 +117,7 @@ fn assert_continued(world: &World, options: &[&str]) {
     assert_eq!(world.shell("ls", options), ["k\t2"]);
 }
 
-/// Waits until `works` returns true, running a recovery on `machine` if `survivor` suggests one.
+/// Waits until `works` is true. If `survivor` advises `mosaik group recover`, runs it on `machine`.
 #[track_caller]
 fn works_or_advises(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     let started = Instant::now();
@@ -133,7 +133,7 @@ fn works_or_advises(world: &World, machine: usize, survivor: &Process, works: im
     until("the group works", works);
 }
 
-/// Like [`works_or_advises`], but allows manual recovery only in the LAN layout.
+/// Waits until `works` returns true. Only on a simulated LAN may that take a manual recovery.
 #[track_caller]
 fn continues(world: &World, machine: usize, survivor: &Process, works: impl Fn() -> bool) {
     if world.is_lan() {
@@ -341,7 +341,7 @@ fn a_writer_without_a_ticket_is_not_allowed(world: &World) {
         let error = stranger
             .ask::<bool>(&insert("k", 2))
             .expect_err("it has no ticket");
-        // Retry past the bootstrap delay, to check that the writer never starts its own group.
+        // Keep trying for 6 s, past the bootstrap delay, to show that `stranger` starts no group.
         error.text.starts_with("NotAllowed") && started.elapsed().as_secs() >= 6
     });
     assert_eq!(stranger.status().lineage, None);

@@ -81,7 +81,7 @@ fn map(world: &World, tool: &str, verb: &str, rest: &[&str]) -> Process {
     world.spawn(format!("{tool} map {verb} {rest:?}"), &mut command)
 }
 
-/// Keeps one `mosaik map set` of each version in flight.
+/// Generates writes by running `mosaik map set` with both the old and the new binary.
 struct Load<'w> {
     world: &'w World,
     tools: [&'w str; 2],
@@ -91,7 +91,8 @@ struct Load<'w> {
 }
 
 impl Load<'_> {
-    /// Runs `work` while both versions write. Also returns whether both writes succeeded.
+    /// Runs `work` while the old and the new binary each run one `mosaik map set`. Returns the
+    /// result of `work`, and whether both writes succeeded.
     fn during<T>(&mut self, work: impl FnOnce() -> T) -> (T, bool) {
         let writes = self.tools.map(|tool| {
             self.started += 1;

@@ -126,7 +126,6 @@ impl World {
         tool
     }
 
-    /// Starts the command-line tool.
     pub(super) fn tool(&self, machine: usize, args: &[&str]) -> Process {
         let name = format!("#{machine} {}", args.join(" "));
         self.spawn(name, self.command(machine, TOOL).args(args))
@@ -251,7 +250,7 @@ pub(super) fn counts(line: &str, field: &str) -> bool {
     fields.any(|(name, value)| name == field && value.parse().is_ok_and(|count: u64| count > 0))
 }
 
-/// Returns the test timeout for a guaranteed time limit, adding a margin of five seconds.
+/// Returns how long to wait for something documented to take `limit_secs`: five seconds more.
 pub(super) fn promised(limit_secs: f64) -> Duration {
     seconds(limit_secs + 5.0)
 }

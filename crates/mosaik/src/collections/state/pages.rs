@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 /// Elements per page. Modifying a shared page copies it.
 const PAGE_LEN: usize = 16;
-/// Pages per copy-on-write group. Cloning is linear in the number of groups.
+/// Number of pages that share one `Arc`. Cloning the vector clones one `Arc` per such group.
 const PAGES_PER_GROUP: usize = 64;
 
 type Page<T> = Arc<[T; PAGE_LEN]>;

@@ -1,6 +1,6 @@
 //! [`Queue`]: the state of priority queues.
 //!
-//! This is the only state that depends on user code, which orders the priorities.
+//! Unlike other collection states, this one runs user code: the comparison of priorities.
 
 use {
     super::{
@@ -20,7 +20,6 @@ use {
     },
 };
 
-/// An entry to insert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pushed<'a> {
     #[serde(borrow)]
@@ -31,7 +30,7 @@ pub(crate) struct Pushed<'a> {
     pub(crate) value: Raw<'a>,
 }
 
-/// An operation on a queue. New operations are added at the end.
+/// An operation on a queue. Add new variants last, because they are encoded by position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum QueueOperation<'a> {
     Clear,
@@ -76,14 +75,15 @@ pub(crate) enum QueueOperation<'a> {
         /// The new lease duration in milliseconds.
         lease: u64,
     },
-    /// Ends a claim. Removes the entry if `is_done`, and releases it otherwise.
+    /// Ends a worker's claim. Removes the entry if `is_done`, or else lets it be claimed again.
     Settle {
         claim: u64,
         is_done: bool,
     },
 }
 
-/// Breaks ties in priority: the log index that set the priority, then the position in that batch.
+/// Orders entries of equal priority: the log index of the command that set the priority, then the
+/// entry's position within that command.
 type Since = (u64, u32);
 
 /// An entry's sort key.
@@ -97,7 +97,7 @@ pub(crate) struct Queued<'a> {
     pub(crate) value: &'a [u8],
 }
 
-/// Header size: `since` and the priority's length.
+/// Size of a stored entry's header: log index (8), position in the batch (4), priority length (4).
 const HEADER_BYTES: usize = 16;
 
 impl<'a> Queued<'a> {
@@ -137,7 +137,7 @@ pub(crate) struct Queue<P> {
     capacity: u64,
 }
 
-/// Maximum entries scanned per claim while claims from before a recovery may still be held.
+/// Maximum number of entries searched for one that is safe to claim after the group is recovered.
 const MAX_SCANNED: usize = 1_024;
 
 /// Decodes a priority. Returns `None` if the user's decoder fails or panics.
@@ -186,7 +186,6 @@ impl<P: OrderedKey> Queue<P> {
         }
     }
 
-    /// Releases any claim on `key`.
     fn unclaim(&mut self, key: &[u8]) {
         if let Some(timer) = self.timers.remove(key) {
             self.put_back(key, timer);
@@ -219,7 +218,8 @@ impl<P: OrderedKey> Queue<P> {
         let free = self.free.as_ref().unwrap_or(&self.order);
         let first = match self.timers.waiting_since(lease) {
             None => free.get_min().cloned(),
-            // Offer only entries pushed since the recovery. A worker may still hold an older one.
+            // The group was recovered recently and may have lost claims that workers still hold.
+            // Only entries pushed since then are safe to hand out.
             Some(start) => free
                 .iter()
                 .take(MAX_SCANNED)
@@ -243,7 +243,6 @@ impl<P: OrderedKey> Queue<P> {
         self.timers.token(claim)
     }
 
-    /// Returns whether any entry is unclaimed.
     pub(crate) fn has_free(&self) -> bool {
         !self.free.as_ref().unwrap_or(&self.order).is_empty()
     }
@@ -293,7 +292,7 @@ impl<P: OrderedKey> Queue<P> {
                 priority: entry.priority.0,
                 value: entry.value.0,
             };
-            // The replacement is a new job, so the old claim ends.
+            // An entry that replaces another is a new job, so release any claim on the old one.
             self.unclaim(entry.key.0);
             self.put(rank, queued.item(cx.schema, entry.key.0), notes);
         }

@@ -15,14 +15,13 @@ use {
     std::sync::Arc,
 };
 
-/// The fingerprint of items without values.
+/// The type fingerprint reserved for collections that store only keys.
 pub(crate) const NO_VALUES: Fingerprint = 0;
 /// Maximum number of value types per collection.
 const MAX_SCHEMAS: usize = 256;
-/// Maximum length of a type name.
 const NAME_BYTES: usize = 256;
 
-/// One program's value type for a collection.
+/// Describes a Rust type that a program uses for a collection's values.
 #[derive(Clone, Debug)]
 pub(crate) struct Schema {
     pub(crate) fingerprint: Fingerprint,
@@ -48,7 +47,7 @@ impl Schema {
             .as_ref()
             .map_or_else(Vec::new, |shape| shape.to_wire().into());
         let name = type_name::<V>();
-        // A type without a shape is identified by its name.
+        // Hash the type's structure, or its name if a custom encoding hides the structure.
         let digest = match &shape {
             Some(_) => Digest::hash(&wire),
             None => Digest::hash(name.as_bytes()),
@@ -104,7 +103,8 @@ impl Schemas {
         schema.fingerprint == NO_VALUES || self.get(schema.fingerprint).is_some()
     }
 
-    /// Registers a type and returns `true` if it was added. An undecodable shape is omitted.
+    /// Registers a value type, and returns whether it was added. If the description of its
+    /// structure cannot be decoded, the type is registered without one.
     pub(crate) fn declare(&mut self, declared: &Declared<'_>) -> bool {
         let is_known = self.get(declared.fingerprint).is_some();
         if is_known || self.0.len() == MAX_SCHEMAS || declared.name.len() > NAME_BYTES {

@@ -17,12 +17,11 @@ use {
     std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration},
 };
 
-/// Backoff bounds for reaching a peer.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Retries for a peer passed to `Discovery::dial`.
 const DIAL_RETRIES: usize = 8;
-/// Retries for an automatically found peer. One is enough, since its source reports it again.
+/// Retries for an automatically discovered peer. One is enough, since it will be discovered again.
 const FOUND_RETRIES: usize = 1;
 /// Maximum number of automatically found peers being contacted at once.
 const MAX_PENDING: usize = 64;
@@ -55,7 +54,7 @@ impl Introducer {
                     // Back off: the peer responded, but its entry was rejected (clock skew, say).
                     tokio::time::sleep(RETRY_MAX).await;
                 }
-                // If the address is this node's own, this waits until shutdown.
+                // Wait until the peer leaves the catalog. This node's own entry never does.
                 let gone = catalog.wait_for(|catalog| catalog.get_signed(&address.id).is_none());
                 if gone.await.is_err() {
                     return;
@@ -75,8 +74,8 @@ impl Introducer {
         });
     }
 
-    /// Contacts an automatically found peer, with deduplication and bounded concurrency. Returns
-    /// whether an attempt started. Callers report the peer again while it remains unknown.
+    /// Contacts an automatically discovered peer, unless it is already being contacted or too many
+    /// others are. Returns whether an attempt started. Callers retry until the peer is known.
     pub(in crate::discovery) fn found(&self, address: EndpointAddr, by: FoundBy) -> bool {
         let peer = address.id;
         let mut pending = self.pending.lock();
@@ -101,7 +100,8 @@ impl Introducer {
         true
     }
 
-    /// Contacts an unknown peer, with retries. `first` is dropped after the first attempt.
+    /// Contacts a peer until it is in the catalog or the retries run out. `first` marks
+    /// bootstrapping as in progress, and is dropped after the first attempt.
     async fn reach(&self, address: &EndpointAddr, max_retries: usize, mut first: Option<Step>) {
         if address.id == self.transport.links().local_id() {
             return self.check_own_id(address);
@@ -131,8 +131,8 @@ impl Introducer {
         }
     }
 
-    /// Handles a peer address with this node's own id. That is normal in a shared bootstrap list,
-    /// but indicates a duplicate identity if the address is not local.
+    /// Handles an address that has this node's own id, as is normal in a shared bootstrap list. If
+    /// none of its ports belongs to this node, another process may be using the same key.
     fn check_own_id(&self, address: &EndpointAddr) {
         let Some(endpoint) = self.transport.links().endpoint() else {
             return;
@@ -181,7 +181,7 @@ impl Introducer {
         Ok(())
     }
 
-    /// Fetches and validates a peer's entry. Fails if an earlier process uses this node's key.
+    /// Fetches and validates a peer's entry. Fails if another process used this node's key first.
     async fn who_are_you(&self, address: EndpointAddr) -> Result<SignedPeerEntry, Error> {
         let suspended = |first: SharedKey| Error::Other(first.to_string().into());
         if let StartOrder::After(first) = &*self.state.start_order().borrow() {

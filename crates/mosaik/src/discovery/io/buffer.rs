@@ -9,11 +9,12 @@ use {
     tokio::sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-/// Quota per peer, raised if needed to fit the largest message.
+/// Memory that one peer's queued messages may use, unless a single message is allowed to be larger.
 const QUOTA_KIB: u32 = 8 << 10;
 /// Total capacity, as a multiple of the per-peer quota.
 const TOTAL_QUOTAS: u32 = 4;
-/// Overhead charged per message, chosen so that one peer can fill only half of the driver's queue.
+/// KiB added to each message's size. This limits how many small messages fit in a peer's quota, so
+/// that one peer can fill only half of the discovery driver's queue.
 const ITEM_KIB: u32 = 16;
 
 /// Tracks the memory used by queued messages. Cheap to clone.
@@ -23,7 +24,7 @@ pub(in crate::discovery) struct Buffer(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     quota_kib: u32,
-    /// Enforces the total capacity. [`Buffer::emptied`] waits by acquiring all of its permits.
+    /// One permit per KiB of total capacity. [`Buffer::emptied`] waits until all permits are free.
     total: Arc<Semaphore>,
     /// Enforces each peer's share, in KiB.
     shares: Arc<Quota<1>>,
@@ -58,13 +59,13 @@ impl Buffer {
     /// Waits until all permits are released. No new permits are granted meanwhile.
     pub(super) async fn emptied(&self) {
         let all = self.0.quota_kib.saturating_mul(TOTAL_QUOTAS);
-        // The semaphore is never closed.
+        // Acquiring cannot fail, because the semaphore is never closed.
         let _ = self.0.total.acquire_many(all).await;
     }
 }
 
 impl Reservation {
-    /// Grows the permit to the given total size, if the limits allow it.
+    /// Grows this reservation to `bytes` in total. Returns `false` if that would exceed a limit.
     #[must_use]
     pub(super) fn grow_to(&mut self, bytes: usize) -> bool {
         let held = self.permit.num_permits();

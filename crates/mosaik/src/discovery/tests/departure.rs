@@ -16,7 +16,8 @@ use {
     tokio::sync::oneshot::error::TryRecvError,
 };
 
-/// A hanging dial makes the departure time out. That must not leak gossip or the endpoint.
+/// Announcing a departure times out if a peer never answers the dial. The gossip and endpoint tasks
+/// must still end.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_a_farewell_that_is_cut_short_leaves_no_task() {
@@ -44,14 +45,14 @@ async fn timed_a_farewell_that_is_cut_short_leaves_no_task() {
     );
 }
 
-/// The leave message must be sent even if the driver is scheduled late.
+/// A leaving node must announce its departure even if its discovery task gets to run late.
 // Guarantees: D1
 #[tokio::test]
 async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
     let secret = SecretKey::generate();
     let entry = PeerEntry::starting_now(fresh(), EndpointAddr::new(secret.public()));
     let config = Config::builder().build().unwrap();
-    // The test acts as the driver.
+    // No background task runs for this state, so the test processes its actions itself.
     let state = State::new(
         &config,
         &Limits::DEFAULT,
@@ -79,7 +80,7 @@ async fn a_farewell_that_the_driver_has_not_taken_yet_is_waited_for() {
     assert_eq!(dispatched.try_recv(), Ok(()));
 }
 
-/// Every node sees the departure, although the leaver waits only for acknowledgements.
+/// Every peer learns of a departure, even though the node closes as soon as it is acknowledged.
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_everyone_hears_a_farewell_before_its_node_is_gone() {
@@ -93,7 +94,7 @@ async fn timed_everyone_hears_a_farewell_before_its_node_is_gone() {
     let leaving = others.pop().unwrap();
     let peer = leaving.local().id();
     leaving.close().await;
-    // The time limit is too short for failure detection, so the leave message must arrive.
+    // One second is too short to detect a failure, so only the leave message can remove the peer.
     for node in others.iter().chain([&first]) {
         until(node.discovery(), seconds(1.0), "it has left", |catalog| {
             catalog.get(&peer).is_none()
@@ -104,7 +105,7 @@ async fn timed_everyone_hears_a_farewell_before_its_node_is_gone() {
     close(others).await;
 }
 
-/// The leave message must cover the latest entry, or peers mistake that entry for a rejoin.
+/// A node changes its entry just before leaving. Peers must not take the new entry for a rejoin.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_a_change_just_before_the_farewell_does_not_bring_a_node_back() {
     let id = fresh();
@@ -123,7 +124,7 @@ async fn timed_a_change_just_before_the_farewell_does_not_bring_a_node_back() {
     .await;
     assert!(!other.discovery().feed(leaver.discovery().me()));
     assert!(other.discovery().catalog().get(&leaver_id).is_none());
-    // The leaver refuses to sync, although its links stay open for pending deliveries.
+    // A node that has left refuses to sync, even though its connections are still open.
     assert!(other.discovery().sync_with(leaver_id).await.is_err());
     close([leaver, other]).await;
 }

@@ -18,8 +18,8 @@ use {
     testkit::seconds,
 };
 
-/// Timeout for events that only have to happen eventually. It outlasts the periodic announcement
-/// (45 s), so `timed_` tests use shorter limits to show that a change spreads without one.
+/// Timeout for events that need only happen eventually. It is longer than the 45 s between periodic
+/// announcements, so tests that must not rely on those (`timed_*`) use shorter timeouts.
 fn long_timeout() -> Duration {
     seconds(90.0)
 }
@@ -46,7 +46,6 @@ async fn node_with_peer(id: NetworkId, peer: &Network) -> Network {
     start(id, Config::builder().with_bootstrap(peer.local().addr())).await
 }
 
-/// Waits until the catalog satisfies `wanted`.
 async fn until(
     discovery: &Discovery,
     limit: Duration,

@@ -45,12 +45,13 @@ pub(super) struct Pool {
     pub(super) latencies: Latencies,
     /// Notified when a call ends and frees capacity.
     pub(super) slot_freed: Arc<Notify>,
-    /// Notified when a handler's first idle sub-stream is pooled.
+    /// Notified when a sub-stream is kept for reuse with a handler that had no idle ones.
     pub(super) kept: Notify,
     turns: AtomicU64,
 }
 
-/// Handlers already tried, each with its retry time, or `None` to wait for a discovery update.
+/// The handlers that a call has tried, each with the time at which it may be tried again. `None`
+/// means not before the next discovery update.
 #[derive(Default)]
 pub(super) struct Tried(Vec<(PeerId, Option<Instant>)>);
 
@@ -77,7 +78,6 @@ impl Tried {
     }
 }
 
-/// The result of handler selection.
 pub(super) enum Choice {
     Handler(CandidateInfo, Slot),
     /// No handler is expected to be available before this time.
@@ -112,7 +112,7 @@ impl Pool {
             .send_if_modified(|online| std::mem::replace(online, met) != met);
     }
 
-    /// Chooses a handler and reserves a slot.
+    /// Chooses a handler for a call, and reserves capacity for the call on that handler.
     pub(super) fn choose(&self, preference: &Preference, tried: &Tried) -> Choice {
         let candidates = Arc::clone(&self.candidates.borrow());
         let now = Instant::now();
@@ -135,7 +135,6 @@ impl Pool {
                     continue;
                 }
             };
-            // A single candidate needs no ranking.
             let rank = if candidates.len() == 1 {
                 Default::default()
             } else {

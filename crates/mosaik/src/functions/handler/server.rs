@@ -1,7 +1,7 @@
 //! Serves calls: admits the caller, reads and executes the request, and sends the outcome.
 //!
-//! A refused request never started, so the caller can retry safely. A request starts only once it
-//! has fully arrived, and holds no handshake permit while arriving.
+//! A refused request was never executed, so the caller can retry safely. Execution starts only once
+//! the whole request has arrived. Receiving it does not count towards the limit on handshakes.
 
 use {
     super::{
@@ -49,12 +49,11 @@ use {
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a caller's discovery entry is cached.
 const PEER_CACHE_TTL: Duration = Duration::from_millis(250);
-/// How much later than the handler a caller may notice its deadline.
+/// How long after a call's deadline the handler waits for the caller to time out on its own.
 const DEADLINE_GRACE: Duration = Duration::from_secs(1);
 /// How long to wait for a caller to acknowledge the end of a response.
 const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An admitted call.
 struct Call {
     serving: Arc<Serving>,
     caller: PeerInfo,
@@ -105,7 +104,6 @@ pub(in crate::functions) async fn answer(functions: Functions, incoming: Incomin
     }
 }
 
-/// The remote peer of a sub-stream.
 struct Caller {
     peer: PeerId,
     function: FunctionId,
@@ -114,7 +112,6 @@ struct Caller {
 }
 
 impl Caller {
-    /// Returns the peer info, from the cache if fresh.
     async fn resolve(&mut self, discovery: &Discovery) -> Result<PeerInfo, Reason> {
         if let Some((at, known)) = &self.known
             && at.elapsed() < PEER_CACHE_TTL
@@ -191,8 +188,8 @@ fn reading(serving: &Serving, peer: PeerId, ask: &Ask) -> Result<Reading, Reason
     })
 }
 
-/// Reads and executes the request. Returns the sub-stream if it is reusable or the call was
-/// refused.
+/// Reads and executes the request. Returns `Ok(Some(_))` if the sub-stream can carry another call,
+/// and `Err` with the sub-stream and the reason if the call was refused.
 async fn execute(
     functions: &Functions,
     mut begun: Begun,
@@ -213,7 +210,8 @@ async fn execute(
             return Err((begun, ProtocolViolation::REASON));
         }
     };
-    // Refuse if the connection has closed, since admission may depend on how a peer is connected.
+    // Refuse the call if its connection has closed. The caller's authorization may have been tied
+    // to that particular connection.
     if !begun.is_connected() {
         return Err((begun, NotAllowed::REASON));
     }
@@ -245,11 +243,11 @@ enum Skip {
     Refuse(Reason),
     /// Replay the cached outcome.
     Answer(Outcome),
-    /// Wait for the outcome of a running call with the same key.
+    /// Wait for the outcome of a call with the same idempotency key that is already running.
     Repeat(watch::Receiver<Option<Outcome>>),
 }
 
-/// The local and shared claims on an idempotency key.
+/// Reservations of an idempotency key: in this handler, and among handlers that share their keys.
 #[derive(Default)]
 struct Claims<'s> {
     own: Option<Claim>,
@@ -323,7 +321,6 @@ async fn read_request(begun: &mut Begun, call: &mut Call) -> Result<Bytes, Reaso
     }
 }
 
-/// A call that is being executed.
 struct RunningCall<'f> {
     functions: &'f Functions,
     permit: CallPermit,
@@ -353,7 +350,7 @@ impl<'f> RunningCall<'f> {
                 () = tokio::time::sleep(RECHECK_INTERVAL) => {}
                 Ok(()) = updates.changed() => {}
             }
-            // A caller that has left the catalog is not revalidated.
+            // If the caller is no longer in the discovery catalog, let its call continue.
             let entry = self.functions.0.discovery.entry(caller);
             if entry.is_some_and(|entry| matches!(policy.known(&entry), Some(Err(_)))) {
                 return;
@@ -465,13 +462,13 @@ impl Drop for RunningCall<'_> {
 struct Responder<'f> {
     functions: &'f Functions,
     serving: Arc<Serving>,
-    /// The handler's types, if the caller's differ.
+    /// A description of the handler's types, to send to a caller that uses different types.
     described: Bytes,
-    /// Whether the caller expects a stream, and so an end frame.
+    /// Whether the caller expects a stream of responses, which must be closed with an end frame.
     many: bool,
     begun: Begun,
     has_begun: bool,
-    /// The quota permit, now charged for the response.
+    /// The call's share of the memory quota, resized to fit the response being sent.
     quota_permit: QuotaPermit,
 }
 
@@ -577,7 +574,7 @@ impl<'f> Responder<'f> {
         Some(self.begun)
     }
 
-    /// Waits for the original of a duplicate request, and replays its outcome.
+    /// Answers a duplicate request with the outcome of the original call, once that has finished.
     async fn repeat(
         self,
         mut outcome: watch::Receiver<Option<Outcome>>,
@@ -586,7 +583,7 @@ impl<'f> Responder<'f> {
         let abandoned = self.abandoned(deadline);
         let known = async {
             let known = outcome.wait_for(Option::is_some).await;
-            // If the original ends without an outcome, report `Cancelled` instead of rerunning it.
+            // If the original call ends with no outcome, answer `Cancelled` and do not rerun it.
             known.map_or(None, |known| known.clone())
         };
         tokio::select! {
@@ -611,9 +608,9 @@ impl<'f> Responder<'f> {
         }
     }
 
-    /// Sends nothing, and lets the caller time out by its own clock, which may lag slightly.
+    /// Ends the call without a response, after giving the caller time to notice the deadline.
     async fn give_up(self) {
-        // The call is over regardless of the result.
+        // Wait briefly for the caller to stop reading, then reset the stream even if it has not.
         drop(tokio::time::timeout(DEADLINE_GRACE, self.begun.send.stopped()).await);
         self.reset();
     }

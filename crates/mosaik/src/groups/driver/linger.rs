@@ -1,21 +1,20 @@
-//! [`Linger`]: decides whether a leader's batch lingers for more commands.
+//! [`Linger`]: decides whether a leader waits for more commands before proposing a batch.
 //!
-//! Callers tend to call again as soon as they get a reply, and one large entry is cheaper than
-//! several small ones. A lone caller never waits once the concurrency estimate has decayed. The
-//! driver's timers end the wait, at most a millisecond late.
+//! Callers tend to call again as soon as they get a reply, and one large log entry is cheaper than
+//! several small ones. A single caller is not delayed unless others were active recently. The wait
+//! ends on a timer, which may fire up to a millisecond late.
 
 use {core::time::Duration, mosaik_primitives::time::Instant};
 
-/// A batch with this many commands never lingers.
+/// A batch with this many commands is proposed without waiting for more.
 const FULL_BATCH: usize = 64;
-/// Maximum linger when the group is CPU-bound.
+/// The longest that a batch waits for more commands when the store is fast.
 const MAX_LINGER: Duration = Duration::from_millis(1);
-/// Maximum linger when the group is disk-bound.
+/// The longest that a batch waits for more commands when the store is slow.
 const MAX_DISK_LINGER: Duration = Duration::from_millis(20);
-/// A group counts as disk-bound if its writes take at least this long.
+/// The write latency at or above which a store counts as slow.
 const SLOW_STORE_LATENCY: Duration = Duration::from_micros(500);
 
-/// A batch that could be proposed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Batch {
     pub(super) calls: usize,
@@ -26,9 +25,9 @@ pub(super) struct Batch {
 
 #[derive(Debug, Default)]
 pub(super) struct Linger {
-    /// When the current batch started lingering.
+    /// When the current batch started waiting for more calls.
     since: Option<Instant>,
-    /// When the current batch stops lingering.
+    /// When the current batch stops waiting for more calls.
     until: Option<Instant>,
     /// Estimated write latency without queueing. Zero for an in-memory store.
     store_time: Duration,
@@ -41,7 +40,8 @@ pub(super) struct Linger {
 impl Linger {
     /// Records the latency of a write.
     pub(super) fn note_stored(&mut self, took: Duration) {
-        // Track the recent minimum, since anything above it is queueing time.
+        // Estimate the write time as the lowest recent latency, since higher ones include queueing.
+        // The estimate drops at once, but rises by only about 1/16 per write.
         let longer = self.store_time + self.store_time / 16 + Duration::from_micros(1);
         self.store_time = match self.store_time {
             Duration::ZERO => took,
@@ -67,17 +67,18 @@ impl Linger {
         self.until.is_some()
     }
 
-    /// Returns the deadline of a batch started at `since`, or `None` if lingering gains nothing.
+    /// Returns when a batch begun at `since` should stop waiting for calls, or `None` for no wait.
     fn deadline(&self, batch: Batch, since: Instant) -> Option<Instant> {
         if batch.commands >= FULL_BATCH {
             return None;
         }
         if self.store_time < SLOW_STORE_LATENCY {
-            // Linger only while the batch has fewer calls than are in flight.
+            // The store is fast, so wait for more calls only while this batch holds fewer calls
+            // than the batches already in flight.
             return (batch.calls < batch.in_flight).then(|| since + MAX_LINGER);
         }
         if batch.in_flight > 0 {
-            // Linger during the earlier write, since this batch would have to queue behind it.
+            // An earlier write is still running. This batch would queue behind it anyway, so wait.
             return Some(since + (self.store_time * 2).min(MAX_DISK_LINGER));
         }
         let missing = batch.calls < self.callers;
@@ -112,13 +113,12 @@ mod tests {
         linger
     }
 
-    /// Simulates one second and returns the numbers of entries and of answered calls. Each caller
-    /// calls again `back` after its reply, and each write takes `time`.
+    /// Simulates one second and returns how many log entries were written and calls answered. A
+    /// write takes `time`, and `back` is the delay between a caller's reply and its next call.
     fn run(callers: usize, time: Duration, back: Duration) -> (usize, usize) {
         const STEP: Duration = Duration::from_micros(50);
         let mut linger = with_store(time);
         let (mut calls, mut in_flight) = (0, 0);
-        // Half of the callers start immediately, and the rest slightly later.
         let mut returning = VecDeque::from([(at(0), callers / 2), (at(100), callers.div_ceil(2))]);
         let mut queued = VecDeque::new();
         let mut storing: Option<(Instant, usize)> = None;
@@ -132,7 +132,6 @@ mod tests {
                 returning.push_back((now + back, count));
             }
             if storing.is_none() && !queued.is_empty() {
-                // Queued batches are written together.
                 storing = Some((now + time, queued.drain(..).sum()));
             }
             while let Some((_, count)) = returning.pop_front_if(|(at, _)| *at <= now) {
@@ -177,7 +176,8 @@ mod tests {
     fn halves_that_would_take_turns_at_a_slow_store_come_together() {
         for callers in [2, 7, 63, 64] {
             let (entries, answered) = run(callers, Duration::from_millis(4), at(300).since(at(0)));
-            // At 4.3 ms per call, this rate is reached only if all callers share each batch.
+            // A write (4 ms) plus the caller's delay (0.3 ms) allows about 232 calls per second.
+            // Each caller reaches 215 only if all callers share every batch.
             assert!(answered >= callers * 215, "{callers}: {answered}");
             assert!(entries * callers <= answered + 4 * callers, "{entries}");
         }

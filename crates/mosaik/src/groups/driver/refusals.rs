@@ -1,8 +1,8 @@
 //! Tracks whether other members refuse this node's tickets.
 //!
-//! A refused node must not bootstrap a second group, or acknowledge writes in one that it
-//! bootstrapped earlier. Any peer can send a refusal, so a refusal counts only if the peer's own
-//! hello has proven the key and its tickets pass our validators.
+//! A refused node must not start a second group, or acknowledge writes in one that it started
+//! earlier. Anyone can send a refusal, so it counts only if the sender has proven that it knows the
+//! group key and has tickets that this node accepts.
 
 use {
     super::{io::Io, member::Member},
@@ -10,21 +10,21 @@ use {
     mosaik_protocol::consensus::Input,
 };
 
-/// The results of handshakes with a peer on the current lanes.
+/// Whether this node and a peer accepted each other in the handshakes on their current sub-streams.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evidence {
-    /// We accepted the peer's latest hello.
+    /// Whether this node accepted the peer's latest hello message as proof of membership.
     pub(super) is_proven: bool,
     /// The peer's latest reply was `NotAllowed`.
     pub(super) refuses_us: bool,
-    /// We rejected the peer's proof or tickets.
+    /// Whether this node rejected the peer's tickets or its proof of knowing the group key.
     pub(super) is_rejected: bool,
-    /// The nonce of the last hello whose tickets we refused, so that we send our proof only once.
+    /// The nonce of the last hello rejected for its tickets, kept to reply to each hello only once.
     pub(super) answered: u64,
 }
 
 impl Member {
-    /// Notifies the core and the application of whether this node is refused.
+    /// Checks whether a member refuses to admit this node, and tells consensus and the application.
     pub(super) fn review_refusals(&mut self, io: &mut Io) {
         if !self.admission.needs_tickets() {
             return;
@@ -46,7 +46,8 @@ impl Member {
                 );
             }
         }
-        // Report the refusal only if no member admits this node: the refuser may have stale keys.
+        // Tell the application only if no member admits this node. A single member that refuses it
+        // may just be validating tickets with outdated keys.
         let is_shut_out = self.bonds.values().all(|bond| bond.up.is_none());
         self.shared.set_refused(refuser.filter(|_| is_shut_out));
     }
@@ -60,7 +61,7 @@ impl Member {
         let may_write = match self.admission.of(&info) {
             Some(Ok(rights)) => rights.may_write(),
             Some(Err(_)) => return false,
-            // The cached validation has expired, so use the last known rights.
+            // There is no current ticket check for the peer, so use its last known permission.
             None => self.could_write(peer),
         };
         may_write && !info.observes(self.config.group_id()) || self.core.status().lineage.is_none()

@@ -20,7 +20,7 @@ use {
 /// Number of local digests retained for comparison with lagging members.
 const MAX_DIGESTS: usize = 64;
 
-/// A member's state digest at one command.
+/// A hash of a member's state after it applied a particular command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Statement {
     lineage: Digest,
@@ -32,9 +32,8 @@ struct Statement {
 pub(super) struct Digests {
     every: NonZero<u64>,
     lineage: Option<Digest>,
-    /// This member's most recent digests.
     own: BTreeMap<Index, Statement>,
-    /// Each peer's latest digest for a command not yet applied here.
+    /// The latest state digest of each peer that is ahead, to compare once this node catches up.
     ahead: BTreeMap<PeerId, Statement>,
 }
 
@@ -63,7 +62,7 @@ impl Digests {
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// If a digest is due, broadcasts it and compares it with those already received.
+    /// At fixed command intervals, broadcasts a hash of the state and compares it with the peers'.
     pub(super) fn broadcast_digest(&mut self) -> Result<(), Halted> {
         let index = self.committed().index();
         let Self { parts, digests, .. } = self;

@@ -29,13 +29,12 @@ use {
     tokio::sync::{Notify, broadcast},
 };
 
-/// Capacity of the event channel.
 const EVENTS_BACKLOG: usize = 256;
 
 /// The settings of a consumer.
 #[non_exhaustive]
 pub struct ConsumerConfig {
-    /// The stream.
+    /// The id of the stream to consume.
     pub stream_id: StreamId,
     /// Which items the consumer wants.
     pub criteria: Criteria,
@@ -231,7 +230,7 @@ impl<'s, D: Datum> Builder<'s, D> {
     }
 }
 
-/// A guard that advertises this consumer, so that new producers wait for it.
+/// Advertises this consumer in discovery until dropped, so new producers wait for it to subscribe.
 pub(super) struct Advertisement {
     streams: Streams,
     stream_id: StreamId,
@@ -321,7 +320,6 @@ impl<D> Shared<D> {
     }
 }
 
-/// A consumer's metrics, looked up once.
 pub(super) struct Meter {
     pub(super) active: metrics::Gauge,
     pub(super) producers: metrics::Gauge,

@@ -6,7 +6,7 @@ use {
     std::{collections::HashMap, error::Error},
 };
 
-/// Maximum number of disconnected consumers tracked individually.
+/// Maximum number of disconnected consumers tracked in case they resume. Others count as ended.
 const ABSENT_MAX: usize = 4_096;
 
 /// A successful delivery: every consumer that stayed subscribed received all its items.
@@ -52,7 +52,7 @@ impl Error for Undelivered {}
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Loss {
     pub(super) items: u64,
-    /// Whether an unknown number of further items is missing.
+    /// Whether an unknown number of items was lost in addition to those counted in `items`.
     pub(super) uncounted: bool,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct Tally {
     delivered: Delivered,
     lacking: usize,
     items: u64,
-    /// Resumable subscriptions, each with its announced loss and number of unconfirmed items.
+    /// Subscriptions that may resume, each with its known loss and its count of unconfirmed items.
     absent: HashMap<SubscriptionId, (Loss, u64)>,
 }
 
@@ -104,8 +104,8 @@ impl Tally {
         }
     }
 
-    /// Removes a resumed subscription and returns its announced loss. The new subscription accounts
-    /// for the unconfirmed items.
+    /// Stops tracking a subscription that has resumed, and returns the loss that was already known.
+    /// Its unconfirmed items are left out, because the resumed subscription now tracks them.
     pub(super) fn returned(&mut self, id: SubscriptionId) -> Option<Loss> {
         self.absent.remove(&id).map(|(announced, _)| announced)
     }

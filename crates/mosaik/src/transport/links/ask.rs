@@ -40,14 +40,14 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Number of requests between checks that a sub-stream's link is still the preferred one.
+/// How many requests a reused sub-stream carries between checks for a better connection.
 const REQUESTS_PER_CHECK: u32 = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Request<'c> {
     pub(crate) protocol: Protocol,
     pub(crate) resource: Digest,
-    /// The data on which the peer decides whether to accept the request.
+    /// Data sent ahead of the body. The peer uses it to decide whether to accept the request.
     pub(crate) greeting: Bytes,
     /// The payload, which is sent without waiting for the peer to accept the request.
     pub(crate) body: Bytes,
@@ -69,7 +69,8 @@ pub(crate) enum Unanswered {
     Unknown(LinkError),
 }
 
-/// The reason and request count that a peer packs into a 62-bit stream reset code.
+/// Why a peer reset a sub-stream, and how many requests it had started on it. Both values are
+/// packed into QUIC's 62-bit reset code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ended {
     code: u32,
@@ -100,8 +101,8 @@ impl Ended {
         }
     }
 
-    /// Returns whether request number `request` never started. That includes a refused request,
-    /// even if delivering the refusal timed out.
+    /// Returns whether this reset proves that the peer never started request number `request`. A
+    /// `HandshakeTimeout` code does: the peer sends it when it cannot deliver a refusal in time.
     const fn is_before(self, request: u32) -> bool {
         let is_unused =
             self.code == Success::REASON.code && self.requests != request % Self::MODULUS;
@@ -122,13 +123,11 @@ pub(crate) struct RequestStream {
 /// A response whose first part has arrived.
 #[derive(Debug)]
 pub(crate) struct Answering {
-    /// The first part of the response.
     pub(crate) reply: Bytes,
     line: RequestStream,
 }
 
 impl Answering {
-    /// Returns the reader for the rest of the response.
     pub(crate) const fn rest(&mut self) -> &mut Reader {
         &mut self.line.recv
     }
@@ -147,7 +146,8 @@ impl Answering {
 impl Links {
     /// Sends a request, and resolves when the peer begins to answer it.
     ///
-    /// Dials if there is no link, for at most `connect_within`. The response has no timeout.
+    /// If there is no link to the peer, dials it for up to `connect_within`. Waiting for the
+    /// response has no timeout.
     pub(crate) async fn ask(
         &self,
         addr: &EndpointAddr,
@@ -156,7 +156,7 @@ impl Links {
     ) -> Result<Answering, Unanswered> {
         if let Some(link) = self.hold(&addr.id) {
             match self.ask_on(link, request).await {
-                // The request raced with an idle close, so retry on a new link.
+                // The link may just have been closed for being idle, so retry on a new one.
                 Err(Unanswered::NotSent(_)) => {}
                 other => return other,
             }
@@ -206,7 +206,8 @@ impl Links {
         line.exchange(greeting.freeze(), request, reply_bytes).await
     }
 
-    /// Returns whether `line` uses the preferred link. Checks only periodically.
+    /// Returns whether `line` is on the connection that new sub-streams to its peer would use.
+    /// Checks once every `REQUESTS_PER_CHECK` requests, and returns `true` in between.
     pub(crate) fn is_current(&self, line: &RequestStream) -> bool {
         if !line.requests.is_multiple_of(REQUESTS_PER_CHECK) {
             return true;
@@ -217,7 +218,7 @@ impl Links {
 }
 
 impl RequestStream {
-    /// Sends `front` and the request body, and waits for the start of the response.
+    /// Sends the header bytes `front` and the request body, then waits for the response to start.
     async fn exchange(
         mut self,
         front: Bytes,
@@ -231,7 +232,7 @@ impl RequestStream {
                 request.is_sent.store(true, Ordering::Relaxed);
                 true
             }
-            // A peer that refuses stops reading, and sends its reason in the answer.
+            // The peer refused the request and stopped reading. Its answer will give the reason.
             Err(WriteError::Stopped(_)) => false,
             Err(error) => {
                 let lost = LinkError::Lost(error.to_string().into());
@@ -288,7 +289,6 @@ async fn answer(reader: &mut Reader, reply_bytes: usize) -> Result<Answer, ReadB
         return Err(ReadBodyError::TooLarge { len, max });
     }
     let body = reader.take(len).await?;
-    // Treat a malformed answer as a missing one.
     Answer::decode(&body).ok_or(ReadBodyError::Ended(ReadExactError::FinishedEarly(0)))
 }
 

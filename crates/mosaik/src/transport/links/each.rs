@@ -58,7 +58,7 @@ impl Conn {
         *self.holds.borrow() > 0
     }
 
-    /// Waits until all holds are released, and returns whether the connection is still open.
+    /// Waits until no `Hold` pauses the connection, and returns whether it is still open.
     pub(super) async fn wait_released(&self) -> bool {
         if !self.is_held() {
             return true;
@@ -69,7 +69,6 @@ impl Conn {
     }
 }
 
-/// Weak references to the registered watchers.
 #[derive(Default)]
 pub(super) struct Watchers(Mutex<Vec<Weak<Watcher>>>);
 
@@ -105,7 +104,7 @@ impl Links {
         self.0.watchers.add(watcher);
     }
 
-    /// Returns the peer's connections that are open and not held.
+    /// Returns the open connections to `peer`, except those paused by a `Hold`.
     pub(crate) fn each(&self, peer: &PeerId) -> Vec<LinkUse> {
         let table = self.0.table.lock();
         let theirs = table.links.get(peer).into_iter().flatten();

@@ -7,9 +7,9 @@ use {
 
 /// Maximum size of one read. iroh returns at most one packet's payload.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Chunks fetched per read for large values.
+/// Maximum number of chunks taken from the QUIC stream at once when reading a large value.
 const MAX_CHUNKS: usize = 64;
-/// Maximum preallocation, regardless of the declared length.
+/// Maximum bytes reserved up front for a value, however long the peer claims that it is.
 const MAX_PREALLOCATION: usize = 64 << 10;
 
 /// Reads one sub-stream, without copying values that lie within a single chunk.

@@ -18,7 +18,7 @@ pub(super) const USER: &str = "mosaik";
 pub(super) enum Request {
     /// A tunnel to a relay: either a lasting connection or a latency probe.
     Connect { to: RelayUrl, is_lasting: bool },
-    /// A plain HTTP request, with the head to forward to the server.
+    /// A plain HTTP request. `head` is the request line and headers to forward to the server.
     Other { to: RelayUrl, head: Vec<u8> },
 }
 
@@ -54,7 +54,7 @@ impl Request {
             return None;
         }
         if method == "CONNECT" {
-            // Only this header distinguishes lasting connections from probes.
+            // iroh sends this header for long-lived relay connections, but not for latency probes.
             let is_lasting = find("proxy-connection").is_some();
             let to = format!("https://{target}").parse().ok()?;
             return Some(Self::Connect { to, is_lasting });

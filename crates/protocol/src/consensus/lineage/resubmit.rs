@@ -22,28 +22,26 @@ use {
     mosaik_primitives::time::Instant,
 };
 
-/// The target and progress of a resubmission.
+/// The state of a member whose side lost a merge and that resends its commands to the winning side.
 #[derive(Debug)]
 pub(crate) struct Retired {
     pub(crate) winner: Lineage,
     pub(crate) contact: Option<Member>,
-    /// When the winner was last heard.
+    /// When this member last heard from the lineage that won the merge.
     pub(crate) heard: Instant,
-    /// How long a sealed lineage waits for a winner before continuing alone.
+    /// How long to wait for the winning side of the merge before continuing without it.
     pub(crate) grace: Duration,
-    /// The last entry to resubmit.
+    /// The index of the last log entry to send to the lineage that won the merge.
     pub(crate) upto: LogIndex,
     /// The last command to resubmit.
     pub(crate) limit: Index,
 
-    /// The current batch. The next one is read once the winner has committed it.
+    /// The commands being resubmitted. More are read once the winning lineage has committed these.
     pub(crate) batch: Option<Resubmit>,
-    /// The next entry to read.
     pub(crate) next: LogIndex,
-    /// The index of the next command to read.
     pub(crate) next_command: Index,
     pub(crate) resubmitted: u64,
-    /// The last command counted in `resubmitted`.
+    /// The index of the last command that is included in the `resubmitted` total.
     pub(crate) counted: Index,
     pub(crate) dropped: u64,
     pub(crate) retry_at: Instant,
@@ -54,14 +52,15 @@ impl Retired {
         self.retry_at
     }
 
-    /// Restarts the resubmission after the given prefix.
+    /// Restarts the resubmission at the first log entry that follows `after`.
     pub(crate) fn start_over(&mut self, after: Prefix, lacking: Option<Resubmit>) {
         self.next = after.index.next();
         self.next_command = after.commands.next();
         self.batch = lacking;
     }
 
-    /// Returns whether this member waits for others to resubmit commands that it has compacted.
+    /// Returns whether this member has compacted away the commands that are due next, and so has to
+    /// wait for other members to resubmit them.
     pub(crate) fn lacks_commands(&self) -> bool {
         self.batch
             .as_ref()
@@ -71,7 +70,7 @@ impl Retired {
 
 /// Soft limit on the command bytes in one batch.
 const BATCH_BYTES: usize = 1 << 20;
-/// Soft limit on the runs of operation ids in one batch; the last entry may exceed it.
+/// Soft limit on the ranges of consecutive operation ids in a batch. The last entry may exceed it.
 const BATCH_RUNS: usize = 256;
 
 impl Resubmit {
@@ -123,7 +122,7 @@ impl Core {
         self.seek(out);
     }
 
-    /// Reads the next batch, or joins the winner if no commands are left.
+    /// Reads the next batch of commands to resubmit. If none are left, joins the winning lineage.
     fn read_to_resubmit(&mut self, out: &mut Outputs) {
         loop {
             let Role::Retired(retired) = &self.role else {
@@ -140,7 +139,8 @@ impl Core {
             if cached.first().is_none_or(|first| first.index != from) {
                 let (log, config) = (&self.log, &self.config);
                 let purpose = Purpose::Resubmit;
-                // If too many reads are pending, the next tick retries.
+                // The entries are not in memory, so read them from the store. If too many reads are
+                // already pending, the next tick tries again.
                 self.fetches.ask(from, purpose, log, config, out);
                 return;
             }
@@ -161,7 +161,6 @@ impl Core {
         }
     }
 
-    /// Builds the next batch from the commands in `entries`, if there are any.
     fn make_batch(&mut self, entries: &[Entry]) {
         let Role::Retired(retired) = &mut self.role else {
             return;
@@ -201,7 +200,7 @@ impl Core {
         }
     }
 
-    /// Queries the winner for the current batch's progress. Returns `false` if there is no batch.
+    /// Asks the merge's winner whether it has the current batch. Returns `false` without a batch.
     fn ask_about_batch(&mut self, out: &mut Outputs) -> bool {
         let Role::Retired(retired) = &self.role else {
             return false;
@@ -224,7 +223,7 @@ impl Core {
         true
     }
 
-    /// As the winning leader: appends another lineage's commands in order, skipping duplicates.
+    /// On the leader that won a merge: appends the loser's commands in order, skipping duplicates.
     pub(crate) fn on_resubmit(
         &mut self,
         from: Member,
@@ -245,13 +244,14 @@ impl Core {
         let fits = counted == resubmit.commands.len() as u64
             && counted <= limits::ENTRY_COMMANDS as u64
             && command_bytes(&resubmit.commands) <= limits::ENTRY_BYTES / 2;
-        // Readers must not write, but older versions resubmit. Confirm and drop their batches.
+        // Read-only members running older versions also resubmit commands. They may not write, so
+        // acknowledge their batches without appending them.
         let report = self.survey.reports.get(&from.peer);
         let reads_only =
             report.is_some_and(|report| !report.votes() && report.hello.profile.is_none());
         if leading && fits && !reads_only && !resubmit.commands.is_empty() {
             if !self.has_capacity(self.backlog_entries()) {
-                // The sender will query again and resend the batch.
+                // The backlog is full, so drop the batch. Its sender will retry.
                 return;
             }
             self.append_resubmitted(resubmit);
@@ -333,7 +333,7 @@ impl Core {
             return;
         }
         if !leading {
-            // Ignore a redirect to this node: the sender means an earlier incarnation of it.
+            // If the sender names this node as leader, it means an earlier incarnation: ignore it.
             let leader = leader.filter(|leader| leader.peer != me);
             retired.contact = leader.or(retired.contact);
             return;

@@ -1,6 +1,6 @@
 //! Tracks the latest hello of each peer, and which in-memory voters have exited.
 //!
-//! None of this counts towards a quorum. It decides only whether a new lineage may begin.
+//! This information never affects quorums. It only decides whether a new log history may start.
 
 use {
     crate::consensus::{
@@ -17,7 +17,7 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// The latest hello of a linked peer.
+/// The latest hello message, in which a connected peer describes its state.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     pub(crate) member: Member,
@@ -27,7 +27,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Returns the peer's profile if it is trusted, which requires write permission.
+    /// Returns the profile from the peer's hello, if marked as trusted. Only writers are trusted.
     pub(crate) fn trusted(&self) -> Option<&Profile> {
         self.hello
             .profile
@@ -39,8 +39,8 @@ impl Report {
         self.hello.preference != Preference::Observer
     }
 
-    /// Returns whether the peer's lineage has ever had a leader. The log length is checked too,
-    /// because a restart can reset `formed`.
+    /// Returns whether the peer's log has ever had a leader. A restart can reset the peer's
+    /// `formed` flag, so a log with more than its initial entry also counts.
     pub(crate) fn has_state(&self) -> bool {
         !self.lineage.is_none() && (self.hello.formed || self.hello.last.index > LogIndex(1))
     }
@@ -54,7 +54,7 @@ pub(crate) struct Survey {
     /// The membership index for which `update_survey` last ran. `None` forces it to run again.
     noted: Option<LogIndex>,
     ask_at: Instant,
-    /// See [`Input::Connecting`](crate::consensus::Input::Connecting).
+    /// Whether a peer is connected that has neither sent a hello message nor been rejected yet.
     pub(crate) connecting: bool,
 }
 
@@ -92,8 +92,8 @@ impl Core {
         self.survey.noted = None;
     }
 
-    /// Returns the reports of peers that sent a hello recently. A leaderless member polls its
-    /// peers, so its reports cover every reachable peer.
+    /// Returns the latest hello of each peer heard from within the election timeout. A member
+    /// without a leader keeps asking for hellos, so in that case these are all reachable peers.
     pub(crate) fn in_reach(&self) -> impl Iterator<Item = &Report> {
         let since = self.leaderless.as_ref().map(|state| state.since);
         self.survey
@@ -112,7 +112,7 @@ impl Core {
         self.survey.reports.contains_key(peer)
     }
 
-    /// Returns the peers in reach that belong to this member's lineage.
+    /// Returns the latest hellos of the reachable peers that share this member's log history.
     pub(crate) fn fellows(&self) -> impl Iterator<Item = &Report> {
         self.in_reach()
             .filter(|report| report.lineage == self.lineage())
@@ -133,9 +133,9 @@ impl Core {
         self.links.is_subset(&known) && self.discovered.is_subset(&known)
     }
 
-    /// Returns how long to wait for peers before starting a lineage. The wait is longer if a peer
-    /// has sent no hello yet, especially a connected peer. It is bounded, so that non-members
-    /// cannot block the group.
+    /// Returns how long to wait for peers before starting a new log. The wait is longer if some
+    /// peer has not sent its hello, and longer still if that peer is connected. The wait is bounded
+    /// so that a non-member cannot keep the group from forming.
     pub(crate) fn peer_wait(&self) -> core::time::Duration {
         let factor = if self.has_heard_everyone() {
             1
@@ -147,7 +147,7 @@ impl Core {
         self.config.bootstrap_delay.saturating_mul(factor)
     }
 
-    /// Returns whether an in-memory voter has exited. `None` if it is not known to be in-memory.
+    /// Returns whether a voter without disk storage has exited, or `None` if not known to be one.
     pub(crate) fn fate(&self, voter: &Member) -> Option<Fate> {
         fate_in(&self.storing.hard().history.volatile, voter)
     }
@@ -156,7 +156,8 @@ impl Core {
         matches!(self.fate(voter), Some(Fate::Ended(_)))
     }
 
-    /// Updates the persisted ancestry and list of in-memory voters from the peers' hellos.
+    /// Uses the peers' hellos to update two stored records: the lineages from which this one
+    /// descends, and the voters that keep their state only in memory.
     pub(crate) fn update_survey(&mut self, out: &mut Outputs) {
         let index = Some(self.log.membership_index());
         if core::mem::replace(&mut self.survey.noted, index) == index || self.lineage().is_none() {
@@ -183,7 +184,8 @@ impl Core {
         if volatile != self.storing.hard().history.volatile {
             self.storing.change().history.volatile = volatile;
             if self.is_leader() {
-                // Share the list now: a short-lived voter may exit before other members meet it.
+                // Tell all peers now which voters keep their state only in memory, because such a
+                // voter may exit before the other members connect to it.
                 for peer in self.links.clone() {
                     self.say_hello(Member::new(peer, 0), false, out);
                 }
@@ -226,7 +228,8 @@ impl Core {
         Some(fate)
     }
 
-    /// Requests missing hellos from voters, and asks the driver to check silent voters' processes.
+    /// Periodically asks connected voters for their hello message if it is missing, and asks the
+    /// driver to check whether the processes of unresponsive voters are still running.
     pub(crate) fn survey_tick(&mut self, out: &mut Outputs) {
         if self.now < self.survey.ask_at || self.lineage().is_none() {
             return;
@@ -262,7 +265,7 @@ impl Core {
         }
     }
 
-    /// Records that a member has provably ended and its state is lost.
+    /// Handles proof that `member` has stopped and that its state is lost.
     pub(crate) fn on_ended(&mut self, member: Member, last: Position, out: &mut Outputs) {
         let fate = Fate::Ended(last);
         if self.log.membership().is_voter(&member) && self.fate(&member) < Some(fate) {
@@ -279,7 +282,7 @@ impl Core {
         {
             return;
         }
-        // The majority is provably gone, so do not wait for a timeout.
+        // Too many voters have exited to form a majority, so drop the leader without a timeout.
         if self.is_leader() || self.following.leader == Some(member) {
             self.become_follower(self.storing.hard().term, None, out);
         }

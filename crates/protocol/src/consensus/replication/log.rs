@@ -46,8 +46,8 @@ pub(crate) struct Log {
     edge: Mark,
     slots: VecDeque<Slot>,
     bytes: usize,
-    /// Memberships with the indices of their entries; non-empty once the lineage has an entry.
-    /// Those superseded by the applied index are dropped.
+    /// Each membership with the log index that introduced it. Non-empty once the log has an entry.
+    /// A membership is dropped after a newer one has been applied.
     memberships: Vec<(LogIndex, Membership)>,
     window: Window,
     seal: Option<(LogIndex, Seal)>,
@@ -76,7 +76,8 @@ impl Log {
         log
     }
 
-    /// Moves the base back, because the store also holds entries from before the snapshot.
+    /// Moves the log's start back to `base`, for a store that holds entries older than the
+    /// snapshot.
     pub(crate) fn reach_back(&mut self, base: Mark) {
         assert!(
             base.at.index <= self.base.at.index,
@@ -111,7 +112,8 @@ impl Log {
         self.slots.get(usize::try_from(at).ok()?)
     }
 
-    /// Returns the mark of `index`, if that entry is cached or directly precedes the cache.
+    /// Returns the position, command count and time at `index`. These are known only for the
+    /// entries in memory and the one just before them.
     pub(crate) fn mark(&self, index: LogIndex) -> Option<Mark> {
         if index == self.edge.at.index {
             return Some(self.edge);
@@ -183,7 +185,6 @@ impl Log {
             .map_or(&NOBODY, |(_, membership)| membership)
     }
 
-    /// Returns the index of the latest membership.
     pub(crate) fn membership_index(&self) -> LogIndex {
         self.memberships
             .last()
@@ -203,7 +204,7 @@ impl Log {
         &self.window
     }
 
-    /// If `lineage` is sealed, returns the seal's index and the lineage that won the merge.
+    /// If a merge ended `lineage`, returns the index of its final entry and the winning lineage.
     pub(crate) fn seal(&self, lineage: Lineage) -> Option<(LogIndex, Lineage)> {
         let (index, seal) = self.seal.as_ref()?;
         (seal.lineage == lineage).then_some((*index, seal.winner))
@@ -299,12 +300,12 @@ impl Log {
         }
     }
 
-    /// Prunes the deduplication window now that `applied` commands are applied.
+    /// Prunes the records used to detect duplicate commands, given the last applied command.
     pub(crate) fn forget_operations(&mut self, applied: Index) {
         self.window.forget(applied);
     }
 
-    /// Drops memberships that were no longer in force at `applied`.
+    /// Drops the memberships that a newer one had replaced by log index `applied`.
     pub(crate) fn forget_memberships(&mut self, applied: LogIndex) {
         let in_force = self
             .memberships

@@ -15,14 +15,14 @@ use {
     core::cmp::Reverse,
 };
 
-/// The maximum number of complementary intents tried per matching attempt. A candidate fails if an
-/// account cannot pay.
+/// The maximum number of opposite intents to try when matching an intent. More than one may be
+/// needed, because a match fails if either account cannot pay.
 const MAX_OPPOSITE: usize = 16;
-/// The maximum number of candidates tried for each position in a three-party ring.
+/// The maximum number of intents tried for each counterparty of a circular trade among three users.
 const MAX_RINGS: usize = 16;
 
-/// Returns the bonus that `other` transfers to the intent's signer, in the token that ranks quotes.
-/// Returns `None` if the intent's terms exclude `other`.
+/// Returns the bonus that the counterparty's message `other` pays to the signer of `pending`, in
+/// the token by which quotes are compared. Returns `None` if `other` violates the intent's terms.
 pub(super) fn gain(pending: &Pending, other: &Payload) -> Option<u128> {
     let (payload, terms) = (pending.signed.payload(), &pending.terms);
     let account = &payload.signer_id;
@@ -51,8 +51,8 @@ fn accept_each_other(one: &Pending, other: &Pending) -> bool {
 }
 
 impl Auction {
-    /// Ends the current round of a pending intent by matching it, abandoning it or opening another
-    /// window.
+    /// Ends an intent's period for collecting quotes. The intent is then matched, abandoned, or
+    /// given another period.
     pub(super) fn clear(&mut self, hash: Hash) {
         let pending = &self.state.pending[&hash];
         let payload = pending.signed.payload();
@@ -117,7 +117,7 @@ impl Auction {
             .any(|quote| self.settle(vec![signed.clone(), quote]))
     }
 
-    /// Returns other users' intents that complement `pending`, oldest first.
+    /// Returns other users' intents that offer the exact opposite trade to `pending`, oldest first.
     fn opposite(&self, pending: &Pending) -> Vec<Verified> {
         let Some(complement) = pending.imbalance.complement() else {
             return Vec::new();

@@ -21,7 +21,7 @@ pub(super) struct State {
     pub(super) now_ms: u64,
     pub(super) swept_ms: u64,
     pub(super) position: u64,
-    /// The last arrival number assigned to a request, intent or quote.
+    /// A counter that numbers requests, intents and quotes in order of arrival.
     sequence: u64,
     pub(super) next_settlement: u64,
     pub(super) lease: Option<(Hash, u64)>,
@@ -46,7 +46,7 @@ pub(super) struct Asked {
     pub(super) request: Request,
     pub(super) opened_ms: u64,
     pub(super) sequence: u64,
-    /// The quote window or, once `closed`, the time that the user has to choose a quote.
+    /// The period for collecting quotes or, once `closed` is set, for the user to choose one.
     pub(super) window: Window,
     pub(super) closed: bool,
     pub(super) quotes: Vec<Hash>,

@@ -9,13 +9,13 @@ use {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Account {
     pub(super) balances: Amounts,
-    /// Whether each key may sign. `false` is stored only to revoke an implicit account's own key.
+    /// Whether each key may sign. `false` occurs only for an implicit account (one named after a
+    /// public key), to record that this key was revoked.
     pub(super) keys: BTreeMap<PublicKey, bool>,
     pub(super) nonces: Nonces,
 }
 
 impl Account {
-    /// The maximum number of keys that an account may add.
     pub(super) const MAX_KEYS: usize = 100;
 
     pub(super) fn is_empty(&self) -> bool {
@@ -32,7 +32,7 @@ pub(super) struct Nonces {
 }
 
 impl Nonces {
-    /// The maximum number of nonces without a deadline per account.
+    /// The maximum number of non-expiring nonces that one account may use.
     const MAX_RANDOM: usize = 100_000;
 
     fn deadline(nonce: &Nonce) -> Option<Deadline> {
@@ -54,7 +54,7 @@ impl Nonces {
         };
     }
 
-    /// Returns whether the account may use another nonce without a deadline.
+    /// Returns whether the account is below its limit of non-expiring nonces.
     pub(super) fn has_capacity(&self) -> bool {
         self.random.len() < Self::MAX_RANDOM
     }

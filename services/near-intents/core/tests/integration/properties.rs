@@ -30,7 +30,7 @@ enum Act {
         valid_ms: u64,
         rounds: Option<u32>,
     },
-    /// Quotes the exact counterpart of a pending intent, plus a bonus of `gift`.
+    /// A solver offers the exact opposite trade for a pending intent, plus a bonus of `gift`.
     Quote {
         person: u8,
         nonce: u64,
@@ -38,7 +38,7 @@ enum Act {
         gift: u128,
         valid_ms: u64,
     },
-    /// Quotes amounts that differ from the exact counterpart by `off`.
+    /// A solver offers a trade that misses the exact opposite of a pending intent by `off`.
     WrongQuote {
         person: u8,
         nonce: u64,
@@ -111,7 +111,6 @@ struct Run {
     auction: Auction,
     log: Vec<(u64, Command)>,
     now_ms: u64,
-    /// Statuses that must not change any more.
     decided: BTreeMap<Hash, Status>,
     /// The accepted quotes, as `(subject hash, quote hash)`.
     quoted: BTreeSet<(Hash, Hash)>,
@@ -136,7 +135,8 @@ impl Run {
         .unwrap()
     }
 
-    /// Returns a pending intent and its counterpart, with the solver's payment changed by `off`.
+    /// Picks a pending intent and returns it with the balance changes of the opposite trade. `off`
+    /// is added to each negative change, which is an amount that the solver pays.
     fn complement(
         &self,
         subject: prop::sample::Index,
@@ -322,7 +322,7 @@ impl Run {
         for quote in quotes.filter(|quote| gain(quote) > gain(other)) {
             let batch = [user.clone(), quote.clone()];
             let soon = Deadline::from_millis(self.now_ms + 1000);
-            // Check the solver's current balance, because simultaneous matches may have spent it.
+            // A better quote may lose if its solver spent the funds on another match meanwhile.
             let able = self
                 .auction
                 .ledger()
@@ -369,7 +369,7 @@ proptest! {
                 (other, _) = start(pips);
                 other.restore(&mut saved.as_slice()).unwrap();
             }
-            // Round-trip the command, as replication would.
+            // Serialize and deserialize the command, as replication would.
             let command = postcard::to_stdvec(command).unwrap();
             other.apply(*time_ms, postcard::from_bytes(&command).unwrap());
         }

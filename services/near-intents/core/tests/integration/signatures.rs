@@ -26,7 +26,7 @@ fn near_messages_hash_with_and_without_a_callback() {
     );
 }
 
-/// The example of SEP-53.
+/// Uses the test vector from SEP-53, Stellar's standard for signed messages.
 #[test]
 fn stellar_messages_are_verified() {
     let key = data_encoding::BASE32

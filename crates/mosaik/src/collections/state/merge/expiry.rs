@@ -11,18 +11,19 @@ use {
     std::collections::HashMap,
 };
 
-/// The TTL of an entry that a write from the losing side sets or depends on.
+/// The time to live of an entry that was written or relied on by the side that lost a merge.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ttl {
     key: Vec<u8>,
-    /// Milliseconds left on the losing side. `None` if a later write uses the entry.
+    /// The entry's remaining time to live, in milliseconds, on the side that lost the merge. `None`
+    /// if a later replayed write uses the entry, which therefore must not expire yet.
     left: Option<u64>,
     /// Whether the entry already had a TTL, which the write did not shorten.
     is_renewal: bool,
 }
 
 impl Trailer {
-    /// Returns whether the losing side would keep an entry for longer than `state` does.
+    /// Returns whether any entry had more time to live on the merge's losing side than in `state`.
     pub(super) fn outlives(&self, state: &impl State) -> bool {
         let left = |key| state.timers()?.left(key);
         self.ttls
@@ -76,7 +77,7 @@ impl<'a, S: State> Timeline<'a, S> {
         }
     }
 
-    /// Returns the TTLs to send with the operation at `index`.
+    /// Returns the remaining TTLs of the entries that `operation` uses, for the merge's winner.
     pub(super) fn ttls(&self, index: u64, operation: &S::Operation<'_>) -> Vec<Ttl> {
         let renewed = self.journal.read(index);
         let ttls = S::Merge::keys(operation).into_iter().filter_map(|key| {
@@ -96,7 +97,8 @@ impl<'a, S: State> Timeline<'a, S> {
     }
 }
 
-/// An entry of the winning side, saved before a write from the losing side is applied.
+/// An entry's state on the side that won a merge, saved before a write of the losing side is
+/// replayed on it.
 pub(crate) struct Before {
     ttl: Ttl,
     item: Option<Item>,
@@ -108,7 +110,8 @@ impl<S: State> Content<S> {
         self.state.timers()?.get(key)
     }
 
-    /// Saves the entries whose TTLs `trailer` lists. Call before applying the trailer's command.
+    /// Saves the current state of the entries listed in `trailer`, the merge metadata of a command
+    /// from the losing side. Call this before applying that command.
     pub(crate) fn before_carried(&self, trailer: &[u8]) -> Vec<Before> {
         let ttls = Trailer::read(trailer).unwrap_or_default().ttls.into_iter();
         ttls.map(|ttl| Before {
@@ -119,8 +122,9 @@ impl<S: State> Content<S> {
         .collect()
     }
 
-    /// Shortens TTLs to the time that remained on the losing side. If the winning side already held
-    /// the same value, it may have renewed the entry, so its deadline is the lower bound.
+    /// After a merge, shortens each TTL to the time that remained on the losing side. If the
+    /// winning side held the same value, it may have renewed it, so the entry lives at least as
+    /// long as it would have there.
     pub(crate) fn shorten_ttls(&mut self, entries: Vec<Before>) {
         for Before { ttl, item, timer } in entries {
             let Some(now) = S::Merge::item(&self.state, &ttl.key) else {
@@ -131,7 +135,7 @@ impl<S: State> Content<S> {
                 return;
             };
             if ttl.is_renewal && is_same && timer.is_none() {
-                // Undo the renewal, because the winning side made the entry permanent.
+                // The entry had no TTL on the winning side, so drop the one that the replay set.
                 timers.remove(&ttl.key);
             } else if timers.get(&ttl.key) != timer {
                 timers.allow_shortening(&ttl.key, timer.filter(|_| is_same), ttl.is_renewal);

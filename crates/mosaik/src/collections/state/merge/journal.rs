@@ -17,7 +17,7 @@ const OVERHEAD: usize = 48;
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) found: Vec<Item>,
-    /// Items whose time to live ended just before the command.
+    /// Items that expired just before the command was applied.
     pub(crate) expired: Vec<Item>,
     /// Items with a time to live that the command renewed, or depended on without a change.
     pub(crate) read: Vec<Item>,
@@ -35,7 +35,7 @@ impl Findings {
     }
 }
 
-/// Items with the index of their command, oldest first.
+/// Items, each with the log index of the command for which it was recorded, oldest first.
 type Records = VecDeque<(u64, Item)>;
 
 fn of_command(records: &Records, index: u64) -> impl Iterator<Item = &Item> {
@@ -45,7 +45,7 @@ fn of_command(records: &Records, index: u64) -> impl Iterator<Item = &Item> {
         .map_while(move |(of, item)| (*of == index).then_some(item))
 }
 
-/// The [`Findings`] of the most recent commands.
+/// Records the items that recent commands replaced, removed or depended on, for use in a merge.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
     found: Records,
@@ -65,7 +65,7 @@ impl Journal {
         }
     }
 
-    /// Moves the next command's `findings` into the journal, leaving the buffers empty for reuse.
+    /// Records `findings` for the command at log index `index`, and empties `findings` for reuse.
     pub(crate) fn add(&mut self, index: u64, findings: &mut Findings) {
         for (records, items) in [
             (&mut self.found, &mut findings.found),
@@ -101,12 +101,13 @@ impl Journal {
         }
     }
 
-    /// Returns the items that command `index` replaced or removed, or `None` if they were evicted.
+    /// Returns the items that command `index` replaced or removed, or `None` if the journal no
+    /// longer reaches back to that command.
     pub(super) fn found(&self, index: u64) -> Option<Vec<Item>> {
         (index > self.forgotten).then(|| of_command(&self.found, index).cloned().collect())
     }
 
-    /// Returns the keys of the items with a time to live that a command depended on.
+    /// Returns the keys of the expiring items that the command at log index `index` depended on.
     pub(super) fn read(&self, index: u64) -> HashSet<&[u8]> {
         of_command(&self.read, index).map(Item::key).collect()
     }
@@ -116,7 +117,6 @@ impl Journal {
         self.found.iter().chain(&self.read)
     }
 
-    /// The expired items by key, oldest first.
     pub(super) fn expired(&self) -> HashMap<&[u8], Vec<&(u64, Item)>> {
         let mut by_key = HashMap::<_, Vec<_>>::new();
         for record in &self.expired {

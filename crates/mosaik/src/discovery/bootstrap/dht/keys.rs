@@ -9,7 +9,8 @@ use {
 /// The domain separation string for key derivation.
 const CONTEXT: &str = "mosaik discovery dht v1";
 
-/// The number of a two-hour period. DHT keys change each epoch, so attackers cannot keep a slot.
+/// The number of a two-hour period. The DHT keys change with each period, so that an attacker
+/// cannot permanently occupy the locations where nodes publish their records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Epoch(u64);
 
@@ -29,16 +30,16 @@ pub(super) struct InfoHash(pub(super) [u8; 20]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SlotId {
     pub(super) epoch: Epoch,
-    /// The slot number, announced as a port. At least 1,025, to avoid looking like a port scan.
+    /// The slot's number, which is published in the port field of a DHT announcement. It is at
+    /// least 1,025, so that announcements do not look like a port scan.
     pub(super) number: u16,
 }
 
-/// The keys for reading and writing a slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Slot {
     /// The seed of the ed25519 key that signs the slot's content (BEP 44).
     pub(super) signing: Digest,
-    /// Encrypts the record.
+    /// The key that encrypts the node's record in this slot.
     pub(super) cipher: Digest,
 }
 

@@ -44,7 +44,6 @@ pub(super) struct Location {
     network: String,
 }
 
-/// An open rendezvous directory.
 #[derive(Debug)]
 pub(super) struct Directory(pub(super) OwnedFd);
 
@@ -106,7 +105,7 @@ impl Location {
     }
 }
 
-/// Returns the user's base directories for notes.
+/// Returns the base directories under which this user's nodes advertise their addresses.
 ///
 /// Environments differ: cron jobs lack `XDG_RUNTIME_DIR`, and services may have their own temporary
 /// directory. Using all candidates gives any two processes one in common. `MOSAIK_RUNTIME_DIR`
@@ -121,7 +120,7 @@ fn bases(
         return vec![only.join("mosaik")];
     }
     let session = from_env("XDG_RUNTIME_DIR");
-    // The usual location, in case the variable is unset.
+    // Also try the usual value of `XDG_RUNTIME_DIR`, in case that variable is unset.
     let usual = PathBuf::from(format!("/run/user/{user}"));
     let mut bases: Vec<_> = session
         .into_iter()
@@ -207,7 +206,7 @@ fn open_existing(
 }
 
 impl Directory {
-    /// Returns the peers that have a note file in this directory, in no particular order.
+    /// Returns the peers that have an address file in this directory, in no particular order.
     pub(super) fn peers(&self) -> Result<Vec<PeerId>, Errno> {
         let mut peers = Vec::new();
         for name in self.names()? {
@@ -236,7 +235,7 @@ impl Directory {
         Ok(names)
     }
 
-    /// Removes an old temporary file left by a process that exited while writing a note.
+    /// Removes an old temporary file, left by a process that exited while writing its addresses.
     fn remove_leftover(&self, name: &str) {
         let Ok(status) = fs::statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW) else {
             return;
@@ -253,7 +252,7 @@ impl Directory {
         }
     }
 
-    /// Reads a peer's note file. Returns `None` if it is missing or unreadable.
+    /// Reads the file in which `peer` advertises its addresses, or returns `None` if that fails.
     pub(super) fn read(&self, peer: &PeerId) -> Option<Vec<u8>> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = fs::openat(&self.0, peer.to_string(), flags, Mode::empty()).ok()?;
@@ -269,7 +268,7 @@ impl Directory {
         Some(bytes)
     }
 
-    /// Atomically replaces the peer's note.
+    /// Atomically replaces the file in which `peer` advertises its addresses.
     pub(super) fn write(&self, peer: &PeerId, note: &[u8]) -> std::io::Result<()> {
         let name = peer.to_string();
         let temporary = format!(".{name}");
@@ -286,7 +285,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Removes a peer's note, if it is there.
+    /// Removes the file in which `peer` advertises its addresses, if it exists.
     pub(super) fn remove(&self, peer: &PeerId) {
         // Ignore errors, because another node may have removed the file already.
         let _ = fs::unlinkat(&self.0, peer.to_string(), AtFlags::empty());
@@ -318,7 +317,7 @@ pub(in crate::discovery) mod tests {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     }
 
-    /// Returns the directories that user 7 uses in the given environment.
+    /// Returns the base directories chosen in the given environment, for an arbitrary user id (7).
     fn used(env: &[(&str, &str)], temporary: &str, has_session: bool) -> Vec<PathBuf> {
         let from_env = |name: &str| {
             let value = env.iter().find(|(key, _)| *key == name);
@@ -357,7 +356,7 @@ pub(in crate::discovery) mod tests {
                 "{one:?} {other:?}"
             );
         }
-        // Directories are deduplicated, and the override excludes all others.
+        // No directory is listed twice, and `MOSAIK_RUNTIME_DIR` replaces all the others.
         assert_eq!(told[2].len(), 2);
         let private = used(
             &[("MOSAIK_RUNTIME_DIR", "/mine"), ("XDG_RUNTIME_DIR", "/x")],

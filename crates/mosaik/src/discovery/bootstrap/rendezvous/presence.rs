@@ -16,7 +16,7 @@ use {
     },
 };
 
-/// How long a stopped node's file is kept after a sweep first finds it unlocked.
+/// How long a lock file is kept after `Presence::sweep` first finds that its node has stopped.
 const RETENTION: Duration = Duration::from_hours(24);
 /// The retention period in a directory with more than [`MANY_FILES`] files.
 const SHORT_RETENTION: Duration = Duration::from_mins(10);
@@ -28,7 +28,8 @@ pub(crate) struct Presence {
     _locks: Vec<File>,
 }
 
-/// The name includes the boot id, because files on a cloned or shared disk would appear unlocked.
+/// Returns the name of a node's lock file. The name includes the kernel's boot id, because a
+/// running node's file would look unlocked to another machine that shares or cloned the disk.
 fn file_name(process: ProcessId) -> String {
     static BOOT: LazyLock<String> = LazyLock::new(|| {
         std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
@@ -42,7 +43,7 @@ fn open(directory: &Directory, name: &str, flags: OFlags) -> io::Result<File> {
 }
 
 fn directories() -> impl Iterator<Item = Directory> {
-    // Skip unusable directories silently, because the rendezvous already reports them.
+    // Skip unusable directories silently: local peer discovery already reports them.
     Location::of_processes().filter_map(|location| location.open().ok())
 }
 
@@ -130,7 +131,7 @@ mod tests {
         let presence = Presence::announce(process);
         Presence::sweep();
         assert_eq!(Presence::is_running(process), Some(true));
-        // Unlock explicitly, because another test's child process may share the descriptors.
+        // Closing may not unlock the files, since another test's child process can inherit them.
         let Presence { _locks: locks } = presence;
         for lock in locks {
             lock.unlock().unwrap();

@@ -1,7 +1,7 @@
 //! [`Fetch`]: downloads a snapshot from one or more members.
 //!
-//! One member is asked first. If nothing has been committed since, others have an identical
-//! snapshot and share the load. Disconnected and unresponsive members are dropped.
+//! The download starts with one member. If no further commands have been committed, other members
+//! can serve parts of an identical snapshot. Disconnected and unresponsive members are dropped.
 //!
 //! The caller sends the requests and restores the snapshot.
 
@@ -27,11 +27,13 @@ use {
 const IN_FLIGHT: usize = 8;
 /// Maximum number of additional members to download the same snapshot from.
 const MAX_EXTRA_SOURCES: usize = 3;
-/// A snapshot with fewer parts is fetched from one member, so that the others need not save it.
+/// Minimum number of missing parts for downloading a snapshot from several members. Each member
+/// must first save a snapshot of its own, which is not worth it for a small download.
 const MIN_PARTS_TO_SHARE: usize = 16;
-/// Parts requested per second (48 MiB/s) while the group commits, to leave capacity for commits.
+/// Rate limit for snapshot parts (48 MiB/s), applied while the group is committing commands so that
+/// the download does not slow them down.
 const PARTS_PER_SECOND: f64 = 192.0;
-/// How long the parts of an abandoned fetch are kept.
+/// How long the snapshot parts of an abandoned download are kept for reuse by the next one.
 const LEFTOVER_TTL: Duration = Duration::from_secs(30);
 /// Retry delay after every member has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -51,7 +53,7 @@ impl LeftoverParts {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeouts {
-    /// Timeout for a snapshot offer, including the time to save the snapshot.
+    /// How long a member may take to save a snapshot and report that it is available.
     pub(super) state: Duration,
     /// Timeout for one part.
     pub(super) part: Duration,
@@ -70,13 +72,11 @@ enum Stage {
 /// The progress of a snapshot download.
 #[derive(Debug)]
 struct Parts {
-    /// The member that was asked first.
     first: PeerId,
     position: Cursor,
     all: Vec<UniqueId>,
     /// Parts not yet requested.
     missing: VecDeque<UniqueId>,
-    /// Members that serve this snapshot.
     sources: BTreeMap<PeerId, Source>,
     /// Additional members asked for the same snapshot.
     invited: Option<BTreeSet<PeerId>>,
@@ -89,9 +89,8 @@ struct Parts {
 /// A member that serves the snapshot.
 #[derive(Debug)]
 struct Source {
-    /// Outstanding part requests.
     in_flight: HashSet<UniqueId>,
-    /// Start of the timeout: when the member last sent a part, or got a request while idle.
+    /// When the member's timeout started: at its last reply, or when it was asked while idle.
     since: Instant,
 }
 
@@ -109,7 +108,7 @@ impl Parts {
         self.missing.is_empty() && self.sources.values().all(|one| one.in_flight.is_empty())
     }
 
-    /// Removes a source and requeues its parts.
+    /// Stops downloading from `peer`, and queues its unanswered part requests for other members.
     fn lose(&mut self, peer: &PeerId) {
         let lost = self.sources.remove(peer).map(|source| source.in_flight);
         for part in lost.into_iter().flatten() {
@@ -130,7 +129,6 @@ impl Parts {
         }
     }
 
-    /// Returns the next part requests.
     fn requests(&mut self, now: Instant) -> Vec<(PeerId, Wanted)> {
         let mut requests = Vec::new();
         let peers: Vec<_> = self.sources.keys().copied().collect();
@@ -146,7 +144,8 @@ impl Parts {
             let mut next: Vec<_> = self.missing.drain(..capacity.min(allowed)).collect();
             self.asked += next.len();
             if self.missing.is_empty() && next.is_empty() && was_idle {
-                // Give an idle source the parts still awaited from others, which may be slow.
+                // All parts have been requested and this member is idle. Ask it too for the parts
+                // that have not arrived, in case the other members are slow.
                 next = open;
             }
             if was_idle {
@@ -167,14 +166,12 @@ pub(super) enum Wanted {
     Part(UniqueId),
 }
 
-/// A snapshot download.
 #[derive(Debug)]
 pub(super) struct Fetch {
-    /// The minimum index that the snapshot must cover.
+    /// The snapshot must include all commands up to at least this index.
     min_index: Index,
     timeouts: Timeouts,
     stage: Stage,
-    /// Parts received from any source.
     received: HashMap<UniqueId, Bytes>,
     /// Members that have failed in this round of attempts.
     tried: BTreeSet<PeerId>,
@@ -251,7 +248,7 @@ impl Fetch {
         }
     }
 
-    /// Asks additional members for the same snapshot, once.
+    /// Asks more members to serve the same snapshot and share the load. Does so once per download.
     fn invite(&mut self, peers: &[PeerId]) -> Vec<(PeerId, Wanted)> {
         let Stage::Parts(parts) = &mut self.stage else {
             return Vec::new();
@@ -282,7 +279,7 @@ impl Fetch {
         Some((peer, Wanted::State))
     }
 
-    /// Drops a member and continues with any remaining sources.
+    /// Stops downloading from `peer`, and continues with any other members that serve the snapshot.
     fn give_up(&mut self, peer: PeerId, now: Instant) {
         if let Stage::Parts(parts) = &mut self.stage {
             parts.lose(&peer);
@@ -387,7 +384,6 @@ impl Fetch {
         Some((parts.first, parts.position, State(all.collect())))
     }
 
-    /// Finishes the fetch after a successful restore.
     pub(super) fn done(&mut self) {
         self.stage = Stage::Idle;
         self.received.clear();

@@ -27,7 +27,7 @@ async fn several_members_share_the_work_and_order_is_kept() {
         world.check(Index::from(10_000));
         let served: Vec<_> = world.others.iter().map(|other| other.served).collect();
         assert_eq!(served.iter().sum::<usize>(), 10_000);
-        // With reversed delivery, the session may finish before the earliest replies arrive.
+        // Every member should serve a share, unless reordering delays its replies past the end.
         let shared = served.iter().all(|served| *served >= 1_000);
         assert!(shared || reordered, "{served:?}");
     }
@@ -212,8 +212,8 @@ fn behaviors() -> impl Strategy<Value = Vec<Behavior>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    // Use batches of at least two commands. A single command with a shifted index can look like a
-    // valid response to another request, and members do not verify each other's commands.
+    // `batch` starts at 2. With one command per batch, a faulty reply whose index is off by one
+    // could pass as the reply to another request, since the commands themselves are not verified.
     #[test]
     fn one_honest_member_is_enough(
         others in behaviors(),

@@ -46,9 +46,9 @@ pub(super) enum Saves {
     #[default]
     Not,
     Yes,
-    /// Saves only through `freeze`.
+    /// The machine saves snapshots only from a copy of its state, made by `freeze`.
     Copied,
-    /// Saves but does not restore.
+    /// The machine can save snapshots, but cannot restore them.
     Only,
     /// Panics in `restore`.
     Panics,
@@ -117,19 +117,19 @@ impl StateMachine for Notes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behavior {
     Honest,
-    /// Reports its availability, then stops answering.
+    /// Says which commands it has, then stops answering.
     Silent,
     /// Advertises commands but sends empty responses.
     Refuses,
     /// Sends fewer commands than its response's range covers.
     Miscounts,
-    /// Shifts the response's range by one.
+    /// Replies with a range of log indices that is off by one.
     Shifts,
     /// Sends more than it was asked for.
     Overdoes,
     /// Sends commands with decreasing terms.
     TermsFall,
-    /// Sends terms that are later than the log's.
+    /// Sends commands with higher terms than they have in the log.
     TermsRise,
     /// Sends the wrong number of timestamps.
     TimesMiscount,
@@ -230,7 +230,7 @@ pub(super) struct Member {
     provider: Option<LogReplayProvider<Notes>>,
     /// Number of snapshot parts sent.
     pub(super) parts: usize,
-    /// Why its session gave up.
+    /// The reason why this member's catch-up session failed, if it did.
     pub(super) failed: Option<String>,
 }
 
@@ -343,7 +343,6 @@ impl SyncProviderContext<Sync> for Member {
     }
 }
 
-/// The member that catches up, and the others.
 pub(super) struct World {
     pub(super) joiner: Member,
     pub(super) others: Vec<Member>,
@@ -406,13 +405,12 @@ impl World {
         }
     }
 
-    /// Removes the joiner's bond with a member.
     pub(super) fn lose(&mut self, other: usize) {
         let id = self.others[other].id();
         self.joiner.bonds.remove(&id).unwrap();
     }
 
-    /// Creates a session that targets the first peer's committed position.
+    /// Creates a session in which the joining node catches up to the first peer's last commit.
     pub(super) fn session(&mut self, sync: &Sync) -> LogReplaySession<Notes> {
         let target = self.others[0].committed;
         sync.create_session(&mut self.joiner, target, target.index(), Vec::new())
@@ -452,7 +450,6 @@ impl World {
         }
     }
 
-    /// Delivers the joiner's requests and queues the responses.
     fn ask(&mut self, cx: &mut Context<'_>) {
         let joiner = self.joiner.id();
         for (to, message) in core::mem::take(&mut self.joiner.outbox) {
