@@ -24,7 +24,7 @@ use std::{
 const USAGE: &str = "usage: cargo xtask \
      <test [FILTER...] | tidy | examples | outside | soak [RUNS] | faults [MINUTES] | fuzz [SECONDS [TARGET]] | image [STARTS] \
      | lifecycles [RUNS HISTORIES] | upgrade OLD_TOOL | release [CHECK]>";
-/// Default lengths of the long runs.
+/// Default run counts and durations for `soak`, `faults`, `lifecycles` and `fuzz`.
 const SOAK_RUNS: u32 = 20;
 const FAULTS_MINUTES: f64 = 30.0;
 const LIFECYCLE_RUNS: u32 = 20;

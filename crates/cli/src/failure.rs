@@ -23,7 +23,6 @@ impl Failure {
         }
     }
 
-    /// Creates a failure for invalid arguments.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),

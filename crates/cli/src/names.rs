@@ -112,7 +112,6 @@ pub(crate) fn oddity(name: &str) -> Option<Oddity<'_>> {
     Some(Oddity { name, what })
 }
 
-/// Matches whitespace, control characters and zero-width characters.
 fn is_space(letter: char) -> bool {
     letter.is_whitespace() || letter.is_control() || has_no_width(letter)
 }

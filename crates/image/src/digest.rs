@@ -6,7 +6,6 @@ use {
     std::{fs, path::Path},
 };
 
-/// Returns the SHA-256 digest of `content` in hexadecimal.
 pub(crate) fn sha256(content: &[u8]) -> String {
     hex::encode(digest(&SHA256, content))
 }

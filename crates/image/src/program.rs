@@ -8,8 +8,8 @@ use {
 /// Path of the program in the guest.
 pub(crate) const PATH: &str = "app/program";
 
-/// Adds the program, and its shared libraries at their host paths. Libraries already in the root
-/// file system are kept, to avoid mixing releases.
+/// Adds the program to the image, and its shared libraries at the same paths as on the host.
+/// Libraries that the image already has are not replaced, to avoid mixing distribution releases.
 pub(crate) fn add(program: &Path, files: &mut Files) -> Result<(), Error> {
     files.add_file(program, PATH)?;
     for library in libraries(program)? {

@@ -48,8 +48,8 @@ pub trait Datum: Sized + Send + 'static {
     /// Decodes a value.
     fn decode(bytes: &[u8]) -> Result<Self, Self::DecodeError>;
 
-    /// Appends the encoded value to `buffer`, which is unchanged on error. Serde types need no
-    /// intermediate buffer.
+    /// Appends the encoded value to `buffer`, which is unchanged on error. The implementation for
+    /// Serde types overrides this to write into `buffer` directly.
     #[doc(hidden)]
     fn encode_into(&self, buffer: &mut BytesMut) -> Result<(), EncodeError> {
         let bytes = self.encode().map_err(|error| {

@@ -94,9 +94,9 @@ pub struct View {
 /// A command that a client waits for.
 #[derive(Clone, Copy, Debug)]
 pub struct Waiting {
-    /// The operation's id in the history.
+    /// The operation's id in the recorded history of client operations.
     pub operation: OperationId,
-    /// The command's tag.
+    /// The command's id, which is unique within a run.
     pub tag: u64,
     /// The reply, once the state machine has applied the command.
     pub reply: Option<Reply>,
@@ -107,7 +107,7 @@ pub struct Waiting {
 /// A strong read that a client waits for.
 #[derive(Clone, Copy, Debug)]
 pub struct WaitingRead {
-    /// The operation's id in the history.
+    /// The operation's id in the recorded history of client operations.
     pub operation: OperationId,
     /// The key of the register to read.
     pub key: u8,
@@ -129,7 +129,7 @@ pub struct Sync {
 /// The data that a completed sync has made durable.
 #[derive(Clone, Debug)]
 pub enum Confirms {
-    /// The core's writes up to this token.
+    /// All writes that the consensus core requested, up to the request with this token.
     Writes(Token),
     /// A local snapshot, and the index up to which the log may be compacted.
     Taken(Box<SnapshotMeta>, LogIndex),
@@ -172,7 +172,7 @@ pub struct Node {
     pub machine: Machine,
     /// Index of the last entry that the machine has applied.
     pub applied: LogIndex,
-    /// Lineage that the machine belongs to.
+    /// The lineage (history of the group) whose entries the state machine has applied.
     pub lineage: Lineage,
     /// The lineage and term in which the node was last leader, if ever.
     pub led: Option<(Lineage, Term)>,
@@ -188,9 +188,9 @@ pub struct Node {
     pub syncing: VecDeque<Sync>,
     /// The number of syncs delayed by a stalled disk or a paused process.
     pub overdue: usize,
-    /// The true time of the next scheduled tick.
+    /// When the core's timer next fires, in simulation time rather than by the node's own clock.
     pub wake_at: Option<Nanos>,
-    /// The current millisecond and the count of expired deadlines set in it, to detect busy loops.
+    /// Detects busy loops: `(millisecond, count)` of how often the core set a deadline already due.
     pub haste: (Nanos, u32),
     /// Inputs that arrived while the process was paused.
     pub backlog: Vec<Input>,

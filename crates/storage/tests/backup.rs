@@ -39,7 +39,6 @@ fn check(store: &mut DiskStore, acknowledged: [u64; GROUPS as usize]) {
     }
 }
 
-/// The names and contents of all files.
 fn contents(directory: &Path) -> BTreeMap<String, Vec<u8>> {
     let files = fs::read_dir(directory).expect("listed");
     files
@@ -220,7 +219,7 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
                 }
             }
         }
-        // Open the crashed store read-only, while its journal is ahead of its tables.
+        // Open the crashed store read-only, before its journal has been replayed into the database.
         let files = contents(directory.path());
         let mut view = DiskStore::open_read_only(directory.path()).expect("opens");
         check(&mut view, acknowledged);

@@ -36,7 +36,6 @@ impl Nodes {
         )
     }
 
-    /// Returns the display name of a process.
     pub(crate) fn title(&self, node: usize) -> &str {
         &self.processes[node].0
     }

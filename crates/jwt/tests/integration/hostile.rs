@@ -120,7 +120,7 @@ fn the_good_token_gets_in() {
 }
 
 refused! {
-    // Token structure
+    // Tokens with a malformed structure.
     empty: "" => Refusal::Malformed(_),
     two_parts: good().rsplit_once('.').expect("parts").0 => Refusal::Malformed(_),
     four_parts: good() + ".e30" => Refusal::Malformed(_),
@@ -138,7 +138,7 @@ refused! {
     claims_that_are_a_list: signed(HEADER, "[]") => Refusal::Malformed(_),
     claims_nested_deeply: signed(HEADER, &format!("{{\"a\":{}", "[".repeat(5_000))) => Refusal::Malformed(_),
     bytes_behind_the_claims: signed(HEADER, &format!("{}{{}}", claims())) => Refusal::Malformed(_),
-    // The algorithm
+    // Tokens with an unacceptable `alg` header.
     no_algorithm: signed(r#"{"alg":"none"}"#, &claims().to_string()) => Refusal::Algorithm(_),
     no_algorithm_in_other_letters: signed(r#"{"alg":"nOnE"}"#, &claims().to_string()) => Refusal::Algorithm(_),
     no_algorithm_and_no_signature: {
@@ -168,7 +168,7 @@ refused! {
         signed_by(&own, &header.to_string(), &claims().to_string())
     } => Refusal::Signature,
     key_id_that_is_no_text: signed(r#"{"alg":"EdDSA","kid":["a"]}"#, &claims().to_string()) => Refusal::Malformed(_),
-    // The signature
+    // Tokens with an invalid signature.
     signed_by_somebody_else: signed_by(&EdDsaSigningKey::from_bytes([2; 32]), HEADER, &claims().to_string()) => Refusal::Signature,
     signature_missing: with_signature(|_| Vec::new()) => Refusal::Signature,
     signature_of_zeros: with_signature(|_| vec![0; 64]) => Refusal::Signature,
@@ -200,7 +200,7 @@ refused! {
     start_as_text: saying("nbf", json!("0")) => Refusal::Claim { .. },
     made_in_the_future: saying("iat", json!(NOW + 100)) => Refusal::TooEarly { .. },
     made_before_time: saying("iat", json!(-5)) => Refusal::Claim { .. },
-    // Other claims
+    // Tokens in which the issuer or another claim is missing or wrong.
     no_issuer: without("iss") => Refusal::Missing(_),
     other_issuer: saying("iss", json!("eve")) => Refusal::Issuer(_),
     issuer_in_other_letters: saying("iss", json!("Joe")) => Refusal::Issuer(_),

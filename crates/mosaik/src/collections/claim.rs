@@ -14,7 +14,6 @@ use {
     std::sync::Once,
 };
 
-/// Retry delay after a rejected command.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, WRITER> {
@@ -58,7 +57,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         });
         let has_free = || self.shared.store.read().state.has_free();
         if !has_free() {
-            // Catch up and check again. A claim command would wake all other idle workers.
+            // Our replica may lag, so refresh it. Just trying a claim would wake all idle workers.
             self.shared.refreshed().await?;
             if !has_free() {
                 return Ok(None);
@@ -98,7 +97,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         }
     }
 
-    /// Returns whether free entries are blocked because a claim from before a recovery may be held.
+    /// Returns whether entries look unclaimed but cannot be claimed yet, because a recent recovery
+    /// may have lost the record of a claim whose lease is still running.
     fn is_waiting_out(&self, lease: Duration) -> bool {
         self.shared.is_waiting_out(lease) && self.shared.store.read().state.has_free()
     }
@@ -130,8 +130,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 }
 
-/// Returns `claim` if it is still active, or else the invalid id 0. After a merge or recovery, the
-/// same id may refer to a claim on another entry.
+/// Returns the id `claim` if it still holds the entry that `token` was issued for, or else the
+/// invalid id 0. The entry is checked because ids can be reused after a merge or recovery.
 fn current<P: OrderedKey>(shared: &Replicated<Queue<P>>, claim: u64, token: Token) -> u64 {
     let item = shared.store.read().state.claimed(claim).cloned();
     let is_same = item.is_some_and(|item| shared.id().derive(item.key()) == token.lock);

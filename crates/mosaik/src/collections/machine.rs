@@ -51,7 +51,7 @@ impl Datum for Packed {
         Ok(Self(Bytes::copy_from_slice(bytes)))
     }
 
-    /// Any byte string is valid.
+    /// Always succeeds, because a `Packed` can hold any bytes.
     fn reads_back(_: &[u8]) -> Result<(), Unreadable> {
         Ok(())
     }
@@ -66,20 +66,20 @@ pub(crate) struct Store<S> {
     content: RwLock<Content<S>>,
     /// Recent changes, for watchers. Modified only while `content` is locked.
     history: Mutex<History>,
-    /// Replaced items, for merges. Lock this before `content`, and hold it while `content` changes.
+    /// The items that commands replaced, kept to detect conflicts when two forks of the group
+    /// merge. Lock this before `content`, and hold it while `content` changes.
     journal: Mutex<Journal>,
-    /// The number of writes discarded by merges that have already been logged.
+    /// How many of the writes that merges discarded have been logged so far.
     reported: AtomicU64,
     /// Whether there has been a watcher. Set while the content is locked.
     is_watched: AtomicBool,
     applied: watch::Sender<()>,
-    /// Set once the group's id is known.
     metrics: OnceLock<Metrics>,
     /// The schedule of clock ticks. Updated while `content` is locked.
     pub(crate) time: Time,
 }
 
-/// A snapshot for a watcher, with its version and history epoch.
+/// A copy of the whole collection for a watcher: `(state, version, History::epoch)`.
 type Whole<S> = (S, u64, u64);
 
 impl<S: State> Store<S> {
@@ -100,7 +100,6 @@ impl<S: State> Store<S> {
         }
     }
 
-    /// Starts recording metrics for `group`.
     pub(crate) fn measure(&self, network: &UniqueId, group: &UniqueId) {
         let metrics = Metrics::new(S::SIZE, network, group);
         metrics.size.set(self.read().state.len() as f64);
@@ -120,7 +119,6 @@ impl<S: State> Store<S> {
         self.content.read()
     }
 
-    /// Returns a snapshot of the state.
     pub(crate) fn frozen(&self) -> S {
         self.read().state.clone()
     }
@@ -177,7 +175,8 @@ impl<S: State> Store<S> {
         }
     }
 
-    /// Starts recording changes. Returns a change notifier and the current history epoch.
+    /// Starts recording changes. Returns a receiver that signals them, and `History::epoch`, which
+    /// changes whenever the recorded changes are discarded.
     pub(crate) fn watch(&self) -> (watch::Receiver<()>, u64) {
         let content = self.content.write();
         let mut history = self.history.lock();
@@ -187,7 +186,8 @@ impl<S: State> Store<S> {
         (self.applied.subscribe(), history.epoch)
     }
 
-    /// Returns the next changes after `seen`, or a snapshot if the history has a gap.
+    /// Returns the changes after the `(version, epoch)` that a watcher has seen. If they are not
+    /// available, returns a copy of the whole collection as the error.
     pub(crate) fn after(&self, seen: Option<(u64, u64)>) -> Result<Vec<Step>, Whole<S>> {
         let content = self.read();
         let history = self.history.lock();
@@ -279,7 +279,7 @@ pub(crate) struct Machine<S> {
 
 impl<S: State> StateMachine for Machine<S> {
     type Command = Packed;
-    /// Queries serve only as read barriers. Handles read the content directly.
+    /// An empty query only waits for this node to catch up. Handles then read the content directly.
     type Query = ();
     type QueryResult = ();
     type StateSync = LogReplaySync<Self>;
@@ -295,7 +295,7 @@ impl<S: State> StateMachine for Machine<S> {
     fn apply_batch(&mut self, commands: impl IntoIterator<Item = Packed>, ctx: &dyn ApplyContext) {
         let since = ctx.committed_time().duration_since(UNIX_EPOCH);
         let at = since.map_or(0, |since| since.as_millis() as u64);
-        // Read `ctx` for each command, because it advances together with the iterator.
+        // Taking a command from the iterator moves `ctx` to that command, so read `ctx` each time.
         let mut commands = commands.into_iter().map(|Packed(command)| {
             let cx = Cx {
                 index: ctx.committed().index().as_u64(),

@@ -144,7 +144,7 @@ mod tests {
         let (first, second, producer) = two(config).await;
         let _consumer = second.streams().consume::<u32>();
         in_time("unmeasured, it is taken", producer.when().online()).await;
-        // Only the RTT changes, not the entry.
+        // Raise the round-trip time without changing the peer's catalog entry.
         let far = Duration::from_hours(1);
         second.discovery().pretend_rtt(&first.local().id(), far);
         in_time("too far", producer.when().offline()).await;

@@ -31,9 +31,9 @@ use {
 /// }
 /// ```
 pub trait Function: Send + Sync + 'static {
-    /// The request.
+    /// The type of the function's request.
     type Req: Datum;
-    /// The answer.
+    /// The type of the function's response.
     type Res: Datum;
     /// The application error.
     type Err: Datum;

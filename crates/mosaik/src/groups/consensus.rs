@@ -11,13 +11,14 @@ use {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MergePolicy {
-    /// Propose this side's committed commands to the winner, once. A collection proposes their
-    /// effects, and reports conflicts as [`Displaced`](crate::collections::Displaced).
+    /// Propose each of the losing side's committed commands once to the winning side. A collection
+    /// proposes their effects, and reports conflicts as
+    /// [`Displaced`](crate::collections::Displaced).
     #[default]
     Resubmit,
-    /// Discard this side's committed commands.
+    /// Discard the losing side's committed commands.
     Discard,
-    /// Never merge into the other side. The forks stay separate.
+    /// Never merge: the losing fork keeps running as a separate group.
     Refuse,
 }
 
@@ -171,7 +172,6 @@ impl ConsensusConfig {
         core.validate().map_err(|error| error.to_string().into())
     }
 
-    /// Puts these settings into a core's configuration.
     pub(crate) fn configure(&self, core: &mut core_types::Config) {
         core.heartbeat_interval = self.heartbeat_interval;
         core.heartbeat_jitter = self.heartbeat_jitter;

@@ -41,7 +41,7 @@ impl Cursor {
         self.1
     }
 
-    /// Returns whether a log that ends here is less recent than one that ends at `other`.
+    /// Returns whether a log that ends at this cursor is less recent than one that ends at `other`.
     pub fn is_behind(&self, other: &Self) -> bool {
         self < other
     }

@@ -1,4 +1,4 @@
-//! The interface between the driver and a group's handles and applier.
+//! The interface between the consensus driver, a group's handles and its state machine task.
 
 use {
     super::{
@@ -32,9 +32,9 @@ use {
 /// Events kept for a receiver that lags.
 const EVENTS_BACKLOG: usize = 256;
 
-/// The driver's type-erased interface to the applier. No method blocks.
+/// The driver's type-erased interface to the task that runs the state machine. No method blocks.
 ///
-/// Requests run in order, so an outcome is delivered after all earlier entries are applied.
+/// Requests run in order, so a proposal's outcome is delivered after earlier entries are applied.
 pub(crate) trait Machine: Send + Sync {
     fn apply(&self, entries: Vec<CommittedEntry>);
 
@@ -44,10 +44,10 @@ pub(crate) trait Machine: Send + Sync {
     /// Delivers a proposal's outcome.
     fn resolve(&self, reply: Reply, outcome: Outcome);
 
-    /// Answers a strong read.
+    /// Answers a query with strong consistency from the current state.
     fn answer(&self, question: ErasedQuery);
 
-    /// Fails a strong read.
+    /// Fails a query with strong consistency, giving `outcome` as the reason.
     fn refuse(&self, question: ErasedQuery, outcome: ReadOutcome);
 
     /// Returns the last index applied in `epoch`. Each reset of the machine starts a new epoch.
@@ -56,13 +56,13 @@ pub(crate) trait Machine: Send + Sync {
     /// Delivers a peer's state sync message.
     fn receive(&self, peer: PeerId, message: Bytes);
 
-    /// Catches up to a snapshot by syncing from other members.
+    /// Fetches state from other members until the machine reaches the position in `meta`.
     fn synchronise(&self, meta: SnapshotMeta, source: Member);
 
-    /// Switches to another lineage, discarding any unfinished sync.
+    /// Moves to a different lineage (a history of the group), abandoning any running state sync.
     fn change_lineage(&self, lineage: Digest);
 
-    /// Switches to another lineage, keeping the log and the state.
+    /// Moves to a lineage (a history of the group) that extends this one, keeping log and state.
     fn continue_lineage(&self, lineage: Digest);
 
     /// Asks how far the log may be compacted. The reply is [`Command::MayCompact`].
@@ -71,7 +71,7 @@ pub(crate) trait Machine: Send + Sync {
     /// Reports that the log was compacted up to command `upto`.
     fn compact(&self, upto: Index);
 
-    /// Saves the state to the staging area.
+    /// Writes a snapshot of the state to the store, for the driver to install afterwards.
     fn save(&self, request: SaveRequest);
 
     /// Restores a stored state at startup.
@@ -80,11 +80,10 @@ pub(crate) trait Machine: Send + Sync {
     /// Returns the hook that rewrites a collection's commands when two forks of it merge.
     fn carrier(&self) -> Option<Arc<dyn Carrier>>;
 
-    /// Closes the queue.
+    /// Closes the queue of requests to the task that runs the state machine.
     fn close(&self);
 }
 
-/// Why saving a snapshot failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SaveError {
     /// The machine does not save its state.
@@ -95,7 +94,7 @@ pub(crate) enum SaveError {
     Ended,
 }
 
-/// A request to stage a snapshot. The driver is always notified of the result.
+/// A request to write a snapshot to the store. Dropping it sends the result to the driver.
 pub(crate) struct SaveRequest {
     slot: Slot,
     attempt: u64,
@@ -127,7 +126,7 @@ impl SaveRequest {
         self.store.take()
     }
 
-    /// Reports the result to the driver.
+    /// Sets the result and drops the request, which sends the result to the driver.
     pub(crate) fn end(mut self, saved: Result<Saved, SaveError>) {
         self.saved = saved;
     }
@@ -164,7 +163,7 @@ pub(crate) struct Shared {
     events: OnceLock<broadcast::Sender<Event>>,
     pub(crate) status: Mutex<GroupStatus>,
     pub(crate) metrics: Metrics,
-    /// The name of a different state machine that a peer runs with the same key.
+    /// The name of a peer's state machine, if the peer has our group key but another machine.
     pub(crate) other_machine: Mutex<Option<String>>,
     /// Decides whether the stored group may be erased when it stops. See `Group::dispose_if`.
     pub(crate) can_discard: OnceLock<Box<dyn Fn(Index) -> bool + Send + Sync>>,
@@ -203,7 +202,7 @@ impl Shared {
         self.ended.send_replace(true);
     }
 
-    /// Publishes which member refuses this node, if any.
+    /// Records in the group's status which member, if any, refuses to admit this node.
     pub(crate) fn set_refused(&self, by: Option<PeerId>) {
         self.status.lock().refused_by = by;
         self.blocked
@@ -228,7 +227,6 @@ impl Shared {
         }
     }
 
-    /// Subscribes to future events.
     pub(crate) fn events(&self) -> broadcast::Receiver<Event> {
         let events = self
             .events

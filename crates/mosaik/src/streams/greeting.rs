@@ -14,28 +14,27 @@ pub(super) struct Subscribe {
     pub(super) criteria: Bytes,
     /// The earlier subscription to resume, if any.
     pub(super) resume: Option<Resume>,
-    /// The shape of the consumer's item type (see `types`). May be empty.
+    /// Describes the structure of the consumer's item type, to detect mismatches. May be empty.
     pub(super) shape: Bytes,
 }
 
-/// The producer's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Reply {
-    /// The accepted subscription. Meaningless if the two item types are incompatible.
+    /// The subscription. Meaningless if the producer's and consumer's item types are incompatible.
     pub(super) subscribed: Subscribed,
     /// The producer's age (not a timestamp, as clocks may differ). Set only if the producer has
     /// already accepted items, in which case the consumer must reply with a [`Since`].
     pub(super) age: Option<Duration>,
-    /// The shape of the producer's item type (see `types`). May be empty.
+    /// Describes the structure of the producer's item type, to detect mismatches. May be empty.
     pub(super) shape: Bytes,
 }
 
 /// Where a subscription starts if the producer has already accepted items. Sent as one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Since {
-    /// At the next item, because the producer existed first.
+    /// Start at the producer's next item, because the producer is older than the consumer.
     Now,
-    /// At the first item, because the consumer existed first.
+    /// Start at the producer's first item, because the consumer is older than the producer.
     First,
 }
 
@@ -44,7 +43,7 @@ impl Since {
         self as u8
     }
 
-    /// Decodes the byte. Unknown values are treated as `Now`, which can harm only the sender.
+    /// Decodes the consumer's byte. An unknown value means `Now`, which affects only that consumer.
     pub(super) const fn from_byte(byte: u8) -> Self {
         if byte == Self::First as u8 {
             Self::First

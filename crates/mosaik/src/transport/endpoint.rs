@@ -35,7 +35,7 @@ pub(super) const UNREAD_BYTES: u64 = 4 << 20;
 /// Size of a connection's datagram receive buffer. It can be small: probes are nine bytes and are
 /// read immediately, and gossip connections never read datagrams.
 const UNREAD_DATAGRAM_BYTES: usize = 16 << 10;
-/// Limit on unidirectional streams, which only gossip uses. Opening one on a link closes the link.
+/// Limit on unidirectional streams. Only gossip uses them: other connections close if one opens.
 const UNI_STREAMS: u32 = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -45,7 +45,7 @@ const fn initial_rtt(preset: Preset) -> Duration {
     Duration::from_millis(match preset {
         Preset::Isolated | Preset::Local => 30,
         Preset::Lan => 60,
-        // RFC 9002, section 6.2.2.
+        // The initial RTT that RFC 9002 recommends in section 6.2.2.
         Preset::Internet => 333,
     })
 }
@@ -58,7 +58,6 @@ pub(crate) struct Settings<'w> {
     pub(crate) relay_roots: &'w [CertificateDer<'static>],
     pub(crate) mode: &'w RelayMode,
     pub(crate) relays: &'w Relays,
-    /// The relay proxy.
     pub(crate) gate: Option<&'w Gate>,
     pub(crate) others: &'w Others,
 }
@@ -78,7 +77,7 @@ where
     bind_to(settings, 0).await
 }
 
-/// Derives a port above Linux's ephemeral range.
+/// Derives a stable port from the peer id, above the range that Linux assigns automatically.
 fn port_of(peer: &PeerId) -> u16 {
     const FIRST: u16 = 61_000;
     let [high, low, ..] = *mosaik_primitives::Digest::hash(peer.as_bytes()).as_bytes();
@@ -89,7 +88,7 @@ async fn bind_to<E>(settings: &Settings<'_>, port: u16) -> Result<Endpoint, E>
 where
     E: From<BindError> + From<InvalidSocketAddr>,
 {
-    // Share the map with iroh, so that we can inspect and change the relays in use.
+    // Share our relay map with iroh, so that we can inspect and change the relays that it uses.
     let relays = match settings.mode {
         RelayMode::Disabled => RelayMode::Disabled,
         _ => RelayMode::Custom(settings.relays.used().clone()),
@@ -147,12 +146,13 @@ fn mtu_discovery() -> MtuDiscoveryConfig {
 
 /// Builds the QUIC configuration, which bounds the resources that a peer can use.
 ///
-/// A lower ACK frequency would reduce latency, but is not requested: noq 1.6.0 panics if the frame
-/// that requests it does not fit its packet.
+/// Asking peers to send fewer ACKs would reduce latency, but noq 1.6.0 (iroh's QUIC library) panics
+/// if the frame with that request does not fit into its packet.
 fn quic(limits: &Limits, preset: Preset) -> QuicTransportConfig {
     let window = VarInt::from_u32(limits.substream_window_bytes);
-    // Allow more than the peer's quota, so that an excess sub-stream is refused instead of hanging.
-    // QUIC grants new streams only after an eighth of them have ended.
+    // Set QUIC's stream limit above our per-peer quota, so that we refuse an excess stream instead
+    // of QUIC blocking it. The margin allows for QUIC granting new streams only after an eighth of
+    // the limit have ended.
     let substreams = limits.substreams_per_peer;
     let substreams = substreams.saturating_add(substreams / 4 + 16);
     QuicTransportConfig::builder()

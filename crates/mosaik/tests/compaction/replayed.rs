@@ -92,7 +92,7 @@ async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_sam
         member.is_cut().await;
     }
     let directory = TempDir::new("data");
-    // The joiners use the same `min_voters` as the group, but do not bootstrap it.
+    // `min_voters` is part of the group's id, so members that join later need the same value.
     let late = || ConsensusConfig {
         min_voters: 2,
         ..late()

@@ -12,7 +12,6 @@ use {
     testkit::seconds,
 };
 
-/// Sends until the producer blocks, and returns the number of items accepted.
 async fn fill(producer: &mut Producer<Vec<u8>>) -> usize {
     let mut sent = 0;
     loop {
@@ -64,7 +63,8 @@ async fn a_stalled_reader_does_not_keep_a_closing_node_from_being_missed() {
     println!("it departed after {:?}", started.elapsed());
     assert!(!closing.is_finished(), "its reader has not got everything");
 
-    // Changing the closing node's entry must not re-announce it or disconnect pending consumers.
+    // Dropping the producer changes the closing node's peer entry. That must neither announce the
+    // node again nor disconnect the consumer that is still reading.
     drop(stalled);
     for _ in 0..sent {
         assert!(within("an item", reader.recv()).await.is_some());
@@ -79,7 +79,7 @@ async fn a_stalled_reader_does_not_keep_a_closing_node_from_being_missed() {
 
 /// Sends more data than QUIC can buffer, drops the producer, and then closes or drops the network.
 async fn send_and_leave(network: Network, mut producer: Producer<Vec<u8>>, closes: bool) -> u64 {
-    // Dropping a network flushes for 5 s. The slow reader needs about 1 s for this many items,
+    // A dropped network keeps sending for 5 s. The slow reader needs about 1 s for this many items,
     // which leaves a margin for a busy machine.
     const ITEMS: u64 = 24;
     within("online", producer.when().online()).await;

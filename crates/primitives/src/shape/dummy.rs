@@ -1,5 +1,5 @@
-//! [`Dummy`]: a deserializer that produces placeholder values, so that the probe can reach later
-//! fields.
+//! [`Dummy`]: a deserializer that produces placeholder values. A type's structure is discovered by
+//! deserializing it, which needs a value for each field before it can go on to the next.
 
 use {
     super::probe::Stop,
@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// The number of different placeholders to try for a type that rejects them.
+/// How many different placeholder values to try when a type's `Deserialize` impl rejects one.
 pub(super) const ATTEMPTS: u8 = 8;
 const MAX_DEPTH: u8 = 32;
 

@@ -18,7 +18,7 @@ pub struct Literal(pub(super) Repr);
 
 /// The value of a literal. Part of the wire format: add new variants only at the end.
 ///
-/// The derived order is structural and serves to sort tests. [`Scalar::position`] orders by value.
+/// The derived `Ord` only sorts a filter's conditions. [`Scalar::position`] compares by value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Repr {
     Null,
@@ -26,7 +26,7 @@ pub(super) enum Repr {
     Int(i128),
     /// An integer above `i128::MAX`.
     Big(u128),
-    /// The bits of an `f64`, so that literals can be compared structurally.
+    /// An `f64`, stored as bits so that `Eq`, `Ord` and `Hash` can be derived.
     Float(u64),
     Text(String),
     Bytes(Vec<u8>),

@@ -10,7 +10,7 @@ use {super::criteria::Criteria, mosaik_primitives::Datum};
 #[derive(Clone, Debug)]
 pub struct Selector {
     criteria: Criteria,
-    /// The position in the sampling pattern, always less than `Sampling::of`.
+    /// A counter modulo `Sampling::of` that decides which of the matching items are sampled.
     phase: u64,
 }
 
@@ -37,8 +37,8 @@ impl Selector {
     pub fn keeps(&mut self) -> bool {
         let sampling = self.criteria.sampling();
         let (keep, of) = (u64::from(sampling.keep), u64::from(sampling.of.max(1)));
-        // The phase advances by `keep` modulo `of`. It is below `keep` right after wrapping around,
-        // which happens `keep` times in `of` steps, evenly spaced.
+        // Send `keep` out of every `of` items, evenly spaced. Adding `keep` modulo `of` wraps
+        // around `keep` times in `of` steps, and `phase < keep` holds exactly after each wrap.
         let kept = self.phase < keep;
         self.phase = (self.phase + keep) % of;
         kept

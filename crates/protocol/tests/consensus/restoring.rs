@@ -134,8 +134,8 @@ fn a_log_reaches_back_behind_the_snapshot_after_a_restart() {
     assert_eq!(base(&[]), meta.last.index.0);
 }
 
-/// Regression test: a crash between persisting the founder's vote and its genesis left it in a
-/// lineage that could never elect a leader.
+/// Regression test: if a group's founder crashed after storing its vote but before storing the
+/// first log entry, it restarted in a group that could never elect a leader.
 #[test]
 fn a_founder_that_lost_its_genesis_founds_again() {
     let mut cluster = Cluster::formed([1]);
@@ -152,7 +152,7 @@ fn a_founder_that_lost_its_genesis_founds_again() {
     assert_eq!(cluster.execute(1, "a"), committed(1));
 }
 
-/// The founder is interrupted after its genesis has reached only one of the other three nodes.
+/// The founder is interrupted after its first log entry has reached one of the other three nodes.
 #[test]
 fn a_genesis_reaches_those_it_names_whoever_has_it() {
     let mut cluster = Cluster::new([]);

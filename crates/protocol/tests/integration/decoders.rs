@@ -32,7 +32,6 @@ fn fuzz_targets_cover_every_decoder() {
     }
 }
 
-/// A mutation of an encoded value.
 #[derive(Debug, Clone)]
 enum Change {
     Set(Index, u8),

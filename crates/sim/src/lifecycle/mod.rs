@@ -29,7 +29,7 @@ use {
 const ROUNDS: usize = 8;
 /// The time allowed for the group to settle, which is enough for the slowest merge.
 const SETTLE: Nanos = 60 * SECOND;
-/// How long the real driver gives a member to stop.
+/// How long a member may take to shut down. Matches the timeout used outside the simulator.
 const STOP_TIMEOUT: Nanos = 2 * SECOND;
 
 struct History {
@@ -193,7 +193,8 @@ impl History {
         self.oracle.settled(&self.world)
     }
 
-    /// If two generations of the group block each other, restarts one side with empty stores.
+    /// If a group restored from a backup and the original group block each other, picks one of them
+    /// at random and restarts its nodes with empty stores.
     fn discard_rivals(&mut self) -> Result<(), Failure> {
         let count = self.world.nodes.len();
         for _ in 0..count {

@@ -27,21 +27,21 @@ pub enum Event {
     Wake {
         /// The node.
         node: usize,
-        /// The node's start count when the event was scheduled.
+        /// How often the node had started when this was scheduled. Detects a restart since then.
         life: u32,
     },
     /// A disk sync completes.
     Synced {
         /// The node.
         node: usize,
-        /// The node's start count when the event was scheduled.
+        /// How often the node had started when this was scheduled. Detects a restart since then.
         life: u32,
     },
     /// A delayed input reaches the core.
     Tell {
         /// The node.
         node: usize,
-        /// The node's start count when the event was scheduled.
+        /// How often the node had started when this was scheduled. Detects a restart since then.
         life: u32,
         /// The input.
         input: Box<Input>,
@@ -50,11 +50,11 @@ pub enum Event {
     SnapshotArrives {
         /// The node that requested the snapshot.
         node: usize,
-        /// The node's start count when the event was scheduled.
+        /// How often the node had started when this was scheduled. Detects a restart since then.
         life: u32,
         /// The requested snapshot.
         meta: Box<SnapshotMeta>,
-        /// The preferred source.
+        /// The member from which the node would prefer to fetch the snapshot.
         source: Member,
     },
     /// A node learns that a link is up or lost.
@@ -77,7 +77,7 @@ pub enum Event {
     Resume {
         /// The node.
         node: usize,
-        /// The node's start count when the event was scheduled.
+        /// How often the node had started when this was scheduled. Detects a restart since then.
         life: u32,
     },
     /// A node starts.
@@ -96,7 +96,7 @@ pub enum Halt {
     Time,
     /// An alarm fired.
     Alarm(u64),
-    /// A node acted as leader while `watch_leaders` was set.
+    /// This node acted as leader. Reported only while `World::watch_leaders` is set.
     Acted(usize),
 }
 

@@ -205,7 +205,7 @@ impl Server {
             Incoming::Batch(requests) => {
                 let mut admitted = Vec::new();
                 for (index, request) in requests.into_iter().enumerate() {
-                    // `route` has already charged the first request to the rate limit.
+                    // `route` has already counted the batch's first request against the rate limit.
                     let paid =
                         index == 0 || self.0.guard.admit_again(&client, Instant::now()).is_ok();
                     admitted.push(if paid { request } else { request.too_many() });

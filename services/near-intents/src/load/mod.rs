@@ -40,7 +40,6 @@ pub(crate) struct Plan {
 /// How long to wait for output from any node, and for the auctioneers' states to converge.
 const OUTPUT_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The processes of a run, and which of them are the auctioneers.
 struct Cluster {
     nodes: Nodes,
     auctioneers: Vec<usize>,

@@ -31,7 +31,7 @@ pub(super) enum Action {
         votes: bool,
         exit: Exit,
     },
-    /// Backs this member up, writes, discards all writers and restores the backup.
+    /// Backs up this member, writes more data, wipes all writing members, then restores the backup.
     Restore(usize),
 }
 

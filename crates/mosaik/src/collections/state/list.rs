@@ -9,7 +9,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// An operation on a vector. New operations are added at the end.
+/// An operation on a vector. Add new variants last, as their order is part of the encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ListOperation<'a> {
     Clear,
@@ -55,7 +55,6 @@ impl List {
         }
     }
 
-    /// Returns `index` if it is in bounds.
     fn within(index: u64, len: usize) -> Option<usize> {
         usize::try_from(index).ok().filter(|index| *index < len)
     }

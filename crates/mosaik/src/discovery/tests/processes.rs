@@ -143,7 +143,7 @@ fn node() {
         loop {
             tokio::select! {
                 _ = &mut input => break,
-                // Use `wait_for`, which also sees a duplicate detected before subscribing.
+                // Use `wait_for`, as the duplicate key may have been detected already.
                 was_first = async {
                     let shared = shared_key.wait_for(Option::is_some).await.unwrap();
                     shared.as_ref().is_some_and(|other| !other.was_first)
@@ -268,7 +268,7 @@ fn timed_of_two_processes_with_one_key_both_learn_it_and_the_first_keeps_its_not
     let limit = Instant::now() + seconds(20);
     assert_eq!(second.report("shares its key, was first: ", limit), "false");
     assert_eq!(first.report("shares its key, was first: ", limit), "true");
-    // A new node finds the earlier process, even after the duplicate exits.
+    // A new node must still find `first` after `second`, which shares its key, has exited.
     drop(second.child.stdin.take());
     second.report("closed", Instant::now() + long_timeout());
     let newcomer = Process::start(&network, scratch.0.path());

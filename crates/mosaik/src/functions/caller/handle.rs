@@ -41,7 +41,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
-    /// Returns the id used to find handlers, which also depends on the required tickets.
+    /// Returns the id used to find handlers. Requiring tickets changes this id.
     pub fn function_id(&self) -> &FunctionId {
         &self.pool.settings.id
     }

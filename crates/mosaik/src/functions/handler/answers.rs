@@ -44,7 +44,7 @@ pub(super) enum Known {
     New(Claim),
     /// The request is a duplicate. The receiver yields the original's outcome, if it produces one.
     Repeated(watch::Receiver<Option<Outcome>>),
-    /// The key was used for another request.
+    /// The idempotency key was already used for a different request.
     Reused,
     /// Too many keyed requests are in flight.
     Full,

@@ -20,7 +20,7 @@ pub(crate) enum Outcome {
     Answer(Bytes),
     /// The function's own error.
     Error(Bytes),
-    /// The function produced neither a response nor an error.
+    /// The call failed without a result from the function, for example because it panicked.
     Failure(Reason),
 }
 
@@ -63,7 +63,7 @@ pub(super) enum Work {
     Many(BoxStream<'static, Outcome>),
 }
 
-/// A unary function.
+/// A function that returns a single response.
 pub(super) struct One<F, Types> {
     pub(super) function: Arc<F>,
     pub(super) types: PhantomData<fn() -> Types>,
@@ -122,7 +122,7 @@ where
         let function = Arc::clone(&self.function);
         let answers =
             async move { function(request, context).map(|one| Outcome::of(&one)) }.flatten_stream();
-        // The stream is not polled again after a panic.
+        // `AssertUnwindSafe` holds because the stream is not polled again after a panic.
         let answers = AssertUnwindSafe(answers).catch_unwind();
         let answers = answers.map(|done| done.unwrap_or_else(|panic| Outcome::of_panic(&*panic)));
         Ok(Work::Many(answers.boxed()))

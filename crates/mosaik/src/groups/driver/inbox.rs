@@ -35,10 +35,9 @@ const MAX_REQUESTS: usize = 65_536;
 /// Maximum total size of the commands in queued requests.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
 
-/// A type-erased strong read.
+/// A query with strong consistency, boxed so that the driver need not know its type.
 pub(crate) type ErasedQuery = Box<dyn Any + Send>;
 
-/// A request to propose commands.
 #[derive(Debug)]
 pub(crate) struct Propose {
     pub(crate) slot: Slot,
@@ -63,7 +62,6 @@ pub(crate) enum Reply {
     },
     /// Reply once a leader has appended the commands to its log.
     Accepted(oneshot::Sender<Settled>),
-    /// No reply is expected.
     Nobody,
 }
 
@@ -93,9 +91,8 @@ impl Reply {
 /// A control request from the application.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Action {
-    /// Transfer leadership.
     Transfer(Option<PeerId>),
-    /// Continue the group from this member alone.
+    /// Recover from a lost majority by continuing the group with this member as the only voter.
     Recover,
     /// Ask the leader to remove a member.
     Remove(PeerId),
@@ -116,14 +113,14 @@ pub(crate) enum LaneEvent {
     /// The peer opened a lane.
     Accepted {
         link: Link,
-        /// The reader stops when this is dropped.
+        /// Dropping this stops the task that reads the peer's frames.
         alive: oneshot::Sender<()>,
         /// Set once the peer has proven that it holds a group key.
         proven: Arc<AtomicBool>,
     },
     Frames {
         frames: Vec<Frame>,
-        /// Counts against the peer's quota until the frames are processed.
+        /// Limits how much unprocessed data a peer can queue. Released once the frames are handled.
         permit: OwnedSemaphorePermit,
     },
     /// An incoming lane ended.
@@ -164,9 +161,9 @@ pub(crate) enum Command {
         kind: LaneKind,
         event: LaneEvent,
     },
-    /// The state machine has applied enough bytes to report its progress.
+    /// Prompts the driver to read the applied index. Sent after a set number of applied bytes.
     Applied(Slot),
-    /// The store has been backed up to this path, before a restore replaces the group's data.
+    /// The result of backing up the store before a restored group replaces this member's data.
     SetAside {
         slot: Slot,
         result: Result<std::path::PathBuf, String>,
@@ -200,7 +197,7 @@ pub(crate) enum Command {
         attempt: u64,
         saved: Result<Saved, SaveError>,
     },
-    /// The lookup of an unknown peer's entry has finished.
+    /// Discovery has finished looking up a peer that was not in the catalog.
     Resolved {
         peer: PeerId,
         slot: Slot,
@@ -219,7 +216,6 @@ pub(crate) enum Command {
 /// Why a request was rejected. A rejected request has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The queue is full.
     Overloaded,
     /// The driver has ended.
     Closed,
@@ -233,10 +229,10 @@ struct Queue {
     closed: bool,
 }
 
-/// The driver's queue. It is drained in one go, so that concurrent calls share a round.
+/// The driver's command queue. The driver takes all commands at once, to batch concurrent calls.
 ///
-/// Application requests are bounded here by count and size, and frames by their lane's permits.
-/// Other commands occur once per group, peer or lane.
+/// The queue limits the number and size of application requests. Received frames are limited by
+/// their reader's permits. Other commands need no limit: they occur once per group, peer or lane.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     queue: Mutex<Queue>,
@@ -287,7 +283,6 @@ impl Inbox {
         Ok(())
     }
 
-    /// Waits for a command.
     pub(super) async fn ready(&self) {
         while self.queue.lock().commands.is_empty() {
             self.wake.notified().await;

@@ -124,7 +124,7 @@ impl Member {
                 let inbox = Arc::clone(&io.inbox);
                 io.spawn_blocking(move || {
                     let entries = store::fetch(&mut reader, group, range, max_bytes);
-                    // Drop before reporting the result, because the last handle closes the store.
+                    // An open handle keeps the store from closing, so drop ours before replying.
                     drop(reader);
                     inbox.notify(Command::Fetched {
                         slot,
@@ -296,11 +296,10 @@ impl Member {
             return;
         };
         self.report_violation(peer, what.to_owned());
-        // Queue the close, because the core must get no input while its outputs are executed.
+        // Disconnect the peer later: the consensus core takes no input while we handle its outputs.
         io.close_bond(self.slot, peer, ProtocolViolation::REASON.code);
     }
 
-    /// Reports a protocol violation to the application.
     pub(super) fn report_violation(&self, peer: PeerId, what: String) {
         tracing::warn!(
             group = ?self.config.group_id(), peer = %peer.fmt_short(), what,
@@ -320,7 +319,7 @@ impl Member {
         let key = peer_key(&peer);
         let bonded = self.bonds.get(&key).is_some_and(|bond| bond.up.is_some());
         if !bonded {
-            // Ignore the message, which may have been sent before the bond closed.
+            // The peer may have sent this just before it was disconnected, so it is no violation.
             return Ok(());
         }
         let metrics = &self.shared.metrics;
@@ -367,7 +366,8 @@ impl Member {
         authority == Authority::Member
     }
 
-    /// Feeds the core `next` and any messages that pacing releases.
+    /// Passes `next` to the consensus core, then any acknowledgements that were delayed to slow
+    /// down a non-voter's catch-up and are now due.
     fn receive(&mut self, mut next: Option<Message>, io: &mut Io) {
         while let Some(message) = next {
             self.handle(Input::Receive(message), io);

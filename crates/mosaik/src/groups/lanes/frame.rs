@@ -27,7 +27,7 @@ const PROBE: u8 = 5;
 
 /// Size of a frame's length and kind fields.
 pub(super) const PREFIX: usize = 5;
-/// Header size of a core or sync frame.
+/// Header size of a `Core` or `Sync` frame: length, kind and the four-byte `slot`.
 const SLOTTED: usize = PREFIX + 4;
 /// Maximum size of a frame without a payload.
 pub(super) const CONTROL_BYTES: usize = 256;
@@ -39,11 +39,11 @@ pub(super) const CONTROL_BYTES: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) group: Digest,
-    /// The slot to use in frames addressed to the sender.
+    /// The sender's own id for the group. The receiver puts it in the frames that it sends back.
     pub(crate) slot: u32,
     /// Identifies the sender's handshake attempt.
     pub(crate) nonce: u64,
-    /// The receiver's nonce that the sender has accepted; 0 for none.
+    /// Echoes the nonce of the hello that the sender last accepted from the receiver, or 0 if none.
     pub(crate) heard: u64,
     /// Proof that the sender holds the group key, bound to the lane's connection.
     pub(crate) proof: Digest,
@@ -58,7 +58,7 @@ pub(crate) struct ConfigDigests {
     pub(crate) auth: Digest,
 }
 
-/// Asks whether a peer holds the same key, regardless of its group configuration.
+/// Asks whether a peer holds the same group key, even if its group settings differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Probe {
     /// Whether this is a reply, which must not be answered.
@@ -82,7 +82,7 @@ pub(crate) enum Frame {
         nonce: u64,
         code: u32,
     },
-    /// The bond has ended.
+    /// The sender has ended its bond (its authenticated session in one group) with the receiver.
     Bye {
         slot: u32,
         code: u32,

@@ -16,10 +16,8 @@ const COPY_BYTES: usize = 16 << 10;
 const KEPT_BYTES: usize = 64 << 10;
 /// Maximum payload frame size until the peer has proven that it holds a group key.
 const UNPROVEN_BYTES: usize = 4 << 10;
-/// Maximum payload frame size.
 const PAYLOAD_BYTES: usize = limits::MESSAGE_BYTES + 64;
 
-/// Why reading ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReaderError {
     #[error(transparent)]

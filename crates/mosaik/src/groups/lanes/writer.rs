@@ -134,7 +134,8 @@ impl Shared {
     }
 }
 
-/// Lanes with unflushed frames. The driver flushes them after each round to avoid a task switch.
+/// Lanes with unflushed frames. The driver writes the frames itself after each pass of its loop,
+/// which avoids switching to the lanes' writer tasks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Flushes(Arc<Mutex<Vec<Arc<Shared>>>>);
 
@@ -175,7 +176,7 @@ impl LaneSender {
         )
     }
 
-    /// Returns whether the peer runs an older version that rejects continuation messages.
+    /// Returns whether the peer is too old to accept messages about recovery from a lost majority.
     pub(crate) const fn is_legacy(&self) -> bool {
         self.is_legacy
     }
@@ -268,7 +269,7 @@ impl Writer {
             return;
         };
         if finished && send.finish().is_ok() {
-            // Dropping the link may close it, so wait until the peer has all data or is gone.
+            // Dropping `link` may close the connection. Wait until the peer has all data or left.
             let _ = stopped.await;
         } else if let Some(code) = self.0.queue.lock().abort {
             // Fails only when the stream has ended already.

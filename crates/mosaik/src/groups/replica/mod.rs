@@ -1,8 +1,8 @@
 //! [`Replica`]: this node's copy of a group's state.
 //!
 //! Calls user code: the state machine, the command store and the state sync. A panic is caught and
-//! halts the group on this node, or skips the command if the panic policy says so. The applier owns
-//! the queue and the task.
+//! halts the group on this node, or skips the command if the panic policy says so. The task that
+//! makes these calls, and its work queue, are in the `applier` module.
 
 mod catching_up;
 mod digests;
@@ -73,7 +73,7 @@ pub(super) struct Replica<M: StateMachine> {
     durability: Durability,
     /// Whether commands are appended to the command store.
     keeps_commands: bool,
-    /// Set if members compare state digests.
+    /// State hashes that members compare to detect divergence. `None` if comparing is disabled.
     digests: Option<Digests>,
     /// The state before the first command.
     initial: Initial<M>,
@@ -229,8 +229,8 @@ impl<M: StateMachine> Replica<M> {
         Err(Halted::Other(why.into()))
     }
 
-    /// Appends commands to the application's store. A persistent store may already hold some of
-    /// them, as well as others that were never committed.
+    /// Appends commands to the application's command store. After a restart, the store may already
+    /// have commands at these indices: equal ones are kept, and differing ones are replaced.
     fn keep(&mut self, commands: &[Committed<M::Command>]) -> Result<(), Halted> {
         if !self.keeps_commands {
             return Ok(());
@@ -292,7 +292,7 @@ impl<M: StateMachine> Replica<M> {
         let term = shared.leadership.borrow().term;
         self.parts.applying.set_member(log, term);
         let (machine, applying) = (&mut self.parts.machine, &self.parts.applying);
-        // Unwind safety: either the group halts, or all members keep the same partial state.
+        // After a panic, either the group halts or every member keeps the same partial changes.
         catch_unwind(AssertUnwindSafe(|| applying.apply(machine, commands))).map_err(|panic| {
             Halted::Panicked {
                 index: self.committed().index(),
@@ -315,7 +315,6 @@ impl<M: StateMachine> Replica<M> {
         });
     }
 
-    /// Notifies the sync provider of the committed position.
     fn notify_provider(&mut self) -> Result<(), Halted> {
         let (provider, parts) = (&mut self.provider, &mut self.parts);
         let committed = parts.applying.committed();
@@ -391,10 +390,10 @@ fn is_same<C: Command>(held: Option<(C, Term)>, committed: &Committed<C>) -> boo
     })
 }
 
-/// Returns whether a store of type `S` is ever read.
+/// Returns whether commands must be kept in a command store of type `S`.
 ///
-/// Log replay serves lagging members from the group's own log or a snapshot, so an in-memory copy
-/// of the commands would only double the memory use.
+/// Only the default in-memory store is skipped, and only with `LogReplaySync`. That protocol reads
+/// the consensus log or a snapshot instead, so filling the store would just double the memory use.
 fn is_store_read<M: StateMachine, S: Storage<M::Command>>() -> bool {
     let is_own = TypeId::of::<S>() != TypeId::of::<InMemoryLogStore<M::Command>>();
     is_own || !LogReplaySync::<M>::is_used_by_machine()
@@ -402,7 +401,7 @@ fn is_store_read<M: StateMachine, S: Storage<M::Command>>() -> bool {
 
 /// Runs user code and converts a panic to [`Halted`].
 fn guarded<T>(what: &str, code: impl FnOnce() -> T) -> Result<T, Halted> {
-    // State that a panic leaves inconsistent is never used again.
+    // `AssertUnwindSafe` holds: after a panic the replica halts and never uses its state again.
     catch_unwind(AssertUnwindSafe(code)).map_err(|panic| {
         let why = format!("{what} panicked: {}", panic_text(&*panic));
         Halted::Other(why.into())

@@ -1,4 +1,4 @@
-//! The node's store and each member's part of it.
+//! Stores the groups' logs and snapshots in the node's disk store.
 
 use {
     bytes::Bytes,
@@ -20,7 +20,7 @@ const READ_BYTES: usize = 8 << 20;
 /// The reason for a write batch, reported with its completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The writes of one consensus step. Only the step's last batch carries the completion token.
+    /// Writes requested by the consensus core. If they span batches, only the last has the token.
     Step(Option<Token>),
     /// A snapshot installation, with the attempt's id.
     Install(u64),
@@ -51,7 +51,7 @@ pub(crate) struct Disk {
     overflow: VecDeque<(WriteBatch, Waiting)>,
     /// Batches that the store rejected on submission.
     refused: Vec<Done>,
-    /// Groups for which another handle is staging a snapshot.
+    /// Groups whose snapshot is being written through a separate handle to the store.
     saving: Vec<Digest>,
 }
 
@@ -66,12 +66,11 @@ impl Disk {
         }
     }
 
-    /// Returns another store handle, for reading.
     pub(crate) fn reader(&self) -> DiskStore {
         self.store.clone()
     }
 
-    /// Submits the writes of one step. [`Disk::done`] reports the result.
+    /// Submits writes that the consensus core requested. [`Disk::done`] reports the result.
     pub(crate) fn persist(
         &mut self,
         log: &mut DiskLog,
@@ -109,14 +108,14 @@ impl Disk {
         self.submit(batch, waiting);
     }
 
-    /// Returns whether the group has writes or staging in progress, which would make a read stale.
+    /// Returns whether the group's log or snapshot is being written, so a read could be outdated.
     pub(crate) fn is_busy(&self, group: &Digest) -> bool {
         let overflow = self.overflow.iter().map(|(_, waiting)| waiting);
         let mut all = self.waiting.values().chain(overflow);
         all.any(|waiting| waiting.group == *group) || self.saving.contains(group)
     }
 
-    /// Records that another handle is staging a snapshot for the group.
+    /// Records that the group's snapshot is being written through a separate handle to the store.
     pub(crate) fn start_saving(&mut self, log: &DiskLog) -> Digest {
         self.saving.push(log.group);
         log.group
@@ -147,7 +146,7 @@ impl Disk {
         }
     }
 
-    /// Returns `true` if the store accepted the batch or rejected it permanently.
+    /// Submits a batch. If the store is full, puts the batch in `overflow` and returns `false`.
     fn try_submit(&mut self, batch: WriteBatch, waiting: Waiting) -> bool {
         match self.store.submit(batch) {
             Ok(token) => {
@@ -217,7 +216,7 @@ impl Disk {
     }
 }
 
-/// A member's part of the node's store.
+/// One group's log in the node's disk store.
 #[derive(Debug)]
 pub(crate) struct DiskLog {
     group: Digest,
@@ -353,8 +352,8 @@ impl DiskLog {
         self.group
     }
 
-    /// Converts a step's writes to atomic batches. A batch applies its operations in a fixed order,
-    /// so a write that would be reordered starts a new batch.
+    /// Converts the consensus core's writes to atomic batches. A batch orders its operations by
+    /// kind, so a new batch is started wherever that would change the order of `writes`.
     fn batches(&mut self, writes: Vec<Write>) -> Vec<WriteBatch> {
         let mut batches = vec![WriteBatch::new(self.group)];
         for write in writes {
@@ -397,7 +396,7 @@ impl DiskLog {
                 }
             }
             Write::Compact(upto) => batch.compact_through(upto.0),
-            // A reset to a snapshot needs no write: installing the snapshot emptied the log.
+            // `Reset` to a snapshot's position needs no write: installing it emptied the log.
             _ => batch,
         }
     }

@@ -13,7 +13,7 @@ use {
 /// Prevents other crates from implementing the context traits.
 pub trait Sealed {}
 
-/// The group, as both providers and sessions see it.
+/// The access to the group that both state sync providers and sessions have.
 pub trait SyncContext<S: StateSync>: Sealed {
     /// Returns the state machine.
     fn state_machine(&self) -> &S::Machine;
@@ -47,14 +47,14 @@ pub trait SyncContext<S: StateSync>: Sealed {
     /// The message is dropped if this node has no bond with that member.
     fn send_to(&mut self, peer: PeerId, message: S::Message) -> Result<(), EncodeError>;
 
-    /// Sends a message to every member that this node has a bond with, and returns their ids.
+    /// Sends a message to every group member connected to this node, and returns their ids.
     fn broadcast(&mut self, message: S::Message) -> Result<Vec<PeerId>, EncodeError>;
 
-    /// Returns this node's bonds.
+    /// Returns this node's bonds: its authenticated connections to other members of the group.
     fn bonds(&self) -> Bonds<S::Machine>;
 }
 
-/// The group, as a session sees it.
+/// The access to the group that a state sync session has while it catches up.
 pub trait SyncSessionContext<S: StateSync>: SyncContext<S> {
     /// Returns the leader that this member follows.
     fn leader(&self) -> PeerId;
@@ -68,7 +68,7 @@ pub trait SyncSessionContext<S: StateSync>: SyncContext<S> {
     fn fail(&mut self, why: String);
 }
 
-/// The group, as a provider sees it.
+/// The access to the group that a state sync provider has while it serves other members.
 pub trait SyncProviderContext<S: StateSync>: SyncContext<S> {
     /// Returns the leader that this member follows, or this node if it leads.
     fn leader(&self) -> Option<PeerId>;

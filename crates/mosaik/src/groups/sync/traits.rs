@@ -24,9 +24,9 @@ impl<T> StateSyncMessage for T where T: Clone + Serialize + DeserializeOwned + S
 pub type Machine<S> = <S as StateSync>::Machine;
 /// The messages of a [`StateSync`].
 pub type Message<S> = <S as StateSync>::Message;
-/// The session of a [`StateSync`]: the side that asks.
+/// The session type of a [`StateSync`], with which a lagging member fetches the state.
 pub type Session<S> = <S as StateSync>::Session;
-/// The provider of a [`StateSync`]: the side that answers.
+/// The provider type of a [`StateSync`], which serves the state to lagging members.
 pub type Provider<S> = <S as StateSync>::Provider;
 
 /// How group members that have fallen behind catch up.
@@ -55,7 +55,7 @@ pub trait StateSync: Sized + Send + 'static {
     type Message: StateSyncMessage;
     /// Serves lagging members.
     type Provider: StateSyncProvider<Owner = Self>;
-    /// Catches up on a lagging member.
+    /// Runs on a lagging member and fetches the state from the other members' providers.
     type Session: StateSyncSession<Owner = Self>;
 
     /// Identifies the protocol and everything that members must agree on to use it. Part of the
@@ -84,7 +84,7 @@ pub trait StateSync: Sized + Send + 'static {
     ) -> Self::Session;
 }
 
-/// Answers the sessions of other members. Exists as long as the member does.
+/// Answers the requests of members that are catching up. Lives as long as the local member.
 pub trait StateSyncProvider: Send + 'static {
     /// The [`StateSync`] that this provider belongs to.
     type Owner: StateSync;
@@ -113,9 +113,9 @@ pub trait StateSyncProvider: Send + 'static {
     /// Returns the last command that lagging members no longer need, up to which the log may be
     /// compacted. `None` keeps the whole log. See [`StateSync`] for when this is called.
     ///
-    /// A session may ask any member, so every member must still be able to serve it after
-    /// compacting this far. A member that is behind the session's target can be expected to reach
-    /// it shortly.
+    /// A lagging member may ask any member for the state, so every provider must still be able to
+    /// supply it after compacting this far. If a provider's own member has not yet reached the
+    /// requested position, it can be expected to do so shortly.
     fn safe_to_prune_prefix(&self, _: &mut dyn SyncProviderContext<Self::Owner>) -> Option<Index> {
         None
     }
@@ -157,7 +157,7 @@ pub trait StateSyncSession: Send + 'static {
         cx: &mut dyn SyncSessionContext<Self::Owner>,
     );
 
-    /// Receives commands that were replicated in the meantime and follow `position`.
+    /// Hands the session the commands after `position` that were replicated while it was running.
     fn buffer(
         &mut self,
         position: Cursor,

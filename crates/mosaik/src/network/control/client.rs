@@ -23,7 +23,7 @@ use {
 
 /// Response timeout. A busy node sends a heartbeat every second.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Response timeout when querying all nodes, short because some may be suspended.
+/// Response timeout when listing all local nodes. Short, as a suspended node never answers.
 const SILENCE_OF_ANY: Duration = Duration::from_secs(5);
 /// Maximum number of nodes queried concurrently.
 const CONCURRENT: usize = 64;
@@ -31,9 +31,9 @@ const CONCURRENT: usize = 64;
 /// Where a running node is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// Its data directory.
+    /// The node's data directory.
     Directory(PathBuf),
-    /// Its socket in the runtime directory, as [`running`] returns it.
+    /// The node's control socket in the runtime directory, as returned by [`running`].
     Socket(PathBuf),
 }
 
@@ -174,7 +174,7 @@ async fn ask<D: Datum>(
     };
     let mut stream = match Socket::connect(&socket).await {
         Ok(stream) => stream,
-        // The node is probably stopped. Only the store's lock can confirm that.
+        // Nothing listens, so the node is probably stopped. Only locking its store can prove it.
         Err(error)
             if matches!(
                 error.kind(),

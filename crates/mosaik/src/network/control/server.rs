@@ -95,7 +95,8 @@ fn spawn(
 
 async fn accept(socket: Socket, listener: UnixListener, control: Arc<Control>, tasks: Tasks) {
     let room = Arc::new(Semaphore::new(CONNECTIONS));
-    // Drop the socket before `control` unlocks the store, or we might delete the next owner's.
+    // Dropping the socket deletes its file. That must happen before dropping `control` unlocks the
+    // store, because another process may then create a socket at the same path.
     let _socket = socket;
     while let Ok(place) = Arc::clone(&room).acquire_owned().await {
         match listener.accept().await {
@@ -191,7 +192,7 @@ impl Control {
         let goes_on = async {
             loop {
                 let after = now();
-                // A group that was stalled waiting for voters can recover without a new lineage.
+                // Recovery normally starts a new lineage, but a stalled group may simply resume.
                 let has_changed = after.lineage != before.lineage || before.stall.is_some();
                 if has_changed && after.leader.is_some() && after.stall.is_none() {
                     return after;

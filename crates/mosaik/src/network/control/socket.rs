@@ -93,7 +93,8 @@ impl Socket {
         name: &str,
     ) -> io::Result<(Self, UnixListener)> {
         let short = ShortPath::new(directory)?;
-        // Bind under a hidden name, because a socket that is not yet listening looks stale.
+        // Bind under a hidden name and rename, or others could see the socket before it listens and
+        // mistake it for the leftover of a dead process.
         let staging = short.join(format!(".{name}"));
         let listener = UnixListener::bind(&staging)?;
         let path = directory.join(name);

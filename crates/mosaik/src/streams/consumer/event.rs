@@ -53,9 +53,9 @@ pub enum ConsumerEvent {
     Missed {
         /// The producer.
         producer: PeerId,
-        /// The number of lost items, or 0 if the producer cannot tell whether or how many were
-        /// lost. That happens only with criteria, for which the producer counts matching items for
-        /// at most two minutes after a subscription ends.
+        /// The number of lost items, or 0 if it is unknown. It can be unknown only for a filtered
+        /// subscription, because the producer stops counting the items that match the filter at
+        /// most two minutes after the subscription ends.
         count: u64,
     },
     /// Events were lost because the program did not take them in time.

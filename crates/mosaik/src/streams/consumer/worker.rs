@@ -52,23 +52,22 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 const RECONNECT_WINDOW: Duration = Duration::from_secs(10);
 /// Maximum retry delay while reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
-/// Bytes reserved in the handshake for fields other than the criteria and the shape.
+/// Bytes reserved in the handshake for all but the criteria and the item type's description.
 const HANDSHAKE_OVERHEAD: usize = 1 << 10;
-/// Timeout for sending a subscription's final report.
+/// Timeout for telling the producer how many items were delivered, when a subscription ends.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The coordinator's current view of a producer.
+/// What the consumer currently knows about a producer, as passed to that producer's worker.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) info: PeerInfo,
     pub(super) expiration: Expiration,
-    /// Set when the coordinator drops the producer.
+    /// Why the consumer no longer wants this producer. Set when it cancels the subscription.
     pub(super) unwanted: Option<Unwanted>,
     /// Whether the producer is in the catalog and lists the stream.
     pub(super) advertised: bool,
 }
 
-/// Why a consumer does not want a producer.
 #[derive(Clone, Debug)]
 pub(super) enum Unwanted {
     /// The producer does not meet the consumer's requirements.
@@ -77,7 +76,6 @@ pub(super) enum Unwanted {
     Denied(Denial),
 }
 
-/// A guard that closes the producer's entry in `Sources` on drop.
 struct SourceGuard<'s> {
     sources: &'s Sources,
     producer: PeerId,
@@ -89,7 +87,7 @@ impl Drop for SourceGuard<'_> {
     }
 }
 
-/// Reads from one producer, resubscribing until it is gone or the coordinator drops it.
+/// Reads from one producer, resubscribing until it is gone or the consumer no longer wants it.
 pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Receiver<Target>) {
     let mut waits = RetryDelays::new(&shared.config.backoff);
     let producer = *targets.borrow().info.id();
@@ -106,7 +104,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
             break;
         }
         if target.expiration.is_expired() {
-            // The coordinator either renews the admission or drops this worker.
+            // The producer's ticket expired. A recheck either updates `targets` or ends this task.
             shared.recheck.notify_one();
             if targets.changed().await.is_err() {
                 break;
@@ -122,7 +120,7 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
             waits.reset();
         }
         reconnecting_since = attempt.record(ended, reconnecting_since);
-        // Update the visible state before the application receives the event.
+        // Dropping the attempt updates `Consumer::producers` and then emits the attempt's event.
         drop(attempt);
         if !targets.borrow().advertised && reconnecting_since.is_none() {
             break;
@@ -143,12 +141,11 @@ pub(super) async fn run<D: Datum>(shared: Arc<Shared<D>>, mut targets: watch::Re
         }
     }
     drop(guard);
-    // Drop before notifying: the coordinator detects an ended worker by its closed receiver.
+    // Drop `targets` first: the notified task checks for closed channels to find ended workers.
     drop(targets);
     shared.recheck.notify_one();
 }
 
-/// How an attempt ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ended {
     /// There was a subscription, which ended for this reason.
@@ -161,7 +158,7 @@ enum Ended {
 struct Attempt<'s, D: Datum> {
     shared: &'s Arc<Shared<D>>,
     target: Target,
-    /// Tracks the expiry of the producer's admission.
+    /// Updates about the producer, watched to learn when its tickets expire or are rejected.
     admission: watch::Receiver<Target>,
     producer: PeerId,
     key: Digest,
@@ -171,7 +168,7 @@ struct Attempt<'s, D: Datum> {
     /// Whether the previous attempt reported a type mismatch.
     differs: bool,
     started: Instant,
-    /// The event to emit after the channel has been removed.
+    /// The event to emit once this attempt is no longer listed in `Consumer::producers`.
     outcome: Option<ConsumerEvent>,
 }
 
@@ -261,7 +258,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             }
         };
         if [Success::REASON, GracefulShutdown::REASON].contains(&reason) {
-            // Send the final report now: the producer awaits it, and this process may exit.
+            // The producer awaits the final count of delivered items. Send it before we can exit.
             let last = reporter.end(offset.received.delivered);
             if tokio::time::timeout(FINAL_REPORT_TIMEOUT, last)
                 .await
@@ -278,7 +275,8 @@ impl<'s, D: Datum> Attempt<'s, D> {
         Ended::Connected(reason)
     }
 
-    /// Records the outcome. Returns the start of the reconnect window, or `None` if none applies.
+    /// Records how the attempt ended. If the worker should keep reconnecting, returns the time from
+    /// which `RECONNECT_WINDOW` is measured.
     fn record(&self, ended: Ended, reconnecting_since: Option<Instant>) -> Option<Instant> {
         let (state, torn, reconnecting_since) = match ended {
             Ended::Connected(reason) if reason == Success::REASON => {
@@ -307,11 +305,12 @@ impl<'s, D: Datum> Attempt<'s, D> {
         reconnecting_since
     }
 
-    /// Chooses the first item if this consumer is older than the producer, or else the next item.
+    /// Decides where the subscription starts: at the producer's first item if this consumer is at
+    /// least as old as the producer (`age`), or else at its next item.
     fn since(&self, age: Duration) -> Since {
         let mut own_age = self.shared.since.elapsed();
-        // The producer's `age` is stale by up to the handshake time, which favours `First`. A
-        // consumer that asks for history expects to be late, so subtract that time to favour `Now`.
+        // `age` was measured during the handshake, so this consumer may wrongly seem older. If it
+        // asks for past items, it expects to be younger, so deduct the handshake time from its age.
         if self.shared.config.criteria.history() > 0 {
             own_age = own_age.saturating_sub(self.started.elapsed());
         }
@@ -382,7 +381,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
     }
 
     fn accepted(&mut self, resume: Option<Resume>, subscribed: &Subscribed) {
-        // A different session means that the producer restarted and cannot count missed items.
+        // A new session id means that the producer has restarted, so treat it as a new producer.
         let is_new = resume.is_none_or(|last| last.subscribed.session != subscribed.session);
         self.shared
             .sources
@@ -398,7 +397,6 @@ impl<'s, D: Datum> Attempt<'s, D> {
         });
     }
 
-    /// Reads until the subscription ends, and returns the reason.
     async fn read(
         &self,
         reader: &mut Reader,
@@ -412,7 +410,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             // Deliver the items decoded before any error.
             self.deliver(&mut batch, lane, received, reporter).await;
             if matches!(read, Ok(Read::Parsed)) {
-                // Report before waiting for data, since the producer may be blocked on the report.
+                // Report the delivered count first: the producer may not send more until we do.
                 log_report_error(&reporter.report(received.delivered).await);
                 read = if reporter.is_behind(received.delivered) {
                     let fetch_briefly = tokio::time::timeout(report::IDLE_DELAY, reader.fetch());
@@ -444,7 +442,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                     }
                     return close::known(u64::from(reset.code));
                 }
-                // Only an end frame is a clean end: a dying producer also finishes its sub-stream.
+                // A dying producer also closes its QUIC stream, so only an end frame means success.
                 Ok(Read::Finished) | Err(ReaderError::Transport(_)) => {
                     return UnexpectedClose::REASON;
                 }
@@ -471,7 +469,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
             return;
         }
         let (items, bytes) = (batch.len(), batch.bytes());
-        // Count first, so that the stats include every item the application has received.
+        // Update the stats before delivery, so they never lag behind what the application sees.
         self.stats.add(items, bytes);
         self.shared.stats.add(items, bytes);
         let meter = &self.shared.meter;
@@ -494,7 +492,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
                 reporter.got(bytes);
                 return;
             }
-            // Report progress while the application is reading, even if the queue is still full.
+            // The queue is still full. If the application is reading, tell the producer so.
             let now = self.shared.taken.get();
             let is_reading = std::mem::replace(&mut taken, now) != now;
             if is_reading || reporter.is_behind(received.delivered) {
@@ -510,7 +508,7 @@ impl<'s, D: Datum> Attempt<'s, D> {
         }
     }
 
-    /// Why the coordinator dropped the attempt before it ended.
+    /// Returns the close reason for an attempt that the consumer cancelled.
     fn dropped(&self) -> ApplicationClose {
         match &self.admission.borrow().unwanted {
             Some(Unwanted::Denied(why)) => not_allowed(why),
@@ -530,14 +528,13 @@ impl<'s, D: Datum> Attempt<'s, D> {
     }
 }
 
-/// Builds the close reason for a producer that this consumer does not admit.
 pub(super) fn not_allowed(why: &Denial) -> ApplicationClose {
     let mut reason = ApplicationClose::from(NotAllowed);
     reason.reason = format!("{NotAllowed}: {why}").into();
     reason
 }
 
-/// Logs a failed progress report. The producer has stopped, and the reader will learn why.
+/// Only logs a failure to report progress, because reading from the producer reveals the cause.
 fn log_report_error(reported: &Result<(), WriteError>) {
     if reported.is_err() {
         tracing::trace!("the producer stopped reading reports");
@@ -547,7 +544,7 @@ fn log_report_error(reported: &Result<(), WriteError>) {
 impl<D: Datum> Drop for Attempt<'_, D> {
     fn drop(&mut self) {
         if self.shared.sources.state(&self.producer) == Some(SourceState::Connected) {
-            // Still being marked as connected means that the attempt was cancelled.
+            // An attempt that ends normally updates this state, so this one was cancelled.
             self.shared.sources.close(&self.producer);
         }
         self.state.send_replace(State::Terminated);

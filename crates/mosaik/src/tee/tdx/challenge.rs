@@ -80,20 +80,19 @@ struct Inner {
     /// Lock order: take this lock before the connection table in `links`.
     peers: Mutex<Peers>,
     changes: Changes,
-    /// Notified of new connections.
     watcher: Arc<Watcher>,
 }
 
 #[derive(Default)]
 struct Peers {
     known: HashMap<PeerId, PeerState>,
-    /// Whether a peer was evicted from `known` while its `may_be_admitted` flag was set.
+    /// Set once a peer that may still be admitted has been evicted from `known`.
     evicted_admitted: bool,
 }
 
 #[derive(Default)]
 struct PeerState {
-    /// Whether the peer may have been admitted since its latest connection opened.
+    /// Whether the peer may be admitted at present, so a new connection must trigger revalidation.
     may_be_admitted: bool,
     /// When the last stolen-key warning was logged.
     warned_at: Option<Instant>,
@@ -188,7 +187,8 @@ impl Inner {
         }
     }
 
-    /// Challenges a held connection, and closes it unless the processor `signer` attests it.
+    /// Requests a quote on a new connection that `hold` has paused. Closes the connection unless
+    /// the quote is valid and comes from `signer`, the processor that attested the peer before.
     async fn attest_held(self: Arc<Self>, hold: Hold, signer: String) {
         let link = hold.link();
         let (peer, secret) = (link.peer(), secret(&link));
@@ -207,7 +207,7 @@ impl Inner {
         let mut peers = self.peers.lock();
         let known = peers.known.entry(peer).or_default();
         known.connections.insert(secret, Proof::Received(evidence));
-        // Release the connection only now, so that it is never visible without its proof.
+        // Unpause the connection only after its quote is recorded, or it would look unattested.
         drop(hold);
         drop(peers);
         self.changes.tell();
@@ -235,7 +235,7 @@ impl Inner {
             });
         }
         let known = peers.known.entry(*peer).or_default();
-        // Set before listing the connections, so that `connected` reports any later one.
+        // Set this first, so that a connection missing from the list below triggers revalidation.
         known.may_be_admitted = true;
 
         let links = self.links.each(peer).into_iter();
@@ -286,7 +286,7 @@ impl Inner {
         }
         for (link, why) in refused {
             if is_proven {
-                // Another connection is attested, so close this connection and keep the peer.
+                // The peer has attested another connection, so close only the one that failed.
                 self.cut(&link);
             } else {
                 denial = Some(why);
@@ -301,7 +301,7 @@ impl Inner {
         let peer = link.peer();
         let mut peers = self.peers.lock();
         let warned_at = &mut peers.known.entry(peer).or_default().warned_at;
-        // Rate-limit the warning, since the key holder can reconnect immediately.
+        // Rate-limit the warning, since whoever stole the key can keep reconnecting.
         if warned_at.is_some_and(|since| since.elapsed() < WARN_INTERVAL) {
             return;
         }
@@ -410,7 +410,6 @@ impl Attests for Challenged {
     }
 }
 
-/// Starts responding to attestation challenges.
 pub(super) fn answer(links: &Links, source: Arc<dyn Source>) {
     let quotes = Arc::new(Quotes {
         me: links.local_id(),

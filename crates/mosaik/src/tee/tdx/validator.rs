@@ -32,7 +32,7 @@ impl TicketValidator for Tdx {
 impl Attests for Tdx {
     fn machine(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Machine, Denial> {
         let now = Utc::now();
-        // Collateral is signed, so the peer being validated may supply it.
+        // Collateral (Intel's data for verifying quotes) is signed, so any peer may supply it.
         for offer in peer.tickets_of(OFFER_CLASS) {
             if let Err(why) = self.collateral().offer(offer.data(), now) {
                 tracing::debug!(peer = %peer.id().fmt_short(), %why, "collateral rejected");

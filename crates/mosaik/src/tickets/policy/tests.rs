@@ -232,7 +232,7 @@ async fn a_stalled_validator_refuses_its_own_peers_and_keeps_nobody_else_waiting
     assert_eq!(policy.known(&newcomer).map(label), Some("stalled"));
     let stays = policy.known(&known).map(label);
     assert_eq!(stays, Some("admitted"), "the admission has not expired");
-    // The policy recovers once the validator returns.
+    // Unblock the validator, after which the policy must work again.
     let mut updates = policy.updates();
     let _ = release.send(());
     updates.changed().await.expect("the policy is alive");
@@ -284,7 +284,7 @@ async fn timed_a_thousand_tickets_that_expire_at_once_are_rejected_within_5_s() 
     let mut updates = policy.updates();
     let are_all = |expected: &str| {
         let known = peers.iter().map(|peer| policy.known(peer).map(label));
-        // Collect first, so that every peer is queued for validation.
+        // `policy.known` queues a peer for validation, so collect before `all` can short-circuit.
         let known: Vec<_> = known.collect();
         known.iter().all(|known| *known == Some(expected))
     };

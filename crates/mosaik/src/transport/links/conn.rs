@@ -19,12 +19,11 @@ use {
 /// A flag bit in `Conn::users` that marks an idle connection as closing.
 const RETIRED: usize = 1 << (usize::BITS - 1);
 
-/// One connection to a peer.
 #[derive(Debug)]
 pub(crate) struct Conn {
     pub(super) connection: Connection,
     peer: PeerId,
-    /// Whether this side dialled it.
+    /// Whether this node opened the connection.
     dialled: bool,
     /// The peer's quotas, shared with its other connections.
     share: Arc<Share>,
@@ -77,7 +76,8 @@ impl Conn {
         &self.share
     }
 
-    /// Returns whether the peer with the lower id dialled. Both sides prefer that connection.
+    /// Returns whether the node with the lower id opened this connection. If two nodes dial each
+    /// other, both prefer the connection for which this is true.
     pub(super) fn is_preferred(&self, local: PeerId) -> bool {
         self.dialled == (local < self.peer)
     }
@@ -90,7 +90,7 @@ impl Conn {
         self.users.load(Ordering::Acquire) & !RETIRED > 0
     }
 
-    /// Marks the connection as closing if it is unused, so that it serves no more sub-streams.
+    /// Bars new sub-streams so that the connection can close. Returns `false` if it is in use.
     pub(super) fn retire(&self) -> bool {
         let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
         self.users
@@ -146,7 +146,8 @@ impl Conn {
 
 /// Counts opened and accepted sub-streams to size the connection's receive window.
 ///
-/// The window never shrinks: QUIC cannot revoke credit, so regrowing would grant it twice.
+/// The window never shrinks. QUIC cannot take back permission to send, so shrinking the window and
+/// growing it again would let the peer send the difference twice.
 #[derive(Debug)]
 struct Windows {
     /// Window size per sub-stream, in bytes.

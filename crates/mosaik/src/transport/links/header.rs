@@ -24,13 +24,13 @@ const FIXED_LEN: usize = 2 + 1 + 1 + 32 + 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(crate) enum Protocol {
-    /// Catalog anti-entropy, pulls and introductions.
+    /// Carries the messages with which nodes sync their peer catalogs and introduce peers.
     Discovery = 1,
     /// One subscription of a consumer to a producer.
     Stream = 2,
-    /// One direction of the traffic of all groups that two nodes share.
+    /// Carries, in one direction, the messages of all groups that both nodes belong to.
     Groups = 3,
-    /// Consecutive calls of one function.
+    /// Carries calls to one remote function, one after another.
     Function = 4,
     /// Attestation evidence bound to the connection.
     Attestation = 5,
@@ -67,7 +67,6 @@ pub(crate) struct Header {
     pub(crate) greeting: Bytes,
 }
 
-/// Why a header was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HeaderError {
     #[error("shorter than a header")]
@@ -189,7 +188,6 @@ impl ReadBodyError {
     }
 }
 
-/// Why the start of a header could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadHeaderError {
     #[error(transparent)]

@@ -19,22 +19,22 @@ use {
 /// Why a member may continue without the missing voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Grounds {
-    /// The member is the tie-breaker (the latest leader) of a group with two voters.
+    /// The group has two voters, and this one may continue alone because it was the last leader.
     TieBreaker,
     /// Every missing voter kept its state in memory, and its process is known to have exited.
     Ended,
-    /// Every voter that is left runs from a copy of its data (ADR 8).
+    /// All remaining voters were started from copies of their data directories, such as backups.
     Copies,
-    /// Only readers hold the state. A new writer continues from it instead of starting empty.
+    /// Only read-only members still hold the state. A new voter starts from their copy of it.
     Readers,
 }
 
-/// The peers that must join a new lineage before it accepts commands. Without this wait,
-/// acknowledged writes could be lost when a short-lived leader exits.
+/// The peers that must join a recovered group before it accepts commands. Otherwise, the new leader
+/// could acknowledge writes that only it holds, and lose them by exiting.
 #[derive(Debug)]
 pub(crate) struct Gathering {
     peers: Vec<PeerKey>,
-    /// When to stop waiting for `peers`. The wait for `min_voters` voters never times out.
+    /// When to stop waiting for `peers`. Commands still wait until there are `min_voters` voters.
     pub(crate) until: Instant,
 }
 
@@ -102,7 +102,7 @@ impl Core {
             .grounds()
             .filter(|_| self.is_cut_off() && !self.is_observer());
         let is_new = self.log.membership().standing(&self.me()).is_none();
-        // Keep copying once started, because `grounds` can be `None` for a partly copied log.
+        // Finish copying a peer's log once started: a partial log can make `grounds()` `None`.
         let has_begun = self
             .leaderless
             .as_ref()
@@ -115,8 +115,8 @@ impl Core {
         if let Some(source) = self.better_copy().filter(|_| needs_copy && !skips) {
             self.copy_from(source, out);
         } else if self.log.last_index().is_zero() {
-            // Give up the lineage if the peers with its log left before sending any entry. A
-            // durable member that a leader has contacted keeps waiting: it may already be a voter.
+            // The log is empty. If no peer is left to copy it from, become a new member again. A
+            // member on disk that a leader has contacted must wait, as it may already be a voter.
             let may_forget = recovering
                 || has_begun
                 || self.config.process.is_some()
@@ -143,10 +143,11 @@ impl Core {
         }
     }
 
-    /// Returns whether the sole voter announced its exit with a log that equals this member's.
+    /// Returns whether the group's only voter has announced its exit, and this member's log ends at
+    /// the same position as that voter's final log.
     fn holds_final_log(&self) -> bool {
         let last = self.log.last();
-        // Require an entry of this lineage, or the membership would still be the parent lineage's.
+        // Until the log has an entry of the current lineage, it lists the parent lineage's voters.
         let parent = self.storing.hard().history.ancestry.branches.first();
         parent.is_none_or(|parent| parent.last.index < last.index)
             && matches!(self.log.membership().voters(), [only] if self.fate(only) == Some(Fate::Ended(last)))
@@ -162,7 +163,7 @@ impl Core {
             return false;
         }
         let waited = self.leaderless_for();
-        // A peer that is still connecting may hold a better copy, or may have continued already.
+        // Wait for peers to connect: one may have a newer log, or may have recovered the group.
         let heard_all = self.has_heard_everyone();
         let looked_around = waited >= self.peer_wait();
         match grounds {
@@ -182,7 +183,9 @@ impl Core {
         }
     }
 
-    /// Returns whether this member outranks all reachable writers, and so starts the new lineage.
+    /// Returns whether this member ranks above all reachable members that can vote. Prefers a
+    /// member restored from a backup, then the newest log, then storage on disk, then the highest
+    /// key.
     fn has_best_log(&self) -> bool {
         let restored = self.storing.hard().history.restored_at != 0;
         let own = (
@@ -201,7 +204,7 @@ impl Core {
             })
     }
 
-    /// As a new lineage's first leader: accepts commands once the awaited peers have joined.
+    /// Lets a new lineage's first leader accept commands once the peers in `gathering` have joined.
     pub(crate) fn gather(&mut self, out: &mut Outputs) {
         let (Some(gathering), Role::Leader(leader)) = (&self.gathering, &self.role) else {
             return;

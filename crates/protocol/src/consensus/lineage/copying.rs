@@ -1,7 +1,7 @@
 //! Copies a peer's log while there is no leader, so that the group continues from the best log.
 //!
-//! The source may be a reader. No committed entry is lost, because a member copies only a log that
-//! is more up to date than its own. Copied entries are not acknowledged, so no quorum counts them.
+//! The source may be a read-only member. No committed entry is lost, because a member copies only a
+//! log more up to date than its own. Copied entries are not acknowledged, so no quorum counts them.
 
 use {
     crate::consensus::{
@@ -141,7 +141,7 @@ impl Core {
         );
     }
 
-    /// Returns the copy in progress, if `from` is its source and still has the better log.
+    /// Returns the progress of copying a log from `from`, if that peer still has the newest log.
     fn copying_from(&self, from: Member) -> Option<Copying> {
         let copying = self.leaderless.as_ref()?.copying?;
         (copying.source == from && self.better_copy() == Some(from)).then_some(copying)

@@ -15,8 +15,9 @@ impl Core {
         reports.filter(|report| report.has_state() && !is_orphan(report))
     }
 
-    /// Excludes process pauses from the bootstrap delay. A fresh member ticks at least once per
-    /// heartbeat interval, so a much longer gap is a pause.
+    /// Keeps time during which the process was suspended from counting towards the bootstrap delay.
+    /// A new member ticks at least once per heartbeat interval, so a much longer gap is such a
+    /// pause.
     pub(crate) fn discount_pause(&mut self, now: mosaik_primitives::time::Instant) {
         if let Role::Fresh(fresh) = &mut self.role
             && let gap = now.since(self.now)
@@ -92,8 +93,8 @@ impl Core {
     }
 }
 
-/// Returns whether the peer is read-only and has lost its voters, which were all in memory. Its
-/// copy of the state can no longer be trusted.
+/// Returns whether the peer is a read-only member whose group's voters are gone and stored nothing
+/// on disk. Such a peer's copy of the state can no longer be trusted.
 fn is_orphan(report: &Report) -> bool {
     report.hello.profile.as_ref().is_some_and(|profile| {
         !profile.trusted

@@ -18,13 +18,13 @@ use {
 /// Why entries are being read from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// To emit them to the state machine.
+    /// To apply the entries to the state machine.
     Apply,
-    /// To send them to a member that lags.
+    /// To send the entries to a member that has fallen behind.
     Peer(Member),
-    /// To propose them to another lineage.
+    /// To propose the entries' commands again to the winning side of a merge.
     Resubmit,
-    /// To send them to a peer that is copying the log after this position.
+    /// To send the entries to a peer that is copying the log after this position.
     Copy(Member, Position),
     /// The read was cancelled.
     Nothing,
@@ -52,7 +52,7 @@ impl Fetches {
         self.asked.iter().any(|(at, _)| *at == from)
     }
 
-    /// Requests evicted entries starting at `from`, replacing any earlier request for `purpose`.
+    /// Reads entries from the store starting at `from`, replacing any earlier read for `purpose`.
     /// Returns `false` if too many reads are pending, in which case the caller must retry later.
     pub(crate) fn ask(
         &mut self,
@@ -98,7 +98,7 @@ impl Fetches {
         }
     }
 
-    /// Completes the read at `from`. Returns its purposes, and `false` if the read is stale.
+    /// Completes the read at `from`. Returns what it was for, and whether it is still valid.
     pub(crate) fn answered(&mut self, from: LogIndex) -> (Vec<Purpose>, bool) {
         let mut wanted = Vec::new();
         self.asked.retain(|(at, purpose)| {

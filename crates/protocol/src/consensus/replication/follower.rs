@@ -118,7 +118,7 @@ impl Core {
                     return Position::new(term, index);
                 }
                 Some(_) => index = index.prev(),
-                // Only committed entries are evicted, so the logs match at the commit index.
+                // The entry has left memory, so it is committed. Committed entries always match.
                 None => return Position::new(prev.term, self.commit),
             }
         }
@@ -202,7 +202,8 @@ impl Core {
             && self.reads.is_empty()
             && !self.is_leaving()
             && !self.storing.is_busy();
-        // Quiesce only while linked to the leader, because only a lost link reveals its failure.
+        // Let heartbeats stop only while connected to the leader: without them, a lost connection
+        // is the only sign that the leader has failed.
         self.following.quiet =
             quiesce && idle && self.config.quiesce && self.links.contains(&from.peer);
         let quiesced = self.following.quiet;

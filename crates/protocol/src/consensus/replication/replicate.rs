@@ -69,7 +69,8 @@ pub(crate) fn replicate_to(
     }
 }
 
-/// Reads evicted entries from the store, or offers a snapshot if they are compacted.
+/// Serves a member that needs entries which are no longer in memory. Reads them from the store, or
+/// offers a snapshot if compaction has removed them.
 fn reach_back(
     member: Member,
     progress: &mut Progress,
@@ -149,7 +150,7 @@ impl Core {
             .find(|at| at.index == next.prev());
         let short = entries.last().is_some_and(|last| last.index < next);
         if prev.is_some() && short && !cached {
-            // Only the preceding entry fit into the read's byte limit, so read again.
+            // The read hit its byte limit before reaching `next`, so read again from there.
             progress.mode = Mode::Fetch {
                 from: next,
                 prev,
@@ -166,7 +167,7 @@ impl Core {
             if entries.is_empty() && cx.snapshot.is_some_and(|meta| meta.last.index >= next) {
                 offer_snapshot(member, progress, &mut cx, out);
             } else if !cached {
-                // Retry after the next heartbeat response.
+                // Nothing can be sent. Retry after the member's next heartbeat response.
                 progress.mode = Mode::Probe { waiting: true };
             }
             return;

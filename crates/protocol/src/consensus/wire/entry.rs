@@ -63,7 +63,7 @@ pub enum EntryBody {
 pub struct Commands {
     /// When the leader wrote the entry, by its clock; never less than in an earlier entry.
     pub time: UnixMillis,
-    /// Operation ids of the commands, in order; their counts add up to the number of commands.
+    /// The commands' operation ids, as ranges of consecutive ids. There is one id per command.
     pub runs: Vec<OpRun>,
     /// The number of commands.
     pub count: u32,
@@ -74,23 +74,23 @@ pub struct Commands {
     framed: Bytes,
 }
 
-/// The first entry of a lineage.
+/// The first entry of a lineage (one history of a group), written when the group is founded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Genesis {
     /// The group.
     pub group: GroupKeyId,
-    /// The member that proposed the genesis and leads term 1.
+    /// The member that proposed starting the group. It is the leader of term 1.
     pub founder: Member,
-    /// Distinguishes the lineages of two attempts by the same founder.
+    /// Makes the lineage id unique if the same founder tries to start the group more than once.
     pub nonce: u64,
     /// The initial members.
     pub membership: Membership,
 }
 
-/// The last entry of a lineage.
+/// The last entry of a lineage (one history of a group), written when it loses a merge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seal {
-    /// The lineage that ends. A continuation keeps this entry but is not sealed by it.
+    /// The lineage that this entry ends. It has no effect on a later lineage that inherits the log.
     pub lineage: Lineage,
     /// The lineage that won the merge.
     pub winner: Lineage,
@@ -158,7 +158,7 @@ impl Commands {
     }
 }
 
-/// Like [`encode_commands`], but sets [`Commands::is_read_back`].
+/// Like [`encode_commands`], but marks them as known to decode ([`Commands::is_read_back`]).
 ///
 /// Panics under the same conditions as [`encode_commands`].
 pub fn encode_read_back_commands<'c>(

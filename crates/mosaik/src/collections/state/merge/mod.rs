@@ -34,11 +34,11 @@ pub(crate) use {
 /// Merge metadata appended to a command from the losing side. Older mosaik versions ignore it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Trailer {
-    /// Whether the write was unconditional. If so, finding its result in place is not a conflict.
+    /// Whether the write was unconditional. If so, an equal value on the winner is not a conflict.
     is_blind: bool,
-    /// The losing side's previous items, used to detect and report conflicts.
+    /// The items that the command replaced or removed on the losing side. Used to find conflicts.
     found: Vec<Item>,
-    /// The remaining TTLs. Encoded separately after the other fields, and omitted if empty.
+    /// The time that the entries have left to live. Encoded after the other fields, unless empty.
     #[serde(skip)]
     ttls: Vec<expiry::Ttl>,
 }
@@ -46,9 +46,9 @@ pub(crate) struct Trailer {
 /// How the winning side of a merge handles an operation from the losing side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// Apply it normally, because the operation itself contains any condition.
+    /// Apply the operation normally. Any condition that it needs is already part of it.
     Plain,
-    /// Apply it with [`Rules::apply_guarded`], which checks the items in the trailer.
+    /// Apply it with [`Rules::apply_guarded`], which checks for the values that it replaced.
     Guarded,
     /// Report it as a conflict without applying it.
     Displaced,
@@ -84,19 +84,21 @@ impl<O> Carried<O> {
     }
 }
 
-/// What the losing side knows about a command that had an effect.
+/// What the losing side of a merge knows about one of its commands that changed the collection.
 #[derive(Clone, Copy)]
 pub(crate) struct Past<'a> {
     /// The items that the command replaced or removed, in order. `None` if no longer known.
     found: Option<&'a [Item]>,
-    /// Returns a key's last expired item as of the command, unless the command used a newer entry.
+    /// Looks up the item that had last expired under a key when the command ran. Returns `None` if
+    /// the command acted on a newer entry for that key.
     expired: &'a dyn Fn(&[u8]) -> Option<Item>,
-    /// Whether all members understand [`Form::Guarded`].
+    /// Whether all members run a version of mosaik that supports [`Form::Guarded`].
     can_guard: bool,
 }
 
 impl Past<'_> {
-    /// Makes an operation conditional on `self.found`, or marks it as a conflict if that fails.
+    /// Makes `operation` apply only if the winning side has the items that it replaced here. If
+    /// they are unknown or a member is too old to check them, marks it as a conflict instead.
     fn guard<O>(&self, operation: O) -> Carried<O> {
         let form = match self.found {
             Some(_) if self.can_guard => Form::Guarded,
@@ -113,17 +115,18 @@ pub(crate) trait Rules<S: State> {
         false
     }
 
-    /// Returns the keys that an operation writes or expects, if entries can have a time to live.
+    /// Returns the keys that an operation writes or checks. Only collections with TTLs need this.
     fn keys<'a>(_operation: &S::Operation<'a>) -> Vec<Raw<'a>> {
         Vec::new()
     }
 
-    /// Returns the entry with this key, if entries can have a time to live.
+    /// Returns the entry with this key. Only collections with TTLs need this.
     fn item<'a>(_state: &'a S, _key: &[u8]) -> Option<&'a Item> {
         None
     }
 
-    /// On the losing side: makes an operation conditional. `None` if there is nothing to carry over.
+    /// Rewrites an operation from a merge's losing side so that the winning side applies it only if
+    /// there is no conflict. Returns `None` if the operation need not be sent.
     fn carry<'a>(operation: S::Operation<'a>, past: Past<'a>) -> Option<Carried<S::Operation<'a>>>;
 
     /// On the winning side: applies a guarded operation atomically, and returns whether it was
@@ -138,12 +141,12 @@ pub(crate) trait Rules<S: State> {
         false
     }
 
-    /// On the winning side: describes an operation that was not applied. `None` if nothing is lost.
+    /// Runs on the winning side of a merge to build the conflict report for a losing side's
+    /// operation that was not applied. Returns `None` if skipping the operation loses nothing.
     fn report(state: &S, operation: S::Operation<'_>, trailer: &Trailer, cx: Cx) -> Option<Report>;
 }
 
 impl Trailer {
-    /// Decodes the bytes that follow a command.
     fn read(bytes: &[u8]) -> Option<Self> {
         let (trailer, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         let ttls = postcard::from_bytes(rest).unwrap_or_default();
@@ -161,7 +164,6 @@ impl Trailer {
 }
 
 impl<S: State> Content<S> {
-    /// Applies a [`Command::Guarded`], and returns whether it had an effect.
     pub(super) fn apply_guarded(
         &mut self,
         operation: S::Operation<'_>,
@@ -185,7 +187,7 @@ impl<S: State> Content<S> {
         else {
             return;
         };
-        // The trailer is missing if it would have made the command too large.
+        // The losing side omits the merge metadata if it would make the command too large.
         let trailer = Trailer::read(trailer).unwrap_or_default();
         let cx = Cx { schema, ..cx };
         if let Some(report) = S::Merge::report(&self.state, operation, &trailer, cx) {

@@ -45,7 +45,7 @@ struct World {
 struct State {
     prng: Prng,
     is_down: bool,
-    /// The first write to a slot wins, because all writers use the highest sequence number.
+    /// The DHT's records. None can be replaced, as all writers use the maximum sequence number.
     slots: BTreeMap<Digest, Vec<u8>>,
     announcements: BTreeMap<InfoHash, VecDeque<SocketAddrV4>>,
     requests: usize,
@@ -158,7 +158,7 @@ impl World {
         let mut state = self.state.lock();
         let part_of = |state: &State, id| state.parts.iter().position(|part| part.contains(&id));
         let (Some(first), Some(second)) = (part_of(&state, one), part_of(&state, other)) else {
-            // Dialling a stopped node still counts as an attempt.
+            // One of the nodes has stopped. Still report that a connection was attempted.
             return true;
         };
         if first != second {
@@ -231,7 +231,6 @@ impl World {
 }
 
 impl State {
-    /// Notifies each node of its peer count.
     fn notify(&self) {
         for part in &self.parts {
             for id in part {
@@ -349,7 +348,8 @@ async fn parts_that_formed_without_the_dht_become_one_and_ask_it_little() {
     time::sleep(Duration::from_hours(10)).await;
     let requests = world.state.lock().requests / 10;
     println!("joined after {joined:?}; {requests} questions an hour");
-    // About 8 nodes read up to 12 slots every 5 min, and about 32 publish every 23 min.
+    // The bound is reads plus writes per hour, with a margin: about 8 nodes read up to 12 records
+    // 12 times an hour, and about 32 nodes publish up to 3 times an hour.
     assert!(requests < 12 * 8 * 14 * 2 + 3 * 32 * 2 * 2, "{requests}");
 }
 

@@ -22,7 +22,7 @@ use {
 /// The age at which a note is stale. Running nodes refresh their notes sooner.
 pub(super) const EXPIRY: Duration = Duration::from_mins(1);
 
-/// A node's address and process.
+/// The content of the file through which other nodes on this machine find a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Note {
     pub(super) address: EndpointAddr,
@@ -45,7 +45,6 @@ impl Versioned for Signed {
     const VERSION: u16 = 2;
 }
 
-/// Why a note was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoteError {
     #[error("not a note: {0}")]
@@ -55,10 +54,8 @@ pub(super) enum NoteError {
 }
 
 impl Note {
-    /// Maximum size of a note file.
     pub(super) const MAX_BYTES: usize = 4 << 10;
 
-    /// Creates a note for this process.
     pub(super) fn new(address: EndpointAddr, life: Life) -> Self {
         Self {
             address,
@@ -97,14 +94,14 @@ impl Note {
         }
     }
 
-    /// Returns whether the writer has exited or stopped refreshing the note.
+    /// Returns whether the process that wrote the note has exited or stopped refreshing it.
     pub(super) fn is_stale(&self) -> bool {
         // Use the absolute difference, so that notes also expire after the clock is set back.
         let age = unix_micros().abs_diff(self.issued_us);
         u128::from(age) > EXPIRY.as_micros() || self.process_has_ended()
     }
 
-    /// Returns whether the writer is another process that is known to be running.
+    /// Returns whether the note was written by another process that is known to be running.
     pub(super) fn is_of_a_living_process(&self) -> bool {
         let mine = rustix::process::getpid().as_raw_nonzero().get();
         self.pid_namespace == pid_namespace() && self.pid != mine && !self.is_stale()
@@ -128,7 +125,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     let Ok(note) = codec::decode_bounded::<Note>(bytes, Note::MAX_BYTES) else {
         return signed.is_ok();
     };
-    // Probing an arbitrary PID is harmless.
+    // Must not panic. It only checks whether the process exists, so any fuzzed PID is safe.
     note.is_stale();
     let encoded = codec::try_serialize(&note).expect("a note in memory always encodes");
     let again = codec::decode_bounded::<Note>(&encoded, usize::MAX);
@@ -136,7 +133,7 @@ pub(in crate::discovery) fn fuzz(bytes: &[u8]) -> bool {
     true
 }
 
-/// The placeholder version in a note's signature. Notes are overwritten, so they need no version.
+/// Signing requires a version, but notes have none, because each overwrites the previous one.
 const VERSION: PeerEntryVersion = PeerEntryVersion::NONE;
 
 /// Identifies the PID namespace, since containers may share the directory but not their PIDs.

@@ -21,7 +21,7 @@ use {
     },
 };
 
-/// Cache capacity: one snapshot being fetched, and one for members that need a newer one.
+/// Room for a snapshot that is being downloaded, plus a newer one for members that ask later.
 const MAX_SNAPSHOTS: usize = 2;
 /// A snapshot may be evicted after being idle this long.
 const MIN_IDLE_TIME: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ impl SavedState {
     }
 }
 
-/// A snapshot's parts, or `None` if saving failed.
+/// A snapshot's parts, each with its hash, or `None` if saving failed.
 type Saved = Option<Vec<(UniqueId, Bytes)>>;
 
 /// A snapshot being saved on a blocking thread.
@@ -79,8 +79,8 @@ impl SnapshotCache {
         }
     }
 
-    /// Returns a cached snapshot of `lineage` that covers `min_index`. If there is none, tries to
-    /// save a new snapshot of `machine`, whose last applied command is `position`.
+    /// Returns a cached snapshot of `lineage` taken at `min_index` or later. If there is none,
+    /// tries to save a new snapshot of `machine`, whose last applied command is at `position`.
     pub(super) fn get<M: StateMachine>(
         &mut self,
         min_index: Index,
@@ -251,7 +251,7 @@ impl Write for Parts {
 
 /// Returns whether the machine supports saving, or `None` if the check is inconclusive.
 pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
-    /// A writer that records the first write and fails it.
+    /// A writer that fails every write, and records whether one was attempted.
     struct Touched(bool);
 
     impl Write for Touched {
@@ -268,7 +268,7 @@ pub(super) fn can_save<M: StateMachine>(machine: &M) -> Option<bool> {
     }
 
     let mut touched = Touched(false);
-    // Catch panics, since `save` may unwrap the write error. Any write shows that it can save.
+    // `save` may unwrap the write error, so catch panics. A machine that tried to write can save.
     let saved = catch_unwind(AssertUnwindSafe(|| machine.save(&mut touched)));
     match saved {
         _ if touched.0 => Some(true),

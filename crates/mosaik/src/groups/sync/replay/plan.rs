@@ -26,7 +26,6 @@ struct Source {
     unanswered: u32,
 }
 
-/// An outstanding request for a range of commands.
 #[derive(Debug)]
 struct Fetch {
     peer: PeerId,
@@ -39,7 +38,7 @@ struct Fetch {
 pub(super) struct Plan {
     batch: u64,
     timeout: Duration,
-    /// The last command wanted.
+    /// The index of the last command to fetch.
     last: Index,
     /// The first command not yet requested.
     unasked: Index,
@@ -81,7 +80,7 @@ impl Plan {
             });
     }
 
-    /// Forgets all peers but `peers`, and requeues their requests.
+    /// Forgets every peer that is not in `peers`, and requeues the requests sent to it.
     pub(super) fn keep(&mut self, peers: &BTreeSet<PeerId>) {
         let lost: Vec<_> = self.sources.keys().copied().collect();
         for peer in lost.into_iter().filter(|peer| !peers.contains(peer)) {
@@ -143,7 +142,7 @@ impl Plan {
         requests
     }
 
-    /// Returns the next range to request within the window.
+    /// Returns the next range to request, unless it is too far ahead of `applied` (see `WINDOW`).
     fn next_range(&self, applied: Index) -> Option<(Index, Index)> {
         let again = self.again.iter().map(|(first, last)| (*first, *last));
         let fresh = (self.unasked <= self.last).then(|| {
@@ -157,8 +156,8 @@ impl Plan {
             .find(|(first, _)| self.sources.values().any(|source| source.takes(*first)))
     }
 
-    /// Records a response with commands `first..=last`, or with none. Returns whether it matches a
-    /// request, and if so requeues the rest of that request.
+    /// Records that `peer` sent the commands `first..=last` (none if `last` is `None`), and
+    /// requeues any requested commands that it left out. Returns `false` if no request matches.
     pub(super) fn answered(&mut self, peer: PeerId, first: Index, last: Option<Index>) -> bool {
         let expected = self.fetches.get(&first).is_some_and(|fetch| {
             fetch.peer == peer && last.is_none_or(|last| first <= last && last <= fetch.last)
@@ -175,14 +174,14 @@ impl Plan {
             source.in_flight -= 1;
             source.unanswered = 0;
             if last.is_none() {
-                // The peer's advertised range is stale and must be queried again.
+                // The peer no longer has the commands that it advertised, so ask again what it has.
                 self.forget(peer);
             }
         }
         true
     }
 
-    /// Returns whether a response has no outstanding request.
+    /// Returns whether no request to `peer` for the range starting at `first` is outstanding.
     pub(super) fn is_late(&self, peer: PeerId, first: Index) -> bool {
         self.fetches
             .get(&first)
@@ -199,7 +198,7 @@ impl Plan {
         self.fetches.is_empty() && (!self.again.is_empty() || self.unasked <= self.last)
     }
 
-    /// Trusts all peers again if every one of `peers` is distrusted.
+    /// Clears the list of distrusted peers if it contains all of `peers`, leaving nobody to ask.
     pub(super) fn forgive(&mut self, peers: &BTreeSet<PeerId>) {
         if self.distrusted.is_superset(peers) {
             self.distrusted.clear();
@@ -214,7 +213,7 @@ impl Plan {
         held().any(is_compacted) && !held().any(|held| held.contains(&next))
     }
 
-    /// Returns whether the peer has reported which commands it holds, or is distrusted.
+    /// Returns whether `peer` need not be asked what it holds: it has answered, or is distrusted.
     pub(super) fn knows(&self, peer: &PeerId) -> bool {
         self.sources.contains_key(peer) || self.distrusted.contains(peer)
     }
