@@ -70,7 +70,7 @@ pub(crate) struct Outcome {
     value: f64,
     /// The value divided by the baseline from the same round.
     ratio: Option<f64>,
-    /// For throughput, the same ratio computed from CPU time instead of wall-clock time.
+    /// For throughput benchmarks, `ratio` computed from CPU time instead of wall-clock time.
     processor_ratio: Option<f64>,
 }
 
@@ -102,7 +102,6 @@ impl Outcome {
     }
 }
 
-/// One line of the report.
 #[derive(Debug, Serialize)]
 pub(crate) struct Line {
     name: &'static str,
@@ -113,9 +112,9 @@ pub(crate) struct Line {
     /// The minimum and maximum over the rounds.
     range: [f64; 2],
     reference: Option<&'static str>,
-    /// The median of each round's ratio.
+    /// The measured value divided by the baseline, as the median over all rounds.
     ratio: Option<f64>,
-    /// The median of each round's ratio by CPU time.
+    /// Like `ratio`, but computed from CPU time instead of wall-clock time.
     processor_ratio: Option<f64>,
     goal: Option<String>,
     met: Option<bool>,
@@ -163,7 +162,6 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Formats the report as a plain-text table.
     pub(crate) fn table(&self) -> String {
         let mut rows =
             vec![["figure", "", "range", "ratio", "by cpu", "goal", ""].map(str::to_owned)];

@@ -105,8 +105,8 @@ impl sealed::Root for Ubuntu {
 }
 
 impl Archive {
-    /// Verifies the archive against `digest` or an adjacent checksum file, extracts it and returns
-    /// its path. Only a custom archive may lack a digest.
+    /// Extracts the archive into `files` and returns the archive's path. First verifies it against
+    /// `digest` or a checksum file next to it. Only a user-supplied archive may have neither.
     pub(crate) fn unpack(
         self,
         downloads: Option<&Path>,

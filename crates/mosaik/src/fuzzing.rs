@@ -1,4 +1,4 @@
-//! The facade's own decoders, for fuzz targets; built with `--cfg fuzzing` only.
+//! Exposes this crate's private decoders to fuzz targets. Built only with `--cfg fuzzing`.
 //!
 //! Each accepts arbitrary bytes, must not panic, and returns whether they decoded.
 
@@ -15,82 +15,82 @@ use {
     mosaik_primitives::{Limits, codec::decode_bounded},
 };
 
-/// The header that opens a sub-stream.
+/// Decodes the header that opens a sub-stream.
 pub fn header(bytes: &[u8]) -> bool {
     Header::decode(&Bytes::copy_from_slice(bytes)).is_ok()
 }
 
-/// The answer to a sub-stream's header.
+/// Decodes the reply to the header that opens a sub-stream.
 pub fn answer(bytes: &[u8]) -> bool {
     Answer::decode(&Bytes::copy_from_slice(bytes)).is_some()
 }
 
-/// A discovery entry with its signature.
+/// Decodes a discovery entry with its signature.
 pub fn signed_entry(bytes: &[u8]) -> bool {
     decode_bounded::<SignedPeerEntry>(bytes, Limits::DEFAULT.entry_bytes).is_ok()
 }
 
-/// The handshake of a discovery sub-stream.
+/// Decodes the handshake of a discovery sub-stream.
 pub fn discovery_greeting(bytes: &[u8]) -> bool {
     discovery::greeting(bytes)
 }
 
-/// A probe or its answer.
+/// Decodes a liveness probe or its acknowledgement.
 pub fn discovery_datagram(bytes: &[u8]) -> bool {
     discovery::datagram(bytes)
 }
 
-/// A note in the rendezvous directory.
+/// Decodes a file through which nodes on the same machine discover each other.
 pub fn note(bytes: &[u8]) -> bool {
     discovery::note(bytes)
 }
 
-/// A record in the DHT.
+/// Decodes the record that a node publishes in the DHT.
 pub fn record(bytes: &[u8]) -> bool {
     discovery::record(bytes)
 }
 
-/// The handshake of a subscription.
+/// Decodes a consumer's request to subscribe to a stream.
 pub fn subscribe(bytes: &[u8]) -> bool {
     streams::subscribe(bytes)
 }
 
-/// The reply to a subscription.
+/// Decodes a producer's reply to a subscription request.
 pub fn subscribed(bytes: &[u8]) -> bool {
     streams::subscribed(bytes)
 }
 
-/// Decodes the frames of a subscription. The first byte selects the chunk size.
+/// Decodes a subscription's frames. The first byte sets how the rest is split into reads.
 pub fn frames(bytes: &[u8]) -> bool {
     streams::frames(bytes)
 }
 
-/// The request header of a call.
+/// Decodes the request header of a function call.
 pub fn ask(bytes: &[u8]) -> bool {
     functions::ask(bytes)
 }
 
-/// A handler's initial reply to a call.
+/// Decodes a handler's initial reply to a function call.
 pub fn call_reply(bytes: &[u8]) -> bool {
     functions::reply(bytes)
 }
 
-/// The header of a response frame.
+/// Decodes the header of a frame in a function call's response.
 pub fn call_frame(bytes: &[u8]) -> bool {
     functions::frame(bytes)
 }
 
-/// The handshake of a lane between group members.
+/// Decodes the handshake of a stream that carries group traffic between two nodes.
 pub fn lane_greeting(bytes: &[u8]) -> bool {
     groups::greeting(bytes)
 }
 
-/// Decodes the frames of a lane, including hellos. The first byte selects the chunk size.
+/// Decodes the frames of group traffic. The first byte sets how the rest is split into reads.
 pub fn lane(bytes: &[u8]) -> bool {
     groups::lane(bytes)
 }
 
-/// The messages of a log's replay, and the commands in them.
+/// Decodes the messages that replay a log to a lagging member, and the commands in them.
 pub fn replay(bytes: &[u8]) -> bool {
     groups::replay(bytes)
 }

@@ -42,8 +42,8 @@ static ALLOCATOR: Counting = Counting;
 /// The number of warm-up rounds. The `TEST_ROUNDS` rounds that follow must not increase memory use.
 const WARMUP_ROUNDS: u32 = 6;
 const TEST_ROUNDS: u32 = 12;
-/// The allowed growth in bytes, for tombstones and spare table capacity. For comparison, a leaked
-/// node costs 500 KiB and a leaked subscription 40 KiB.
+/// The allowed memory growth in bytes, which covers records of departed peers and spare table
+/// capacity. For comparison, a leaked node costs 500 KiB and a leaked subscription 40 KiB.
 const SLACK: isize = 300 << 10;
 
 /// Two nodes join `staying`, stream items and leave. One is closed, and the other is dropped.

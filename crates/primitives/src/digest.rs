@@ -58,7 +58,7 @@ impl Digest {
     /// The length in bytes.
     pub const LEN: usize = 32;
 
-    /// The digest of 32 zero bytes.
+    /// Returns the digest whose 32 bytes are all zero.
     pub const fn zero() -> Self {
         Self::from_bytes([0; Self::LEN])
     }

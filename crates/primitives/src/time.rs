@@ -1,4 +1,4 @@
-//! Time for state machines: numbers that the driver passes in. There is no clock here.
+//! Time types for I/O-free state machines. They never read a clock: the caller supplies the time.
 
 use {
     core::{

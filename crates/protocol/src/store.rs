@@ -149,7 +149,7 @@ pub trait LogStore: Send {
     /// then sleep.
     fn wake_on_completion(&mut self, waker: &Waker);
 
-    /// Applies a batch and returns when it is durable. It causes no [`Completion`].
+    /// Applies a batch and blocks until it is durable. Unlike `submit`, queues no [`Completion`].
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError>;
 
     /// Returns the state of a group, or `None` if the group is not stored.

@@ -73,7 +73,7 @@ impl Shared {
         })
     }
 
-    /// Admits a client by the token that it connected with, or else by its renewed ticket.
+    /// Admits a client if `token` is valid, or else if it has submitted a valid renewed ticket.
     pub(crate) fn admit(
         &self,
         token: Option<&str>,

@@ -61,7 +61,7 @@ pub struct Machine {
     registers: BTreeMap<u8, u64>,
     /// The number of commands applied.
     pub commands: u64,
-    /// Running hash of the tags applied, in order: equal prefixes have equal hashes.
+    /// A running hash of the applied commands' ids. Equal command sequences give equal hashes.
     pub digest: u64,
 }
 

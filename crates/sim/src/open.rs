@@ -1,4 +1,4 @@
 //! Known gaps in mutation coverage.
 
-/// The mutants that no simulation detects, each with the reason.
+/// The deliberately injected bugs (mutants) that no simulation detects, as `(name, reason)`.
 pub const UNNOTICED: &[(&str, &str)] = &[];

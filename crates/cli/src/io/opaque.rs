@@ -21,9 +21,9 @@ use {
     },
 };
 
-/// The class of the ticket that carries the count.
+/// The class of the ticket in which a publisher advertises how many of its lines were not JSON.
 const CLASS: &str = "mosaik.cli.opaque";
-/// How long the publisher tries to deliver the final count.
+/// How long an exiting publisher tries to tell subscribers its final count of non-JSON lines.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// The count is announced again only after growing by this factor, because each announcement is
 /// broadcast to the whole network.
@@ -45,7 +45,7 @@ impl<'n> Announcer<'n> {
         }
     }
 
-    /// Announces the count if it has grown enough.
+    /// Announces the number of non-JSON lines if it has grown `GROWTH`-fold since it was last sent.
     pub(crate) fn update(&mut self, lines: u64) {
         if lines > 0 && lines >= self.announced.saturating_mul(GROWTH) {
             self.say(lines);
@@ -84,7 +84,7 @@ impl<'n> Announcer<'n> {
         let _ = timeout(SYNC_TIMEOUT, delivery).await;
     }
 
-    /// Publishes the count and returns the ticket's id.
+    /// Publishes the number of non-JSON lines as a ticket in this node's entry, and returns its id.
     fn say(&mut self, lines: u64) -> UniqueId {
         self.announced = lines;
         let data = [self.stream.as_bytes(), &lines.to_le_bytes()[..]].concat();
@@ -122,7 +122,7 @@ impl Listener {
         listener
     }
 
-    /// Records counts and prints a warning at the first one. Never resolves.
+    /// Tracks the publishers' counts of non-JSON lines, warning on the first. Never resolves.
     pub(crate) async fn listen(&mut self) {
         loop {
             match self.events.recv().await {

@@ -9,8 +9,8 @@ use {
     std::sync::Arc,
 };
 
-/// Settings of a collection. Nodes must use the same settings to open the same collection, although
-/// some [`ConsensusConfig`] settings may differ.
+/// Settings of a collection. Nodes share a collection only if they open it with the same settings.
+/// The exceptions are `without_vote` and some fields of [`ConsensusConfig`].
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
     pub(super) sync: SyncConfig,

@@ -26,7 +26,7 @@ pub(super) struct Reader {
     pub(super) schema: Schema,
     /// Cached conversions for values written with other schemas.
     readings: Mutex<BTreeMap<Fingerprint, Result<Reading, String>>>,
-    /// The number of declared schemas at the last successful compatibility check.
+    /// How many value schemas the collection had when all were last found to be compatible.
     checked: AtomicUsize,
     error_logged: AtomicBool,
     pub(super) order: IndexCache,
@@ -119,8 +119,9 @@ impl<S: State> Replicated<S> {
         }
     }
 
-    /// Encodes the expected value of a compare-exchange. If `stored` holds an equal value written
-    /// with another schema, returns its stored bytes instead.
+    /// Encodes the expected value of a compare-exchange, which compares bytes. If `stored` is the
+    /// same value encoded with another schema, returns the stored bytes so that the two still
+    /// match.
     pub(super) fn expected<V: Value>(
         &self,
         stored: Option<(Fingerprint, &[u8])>,

@@ -31,9 +31,9 @@ const REMIND_EVERY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Replicates without voting.
+    /// Keeps a read-only replica, and does not vote in the collection's consensus group.
     Reader,
-    /// Writes, and by default votes.
+    /// May write, and votes in the collection's consensus group unless configured not to.
     Writer,
 }
 
@@ -53,7 +53,6 @@ impl Opening {
     }
 }
 
-/// A collection on this node.
 pub(super) struct Replicated<S: State> {
     pub(super) store: Arc<Store<S>>,
     pub(super) when: When,
@@ -144,7 +143,7 @@ impl<S: State> Replicated<S> {
         // If the collection is already open, share its existing store.
         let store = group.view().unwrap_or(store);
         store.measure(network.network_id(), group.id());
-        // Publish the description, so that peers can name it when they report a type mismatch.
+        // Advertise the collection's types as a stream name, for peers' type mismatch errors.
         network.discovery().name_stream(&description);
         let refusal_grace = votes.then(|| group.config().consensus().bootstrap_delay);
         let ticker = Ticker::of(network, &store, &group);
@@ -184,8 +183,9 @@ impl<S: State> Replicated<S> {
         self.group.ended()
     }
 
-    /// Runs a call that may wait indefinitely for `what`. Logs a reminder while the collection is
-    /// stalled, and fails if the collection stops or this node's tickets are refused.
+    /// Awaits a call that has no timeout; `what` names the awaited thing in the log. Logs
+    /// periodically while the collection cannot commit. Fails if it stops or this node's tickets
+    /// are refused.
     pub(super) async fn wait_for<T>(
         &self,
         what: &str,
@@ -219,7 +219,7 @@ impl<S: State> Replicated<S> {
         self.store.read().state.len()
     }
 
-    /// Returns the type mismatch with other nodes, if any.
+    /// Returns how this handle's types conflict with those that other nodes use, if they do.
     pub(super) fn mismatch(&self) -> Option<Mismatch> {
         if let Some(mismatch) = self.mismatch_of_values() {
             return Some(mismatch);

@@ -34,7 +34,7 @@ mod state;
 mod tests;
 pub(crate) mod waiting;
 
-// These belong to `peer`, but declaring them there would change their released `type_name`s.
+// These files live in `peer/` but are declared here, to keep the `type_name`s of earlier releases.
 #[path = "../peer/entry.rs"]
 pub(crate) mod entry;
 #[path = "../peer/signed.rs"]

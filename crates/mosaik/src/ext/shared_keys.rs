@@ -20,7 +20,7 @@ use {
     futures::future::BoxFuture,
 };
 
-/// Interval for checking that the handler holding a claim is still alive.
+/// While another handler executes the same request, how often to check that it is still alive.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a stopping handler to record its unfinished calls.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,7 +41,6 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     }
 }
 
-/// The map in which a handler claims requests.
 struct MapKeys {
     map: ClaimedCalls,
     /// How long requests are remembered.
@@ -62,7 +61,7 @@ impl MapKeys {
         key: &UniqueId,
         request: &[u8],
     ) -> Claiming<'_> {
-        // Keys are scoped to the caller.
+        // Mix in the caller's id, so that different callers can use the same idempotency key.
         let key = key.derive(caller.as_bytes());
         let me = discovery.catalog().local_id();
         let claim = ClaimedCall {
@@ -75,7 +74,7 @@ impl MapKeys {
             // Subscribe before reading, so that no update is missed.
             let updated = self.map.when().updated();
             match self.map.get(&key) {
-                // The claim is this call's own, so an earlier write succeeded after all.
+                // This is our own claim: an earlier insert with an unknown outcome did succeed.
                 Some(existing) if existing.id == claim.id => break,
                 Some(existing) if existing.request != claim.request => return Claiming::Reused,
                 Some(ClaimedCall {
@@ -105,7 +104,7 @@ impl MapKeys {
                     return Claiming::Unavailable;
                 }
                 Err(Error::NetworkDown) => return Claiming::Unavailable,
-                // Another handler won the claim, or the write's outcome is unknown.
+                // Another handler claimed the key first, or the outcome is unknown. Read it again.
                 Ok(_) | Err(_) => {}
             }
         }
@@ -137,7 +136,7 @@ impl MapClaim<'_> {
             written
         };
         let written = if was_cancelled {
-            // Best effort: other handlers report the call as cancelled once this node is gone.
+            // If this times out, other handlers report the call cancelled once this node is gone.
             tokio::time::timeout(SHUTDOWN_TIMEOUT, write).await.ok()
         } else {
             Some(write.await)

@@ -15,10 +15,10 @@ use {
     std::sync::Arc,
 };
 
-/// Larger type descriptions are omitted, so that the handshake fits its size limit.
+/// Maximum size of the encoded type descriptions. Larger ones are left out of the handshake.
 const MAX_BYTES: usize = 40 << 10;
 
-/// The shapes of a function's types on this node.
+/// The schemas of a function's request, response and error types, as defined on this node.
 #[derive(Debug)]
 pub(super) struct Types {
     request: Option<Arc<Shape>>,
@@ -28,7 +28,7 @@ pub(super) struct Types {
     fingerprint: u64,
 }
 
-/// The encoded shapes. A field is empty if its type has no shape.
+/// The encoded schemas of a function's types. A field is empty if its type has no known schema.
 #[derive(Serialize, Deserialize)]
 struct Described {
     request: Bytes,
@@ -85,7 +85,7 @@ impl Types {
         self.wire.clone()
     }
 
-    /// Checks compatibility in both directions, and returns how to decode the caller's requests.
+    /// Checks that each side can read the other's messages, and returns how to decode requests.
     pub(super) fn admit(&self, caller: &[u8]) -> Result<Reading, Mismatch> {
         let Ok(caller) = Described::from_versioned(caller, usize::MAX) else {
             return Ok(Reading::default());
@@ -148,7 +148,7 @@ mod tests {
         assert!(old.admit(&other_answer.to_wire()).is_err());
         let other_request = Types::of::<u64, u32, ()>();
         assert!(old.admit(&other_request.to_wire()).is_err());
-        // A malformed description counts as having no shapes, so it matches.
+        // A malformed type description cannot be compared, so the types are assumed to match.
         assert!(old.admit(b"?").is_ok());
     }
 }

@@ -64,8 +64,8 @@ pub struct PeerEntry {
     times: Option<Times>,
 }
 
-/// A peer's start and update times by its own clock. Present only after a clock jump, when the
-/// monotonic version no longer matches those times.
+/// A peer's start and update times by its own clock. Normally these are read from the entry's
+/// version. A version can never decrease, so after a clock jump they are stored here instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Times {
     started_ms: u64,
@@ -242,7 +242,7 @@ impl PeerEntry {
         Digest::from(self.digest())
     }
 
-    /// The canonical encoding, which the signature covers through its digest.
+    /// Returns the canonical encoding of the entry. Its hash is what the peer signs.
     pub(crate) fn encode(&self) -> bytes::Bytes {
         codec::try_serialize(self).expect("an entry in memory always encodes")
     }
@@ -285,12 +285,11 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Returns the descriptions of the peer's groups.
     pub(crate) fn memberships(&self) -> impl Iterator<Item = &Membership> {
         self.memberships.of(&self.groups)
     }
 
-    /// Adds the description of a joined group.
+    /// Adds a summary of a joined group's configuration, so that peers can diagnose mismatches.
     #[must_use]
     pub(crate) fn describing_group(mut self, membership: Membership) -> Self {
         let changed = self.memberships.add(membership, &self.groups);
@@ -309,7 +308,7 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Adds a stream's name.
+    /// Publishes the text from which a stream's id was derived, so that peers can display it.
     #[must_use]
     pub(crate) fn naming_stream(mut self, name: &str) -> Self {
         let (streams, consumed) = (&self.streams, &self.consumed);
@@ -318,7 +317,7 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Returns the incarnation that created this entry.
+    /// Returns the id of the run of the node that created this entry. It changes on every restart.
     pub(crate) const fn life(&self) -> Life {
         self.life
     }
@@ -328,7 +327,7 @@ impl PeerEntry {
         self.other_life
     }
 
-    /// Records another incarnation with the same key.
+    /// Records that this node has seen another process, `other`, use its key.
     #[must_use]
     pub(crate) fn naming_life(mut self, other: Life) -> Self {
         let changed = self.other_life != Some(other);
@@ -336,7 +335,6 @@ impl PeerEntry {
         self.changed_if(changed)
     }
 
-    /// Overrides the entry's incarnation.
     #[cfg(test)]
     pub(crate) const fn living(mut self, life: Life) -> Self {
         self.life = life;
@@ -499,7 +497,8 @@ mod tests {
         PeerEntry::starting_now(NetworkId::from("net"), EndpointAddr::new(peer))
     }
 
-    /// Reads a ticket's first byte as hours of validity: 0 is invalid, 1 expired, 255 unlimited.
+    /// A validator that takes a ticket's first byte as the hours for which it is valid. Three
+    /// values are special: 0 means invalid, 1 means expired, and 255 means that it never expires.
     struct Hours(TicketClass);
 
     impl TicketValidator for Hours {

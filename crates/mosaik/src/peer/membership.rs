@@ -29,11 +29,11 @@ pub(crate) struct Membership {
 /// How a peer's group configuration differs from the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Difference {
-    /// The same key, but different voter bounds. Contains the peer's minimum and maximum.
+    /// Same group key, but different voter limits. Holds the peer's `min_voters` and `max_voters`.
     Voters(u32, u32),
-    /// The same key, but a different state machine or state sync.
+    /// The group key matches, but the state machine or its way of syncing state differs.
     Machine,
-    /// The same key, but different timing, panic policy or ticket validators.
+    /// The group key matches, but the timing, panic policy or ticket validators differ.
     Settings,
     /// A different group key.
     Key,
@@ -74,13 +74,13 @@ impl Membership {
     }
 }
 
-/// The group descriptions in an entry.
+/// The configuration summaries that a peer publishes for the groups that it has joined.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Memberships(BTreeSet<Membership>);
 
 impl Memberships {
-    /// Adds a description and returns whether it was added. May evict those not in `groups`.
+    /// Returns whether `membership` was added. When full, evicts groups that are not in `groups`.
     pub(crate) fn add(&mut self, membership: Membership, groups: &BTreeSet<GroupId>) -> bool {
         if self.0.contains(&membership) {
             return false;
@@ -105,8 +105,8 @@ impl Memberships {
 
 /// The groups in which a peer is only an observer.
 ///
-/// Observers do not bond with each other, which would take a quadratic number of bonds. They must
-/// therefore recognize each other before connecting.
+/// Observers do not connect to each other, because the number of connections would grow
+/// quadratically. Publishing this set lets them recognize each other without connecting.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Observed(BTreeSet<Part>);

@@ -13,7 +13,7 @@ use {
     std::sync::Arc,
 };
 
-/// The shape of a producer's item type.
+/// The schema of a producer's item type, against which consumers' types are checked.
 pub(super) struct Offered {
     shape: Option<Arc<Shape>>,
     /// Consumers whose type mismatch was already reported.
@@ -36,7 +36,7 @@ impl Offered {
             .unwrap_or_default()
     }
 
-    /// Returns the mismatch, if any, with the consumer's shape `wanted`.
+    /// Returns why a consumer with the encoded schema `wanted` cannot read the items, if it cannot.
     pub(super) fn differs(&self, wanted: &[u8]) -> Option<Mismatch> {
         let reader = Shape::from_wire(wanted).ok()?;
         reader.reads(self.shape.as_ref()?).err()
@@ -48,13 +48,13 @@ impl Offered {
     }
 }
 
-/// Returns the encoded shape of `D` if it fits in `max` bytes.
+/// Returns the encoded schema of `D`, or no bytes if it has none or it exceeds `max` bytes.
 pub(super) fn wanted<D: Datum>(max: usize) -> Bytes {
     let shape = Shape::of::<D>().map(|shape| shape.to_wire());
     shape.filter(|wire| wire.len() <= max).unwrap_or_default()
 }
 
-/// Returns how to decode items of the producer's shape `offered` as `D`.
+/// Returns how to decode a producer's items as `D`. `offered` is the producer's encoded schema.
 pub(super) fn reading<D: Datum>(offered: &[u8]) -> Result<Reading, Mismatch> {
     match (Shape::of::<D>(), Shape::from_wire(offered)) {
         (Some(reader), Ok(writer)) => reader.reads(&Arc::new(writer)),

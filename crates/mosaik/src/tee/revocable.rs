@@ -35,7 +35,8 @@ pub trait Attests: TicketValidator {
 /// [`deny_processor`](super::snp::Snp::deny_processor), the list is not part of the policy's
 /// identity, so nodes need not update it simultaneously.
 ///
-/// The revocation `processor ID issued before TIME` does not apply to later evidence.
+/// A revocation of the form `processor ID issued before TIME` rejects only attestations made before
+/// `TIME`, so that processor is accepted again with a newer attestation.
 #[derive(Clone, Debug)]
 pub struct Revocable<P> {
     policy: P,
@@ -77,7 +78,7 @@ impl<P: Attests> TicketValidator for Revocable<P> {
     }
 
     fn changes(&self) -> Option<Changes> {
-        // Return `None`, which requests polling, if the inner policy does not report its changes.
+        // If the wrapped policy cannot signal changes, return `None` so that the caller polls.
         Some(self.policy.changes()?.and(self.list.changes()))
     }
 }

@@ -113,7 +113,7 @@ close_reasons! {
     NoCapacity = 10509;
 }
 
-/// Reasons for closing or refusing a group's bond.
+/// Reasons for closing or refusing a bond, the connection between two members of a group.
 pub(crate) mod groups {
     use super::{ApplicationClose, CloseReason, Error, Reason, VarInt, fmt};
 
@@ -129,7 +129,7 @@ pub(crate) mod groups {
         InvalidProof = 30405;
         /// The handshake took too long.
         Timeout = 30408;
-        /// The two members already have a bond.
+        /// The two members are already connected to each other in this group.
         AlreadyBonded = 30429;
     }
 }
@@ -146,7 +146,7 @@ pub(crate) mod functions {
         FunctionNotFound = 11404;
         /// The handler's and the caller's types are incompatible.
         DifferentType = 11406;
-        /// The handler needs the shapes of the caller's types.
+        /// The handler does not recognize the caller's types, and asks for their schemas.
         UnknownType = 11407;
         /// The idempotency key was used for another request.
         KeyReused = 11409;

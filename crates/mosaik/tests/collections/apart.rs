@@ -85,7 +85,7 @@ async fn ok<T, E: Debug>(write: impl Future<Output = Result<T, E>>) -> T {
     within("a write", write).await.expect("it is written")
 }
 
-/// Opens a collection on both nodes, and waits until each has bootstrapped its own fork.
+/// Opens a collection on two unconnected nodes, and waits until each has formed its own copy.
 macro_rules! twice {
     ($kind:ty, $nodes:expr) => {{
         let both = $nodes
@@ -98,7 +98,7 @@ macro_rules! twice {
     }};
 }
 
-/// Committing this many commands makes a fork win the merge, as the other fork commits fewer.
+/// Enough commands to make one side win a merge, which the side with more commands does.
 const WINNING_COMMANDS: u8 = 40;
 
 // Guarantees: H1 to H4
@@ -143,7 +143,7 @@ async fn a_restarted_loser_learns_its_conflicts_from_a_compacted_winner() {
         }
     })
     .await;
-    // The merge needs several batches for these writes, each depending on the previous one.
+    // These writes overwrite each other, and are too large for the merge to replay in one batch.
     for turn in 0..10 {
         ok(loser.insert(1, large(turn))).await;
     }
@@ -198,7 +198,7 @@ async fn finished_jobs_stay_finished_and_claims_end() {
     const LEASE: Duration = Duration::from_hours(1);
     let nodes = strangers().await;
     let [winner, loser] = twice!(PriorityQueue<u8, char, u8>, nodes);
-    // Give both claims the same command number, to check that the merge keeps them distinct.
+    // Both sides claim a job at the same log position. The merge must not confuse the two claims.
     ok(winner.insert(0, 'w', 0)).await;
     ok(loser.insert(0, 'l', 0)).await;
     let kept = ok(winner.claim_next(LEASE)).await;

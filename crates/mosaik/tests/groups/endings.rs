@@ -63,12 +63,12 @@ fn nobody_waits_for_a_network_that_was_dropped_outside_its_runtime() {
     });
 }
 
-/// A number whose decoding panics if it equals [`POISON`], except on the proposing thread.
+/// A number that panics when decoded as [`POISON`], unless the current thread has set `PROPOSES`.
 #[derive(Clone, Debug, Serialize)]
 struct Touchy(i64);
 
 thread_local! {
-    /// Whether this thread is proposing a command.
+    /// Lets this thread decode `POISON`, so that the command passes the check before submission.
     static PROPOSES: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -272,7 +272,7 @@ async fn what_waits_for_more_to_come_is_proposed_before_its_group_is_left() {
         let group = join_with(&node, alone.clone());
         within("online", group.when().online()).await;
         assert_eq!(sum(&group).await, (asked, asked as u64));
-        // Commands submitted while others are in flight are delayed to form a batch.
+        // Submit in quick succession, so that some commands are still queued when the group drops.
         for _ in 0..6 {
             drop(group.execute(1));
             asked += 1;

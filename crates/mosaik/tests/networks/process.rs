@@ -99,7 +99,7 @@ impl Process {
         }
     }
 
-    /// Waits until the path uses one of the `alive` relays, and returns that relay's number.
+    /// Waits until the connection goes through one of the `alive` relays, and returns its number.
     pub(crate) fn wait_relay(&self, alive: &[usize]) -> usize {
         let limit = Instant::now() + seconds(60);
         loop {
@@ -136,14 +136,14 @@ impl Process {
         }
     }
 
-    /// Waits until the receiver gets new numbers.
+    /// Waits until this process reports that it has received more items from the test's stream.
     pub(crate) fn wait_numbers(&self, timeout: Duration) {
         self.discard_reports();
         let is_number = |report: &Report| matches!(report, Report::Numbers(_));
         self.wait_for("more numbers", timeout, is_number);
     }
 
-    /// Waits until the receiver gets new numbers and completes a write to the map.
+    /// Waits until this process has received more stream items and written to the replicated map.
     pub(crate) fn wait_progress(&self, timeout: Duration) {
         self.discard_reports();
         let (mut receives, mut writes) = (false, false);

@@ -83,7 +83,7 @@ async fn one_sided_declarations_meet() {
 async fn what_the_consumer_must_satisfy_is_enforced_by_the_producer() {
     let (a, b) = two_nodes().await;
     let mut producer = Narrow::producer(&a);
-    // `Open` is the same stream without the requirement, so only the producer can refuse.
+    // `Open` is `Narrow` without its requirement, so any refusal must come from the producer.
     stream!(consumer Open = u64, "declared.narrow");
     let mut consumer = Open::consumer(&b);
     // A second stream proves that the nodes are connected.

@@ -33,7 +33,7 @@ async fn alone(name: &str) -> (Network, Group<List<u64>>) {
     (network, group)
 }
 
-/// Only the state machine halts. The member's vote and log remain valid.
+/// A merge halts a state machine that cannot be reset, but its member still votes and replicates.
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_machine_cannot_start_over_goes_on_voting_and_says_what_it_cannot_do() {

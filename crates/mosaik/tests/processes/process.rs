@@ -45,7 +45,6 @@ struct Observed {
     answers: Vec<usize>,
     /// Failed operations per member, across restarts.
     failures: Vec<usize>,
-    /// How often damaged data was set aside.
     set_aside: u32,
     /// Unexpected panic messages, which fail the test.
     panics: Vec<String>,
@@ -56,13 +55,12 @@ struct Observed {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     pub(crate) online: bool,
-    /// Whether the test corrupted the member's data.
     damaged: bool,
     /// Whether the process has ever been online.
     worked: bool,
     pub(crate) votes: bool,
     pub(crate) leads: bool,
-    /// Set if another process uses the same key, and true if that process started first.
+    /// `Some` if another process uses this member's key, with `true` if the other one is older.
     pub(crate) shares_key: Option<bool>,
     /// Whether the log has been compacted.
     compacted: bool,
@@ -136,13 +134,13 @@ impl Cluster {
         Self::router(members).map(|router| Self::begin(members, durable, false, Some(router)))
     }
 
-    /// Like [`routed`](Self::routed), with durable members and one unused host.
+    /// Like [`routed`](Self::routed), but members store data on disk and one extra host is free.
     pub(crate) fn with_spare_host(members: usize) -> Option<Self> {
         let router = Self::router(members + 1);
         router.map(|router| Self::begin(members, true, false, Some(router)))
     }
 
-    /// Starts durable members that compact their logs, with a router if namespaces are available.
+    /// Starts on-disk members that compact their logs. Uses network namespaces if available.
     pub(crate) fn compacting(members: usize) -> Self {
         Self::begin(members, true, true, Self::router(members))
     }
@@ -192,7 +190,7 @@ impl Cluster {
         self.processes[member].is_some()
     }
 
-    /// Drops all packets in the directions `ways`, and unblocks all other directions.
+    /// Makes the router drop all packets on the one-way routes in `ways`, and on no others.
     pub(crate) fn cut(&mut self, ways: &BTreeSet<Way>) {
         let router = self.router.as_mut();
         router.expect("a router").cut(ways);
@@ -208,7 +206,6 @@ impl Cluster {
         self.router.is_some()
     }
 
-    /// Deletes a stopped member's data.
     pub(crate) fn wipe(&self, member: usize) {
         assert!(!self.is_running(member), "stop the member first");
         let data = self.directory.file(format!("data-{member}"));
@@ -247,7 +244,7 @@ impl Cluster {
         observed.members[member].worked = false;
     }
 
-    /// How often members have set damaged data aside.
+    /// Returns how often a member found its store corrupt and moved the files out of the way.
     pub(crate) fn set_aside(&self) -> u32 {
         self.observed.0.lock().expect("not poisoned").set_aside
     }
@@ -256,7 +253,7 @@ impl Cluster {
     pub(crate) fn spawn(&mut self, member: usize) {
         assert!(self.processes[member].is_none(), "already running");
         let data = self.directory.file(format!("data-{member}"));
-        // Clear the flag if the last process came online, because it has handled the corruption.
+        // If the member's previous process came online, its data is no longer corrupt.
         self.damaged[member] &= !self.state(member).worked;
         let identity = Identity {
             network: self.directory.path().to_string_lossy().into_owned(),
@@ -300,7 +297,7 @@ impl Cluster {
         ChildGuard::spawn(&mut command)
     }
 
-    /// Starts a process on the spare host from a member's backup.
+    /// Starts a duplicate of `member` from its backup, on the extra host of `with_spare_host`.
     pub(crate) fn start_copy(&self, member: usize) -> Copy {
         let identity = Identity {
             network: self.directory.path().to_string_lossy().into_owned(),
@@ -332,7 +329,6 @@ impl Cluster {
         }
     }
 
-    /// Counts the failed operations of all members.
     pub(crate) fn failures(&self) -> usize {
         let observed = self.observed.0.lock().expect("not poisoned");
         observed.failures.iter().sum()
@@ -385,8 +381,8 @@ impl Cluster {
         kill_process(pid, signal).expect("it is signalled");
     }
 
-    /// Makes `member` the leader with at most one transfer request. Only for `timed_` tests,
-    /// because a leader abandons a transfer that takes too long.
+    /// Makes `member` the leader without retrying. Use this only in timing-sensitive tests (named
+    /// `timed_*`), because on a busy machine the leadership transfer may time out.
     pub(crate) fn lead(&mut self, member: usize) {
         // Wait for successful operations, which show that the member has caught up with the log.
         self.wait_progress_of(&[member], PROGRESS_OPS / 10);
@@ -402,11 +398,12 @@ impl Cluster {
             observed.sole_leader().filter(|next| *next != leader)
         });
         assert_eq!(successor, member);
-        // Allow ten election timeouts. A later change would come from an unrelated election.
+        // After 5 s (ten election timeouts), an election rather than the transfer would be the
+        // cause.
         assert!(requested.elapsed() < seconds(5), "the transfer was late");
     }
 
-    /// Makes a member continue without the majority.
+    /// Forces a member to resume the group on its own, as if the majority were lost for good.
     pub(crate) fn recover(&mut self, member: usize) {
         self.tell(member, Order::Recover);
     }
@@ -497,8 +494,7 @@ impl Cluster {
         });
     }
 
-    /// Asserts that `member` is offline after several election timeouts, and no operation
-    /// succeeded.
+    /// Waits 4 s, then asserts that `member` is offline and that no operation succeeded meanwhile.
     pub(crate) fn stays_offline(&self, member: usize) {
         let answers = self
             .observed

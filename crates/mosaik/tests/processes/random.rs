@@ -101,7 +101,7 @@ struct Injector<'a> {
 }
 
 impl<'a> Injector<'a> {
-    /// Runs one round with a new group, and returns the counts of [`Cluster::conclude`].
+    /// Injects faults into a new group, and returns the statistics from [`Cluster::conclude`].
     fn run(
         random: Prng,
         compacts: bool,
@@ -145,7 +145,7 @@ impl<'a> Injector<'a> {
         Duration::from_millis(least_ms + self.draw(most_ms - least_ms))
     }
 
-    /// Sleeps for a random time, and performs the repairs that become due.
+    /// Sleeps for a random time, meanwhile undoing each injected fault whose duration has passed.
     fn pass(&mut self, least_ms: u64, most_ms: u64) {
         let until = Instant::now() + self.draw_time(least_ms, most_ms);
         loop {

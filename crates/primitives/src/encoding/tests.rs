@@ -125,7 +125,7 @@ fn every_kind_of_type_that_serde_derives_arrives() {
     let rest = HashMap::from([("far".to_owned(), Untagged::Text("away".into()))]);
     let (base, name) = (Base { id: 1 }, "x".to_owned());
     arrives(Flat { base, name, rest }, false);
-    // The encoding of this type depends on whether `note` is skipped.
+    // Serde omits `note` when it is `None`, and the compact encoding cannot omit fields.
     for note in [None, Some("n".to_owned())] {
         let is_compact = note.is_some();
         arrives(Skip { note, a: 0, b: 7 }, is_compact);
@@ -265,7 +265,7 @@ fn data_that_look_like_the_marker_stay_data() {
     arrives(Key(key), true);
 }
 
-/// The named encoding is stored on disk, so its bytes must never change.
+/// The encoding that includes field names is stored on disk, so its bytes must never change.
 #[test]
 fn the_named_encoding_stays_what_it_is() {
     let value = Skip {

@@ -28,7 +28,8 @@ const MAX_FAST_PROBES: u32 = 32;
 const REFUTATION_GRACE: Duration = Duration::from_secs(5);
 /// Maximum number of unanswered probes tracked per peer.
 const MAX_OUTSTANDING: usize = 32;
-/// Bounds on the consecutive unanswered probes, excluding the latest, needed to suspect a peer.
+/// Range for how many probes in a row a peer must miss before it is suspected. The latest probe
+/// does not count, because its answer may still arrive.
 const MISSES: core::ops::RangeInclusive<u32> = 4..=16;
 /// Target probability that packet loss alone causes a suspicion. See `misses_needed`.
 const FALSE_ALARM: f64 = 1e-6;
@@ -38,14 +39,14 @@ const MAX_REPORTERS: usize = 4;
 const LARGE_NETWORK_NODES: usize = 128;
 /// How long a peer that this node does not normally monitor is probed after a sign of failure.
 const TEMPORARY_WATCH: Duration = Duration::from_secs(3);
-/// Delay before the first probe of an unconnected peer. Ring neighbours change often while a
-/// network grows, so waiting avoids short-lived connections. Jitter of `SETTLE_PER_NODE` per node,
-/// at most `SETTLE_MAX`, is added so that nodes do not all dial at once.
+/// Delay before the first probe of an unconnected peer. The peers to monitor change often while a
+/// network grows, so waiting avoids short-lived connections. To spread out the dials, a random
+/// delay is added: up to `SETTLE_PER_NODE` times the number of nodes, capped at `SETTLE_MAX`.
 const SETTLE: Duration = Duration::from_secs(1);
 const SETTLE_PER_NODE: Duration = Duration::from_millis(20);
 const SETTLE_MAX: Duration = Duration::from_secs(5);
-/// Maximum total delay of a first probe. Each membership change restarts the `SETTLE` delay, so
-/// that a slowly growing network avoids short-lived connections too.
+/// Maximum total delay before a peer is first probed. A limit is needed because each membership
+/// change restarts the delay, to avoid short-lived connections in a slowly growing network.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -66,7 +67,7 @@ struct Watch {
 
 #[derive(Debug)]
 struct Suspect {
-    /// The report with the newest version and incarnation.
+    /// Of the reports against this peer, the one about its newest entry version and incarnation.
     report: Suspicion,
     reporters: Vec<NodeKey>,
     started: Instant,
@@ -137,7 +138,8 @@ impl Detector {
         })
     }
 
-    /// Sets the monitored peers to `targets`. Temporary watches continue until they expire.
+    /// Sets the monitored peers to `targets`. Temporarily monitored peers stay until their time
+    /// ends.
     pub(super) fn retarget(
         &mut self,
         now: Instant,
@@ -167,7 +169,7 @@ impl Detector {
         }
     }
 
-    /// Makes a probe of `peer` due now. An unmonitored peer is then watched for a few seconds.
+    /// Schedules an immediate probe. If `peer` is not yet monitored, monitors it for a few seconds.
     pub(super) fn probe_now(&mut self, now: Instant, peer: NodeKey) {
         let is_new = !self.watches.contains_key(&peer);
         let watch = self.watch(now, peer, now);
@@ -226,7 +228,6 @@ impl Detector {
         probes
     }
 
-    /// Handles the acknowledgement of a probe.
     pub(super) fn ack(&mut self, now: Instant, peer: NodeKey, nonce: u64, prng: &mut Prng) {
         let Some(watch) = self.watches.get_mut(&peer) else {
             return;
@@ -294,8 +295,9 @@ impl Detector {
         silent
     }
 
-    /// Records a suspicion. Returns whether to forward it: only the first two reporters affect when
-    /// the suspect is declared down.
+    /// Records a report that a peer is unresponsive. Returns whether to forward it to other nodes.
+    /// Only reports from the first two reporters are forwarded, as more do not speed up the
+    /// decision.
     pub(super) fn suspect(&mut self, now: Instant, suspicion: &Suspicion) -> bool {
         let suspect = self.suspects.entry(suspicion.peer).or_insert(Suspect {
             report: *suspicion,
@@ -305,7 +307,7 @@ impl Detector {
         });
         let rank = |report: &Suspicion| (report.version, report.incarnation);
         if rank(suspicion) > rank(&suspect.report) {
-            // A newer version or incarnation refutes the earlier reports, so start over.
+            // The peer has announced itself since the earlier reports, so they no longer count.
             suspect.report = *suspicion;
             suspect.reporters.clear();
             suspect.started = now;
@@ -368,7 +370,7 @@ impl Detector {
         suspect.started + wait + self.grace
     }
 
-    /// Removes expired suspicions and returns the suspects that were not heard from meanwhile.
+    /// Ends the suspicions whose deadline has passed, and returns the peers that stayed silent.
     pub(super) fn decided(&mut self, now: Instant) -> Vec<NodeKey> {
         let due: Vec<_> = self
             .suspects
@@ -387,7 +389,6 @@ impl Detector {
         down
     }
 
-    /// Returns when the next probe or timeout is due.
     pub(super) fn next_deadline(&self) -> Instant {
         let probes = self.watches.values().map(|watch| watch.next_probe);
         let silences = self

@@ -13,10 +13,9 @@ use {
 pub struct Config {
     /// This node.
     pub me: NodeKey,
-    /// The network. It is part of every signed statement.
+    /// The network's id, which every signed statement includes.
     pub network: Digest,
-    /// Seed for jitter and for choosing partners. It should differ between nodes and between
-    /// starts.
+    /// Seed for jitter and for choosing peers. It should differ between nodes and between restarts.
     pub seed: u64,
     /// The wall-clock time at the driver's `Instant::ZERO`.
     pub epoch: UnixMillis,
@@ -31,15 +30,13 @@ pub struct Config {
     /// becomes longer, up to a quarter of `purge_after`, so that all nodes together make about 14
     /// announcements per second. Default: 45 s.
     pub announce_interval: Duration,
-    /// How much the interval varies in either direction, as a fraction in `0.0..=1.0`. Default:
-    /// 0.5.
+    /// How much `announce_interval` varies either way, as a fraction in `0.0..=1.0`. Default: 0.5.
     pub announce_jitter: f32,
-    /// A peer is removed from the catalog when its last announcement is older than this. Default: 5
-    /// min.
+    /// A peer is removed when its last announcement is older than this. Default: 5 min.
     pub purge_after: Duration,
     /// Anything dated further in the future than this is refused. Default: 50 s.
     pub max_time_drift: Duration,
-    /// Time between two comparisons with connected peers if nothing differs. Default: 5 s.
+    /// Time between catalog comparisons with peers, while they find no difference. Default: 5 s.
     pub sync_interval: Duration,
     /// Time between two probes of a monitored peer; twice as long with more than 128 peers.
     /// Default: 500 ms.
@@ -52,8 +49,8 @@ pub struct Config {
     pub refute_within: Duration,
     /// Number of departures to remember, so that older entries do not come back. Default: 8,192.
     pub tombstones: usize,
-    /// Maximum number of queued or in-flight requests for entries. An entry counts once for each
-    /// peer that offered it. One peer's offers may use at most a quarter. Default: 4,096.
+    /// Maximum number of queued or in-flight requests for entries. An entry counts once per peer
+    /// that offered it, and one peer may use at most a quarter of this limit. Default: 4,096.
     pub pulls: usize,
 }
 
@@ -80,7 +77,7 @@ impl Config {
         }
     }
 
-    /// Returns the maximum size of a broadcast. The lower bound lets every signed statement fit.
+    /// Returns the maximum size of a broadcast: at least 512 bytes, so any signed statement fits.
     pub(super) fn max_gossip_bytes(&self) -> usize {
         self.limits.gossip_bytes.max(512)
     }
@@ -145,10 +142,10 @@ pub enum ConfigError {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Input {
-    /// Time has passed. Due at `Catalog::next_deadline`.
+    /// Time has passed. The driver must send this at the time given by `Catalog::next_deadline`.
     Tick,
-    /// The current wall-clock time. Needed only after the clock was set. Publish the node's entry
-    /// again afterwards, because others may have refused it for its date.
+    /// The current wall-clock time, needed only after the system clock has jumped. Republish this
+    /// node's entry afterwards, because peers may have refused the old one for its wrong timestamp.
     WallClock(UnixMillis),
     /// A new version of this node's own entry, signed.
     Publish(Bytes),
@@ -178,8 +175,8 @@ pub enum Input {
     },
     /// A message or a probe could not be sent to this peer.
     Unreachable(NodeKey),
-    /// There is a connection to this peer now, which makes comparisons with it cheap. Gossip
-    /// neighbours count as connected.
+    /// This node is now connected to the peer, so they can compare catalogs without dialling. A
+    /// connection that is used for gossip counts too.
     LinkUp(NodeKey),
     /// The last connection to this peer has ended. This is only a hint: it leads to a probe, not to
     /// a departure.
@@ -196,7 +193,7 @@ pub enum Input {
         /// The nonce of the probe.
         nonce: u64,
     },
-    /// Traffic of another protocol has arrived from this peer, so it is alive. Optional.
+    /// Non-discovery traffic arrived from this peer, so it is alive. Reporting this is optional.
     Heard(NodeKey),
     /// The driver has measured a round trip without a probe.
     RttSample {
@@ -230,14 +227,14 @@ pub enum Output {
         /// An encoded [`super::Message`].
         bytes: Bytes,
     },
-    /// Probe a peer. Its driver answers at once, without involving its catalog.
+    /// Send a liveness probe to a peer. The peer's driver replies without consulting its catalog.
     Probe {
         /// The peer.
         peer: NodeKey,
         /// A value that the peer echoes in its acknowledgement.
         nonce: u64,
     },
-    /// The visible catalog has changed.
+    /// A peer was added to, updated in or removed from the catalog.
     Event(Event),
     /// The comparison requested by [`Input::SyncWith`] is complete. Everything that the peer had
     /// and this node lacked is in the catalog.
@@ -251,8 +248,9 @@ pub enum Output {
         /// The reason.
         reason: Refusal,
     },
-    /// A peer holds an entry or leave message, signed by this node, that outranks this node's
-    /// current entry. Publish the entry again with a higher version and the current date.
+    /// A peer holds an entry or leave message that is signed with this node's key and supersedes
+    /// its current entry. Republish the entry with the current time and a version above the given
+    /// one.
     Superseded(Version),
     /// The clocks of this node and a peer differ so much that timestamps are refused. Both sides
     /// report this once per peer. Either clock may be wrong.
@@ -269,7 +267,7 @@ pub enum Output {
 /// The queue to which `Catalog::handle` appends. The driver executes its items in order.
 pub type Outputs = VecDeque<Output>;
 
-/// A change in the visible catalog.
+/// A change to the set of live peers in the catalog, or to one of their entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -294,9 +292,9 @@ pub enum Event {
 pub enum Departure {
     /// The peer announced its departure.
     Farewell,
-    /// The peer did not answer probes and did not refute the suspicion.
+    /// The peer did not answer probes, and did not object in time when reported as unresponsive.
     Down,
-    /// Its last announcement is older than `purge_after`.
+    /// The peer's last announcement is older than `Config::purge_after`.
     Silent,
     /// The program removed it.
     Removed,
@@ -348,17 +346,17 @@ pub enum Refusal {
     /// The data is not newer than the stored data: a replay, or a duplicate from gossip.
     #[error("not newer than what is known")]
     Superseded,
-    /// The peer has departed with this version or a newer one.
+    /// The peer has left the network, and this data is no newer than its leave message.
     #[error("the peer has departed")]
     Departed,
     /// The catalog has reached `Limits::catalog_entries` or `Limits::catalog_bytes`.
     #[error("the catalog is full")]
     CatalogFull,
-    /// The reporter or the suspect of a suspicion is not in the catalog.
+    /// A report of an unresponsive peer is from, or about, a peer that is not in the catalog.
     #[error("suspicion names an unknown peer")]
     Stranger,
-    /// A suspicion refers to a version or incarnation that its suspect is not known to have
-    /// announced.
+    /// A report of an unresponsive peer gives an entry version or incarnation number that, as far
+    /// as this node knows, the peer has never announced.
     #[error("suspicion names an unannounced version or incarnation")]
     Unannounced,
     /// The entry to publish is not this node's, or not newer than the last one.
@@ -381,22 +379,22 @@ pub struct Counters {
     pub departed: u64,
     /// Peers that failure detection has removed; included in `departed`.
     pub down: u64,
-    /// Comparisons that this node has started.
+    /// The number of catalog comparisons with peers that this node has started.
     pub syncs: u64,
-    /// Comparisons, started by either side, that found a difference.
+    /// The number of catalog comparisons, started by this node or a peer, that found a difference.
     pub differences: u64,
-    /// Entries requested because they were announced or missing.
+    /// The number of entries requested from peers because the local copy was outdated or missing.
     pub pulls: u64,
     /// Requests that were given up because the source did not have or deliver the entry, or because
     /// too many were queued.
     pub pulls_dropped: u64,
-    /// Announcements of other peers that were newer than the known ones.
+    /// The number of received announcements that were newer than the last one known for their peer.
     pub announcements: u64,
-    /// Suspicions that this node has reported.
+    /// How often this node has reported a peer as unresponsive.
     pub suspicions: u64,
-    /// Suspicions about this node that it has refuted.
+    /// How often this node was reported as unresponsive and announced that it is still alive.
     pub refutations: u64,
-    /// Tombstones that were dropped to stay within their limit.
+    /// The number of departures that were forgotten early to stay within `Config::tombstones`.
     pub tombstones_dropped: u64,
     /// Entries of down peers that were evicted because the catalog was full.
     pub evicted: u64,
@@ -409,11 +407,12 @@ pub struct Counters {
     pub refused_time: u64,
     /// Entries refused because they were too large or the catalog was full.
     pub refused_room: u64,
-    /// Replays, duplicates from gossip, and entries of departed peers.
+    /// Data refused as outdated: replays, duplicates from gossip, and entries of departed peers.
     pub refused_old: u64,
     /// Entries discarded because they are outside this node's partial view of a large network.
     pub passed_over: u64,
-    /// Times that this node has broadcast its topics to a large network.
+    /// How often this node has broadcast its topics (the ids of its streams, functions, groups and
+    /// tags) to find related peers in a large network.
     pub calls: u64,
 }
 

@@ -80,8 +80,9 @@ impl Rings {
         })
     }
 
-    /// Returns the peers that `me` monitors in a partial view: on each of the first `rings` rings,
-    /// the nearest successor for each of `topics`. `of` looks up a peer's topics.
+    /// Returns the peers that `me` monitors in a large network. For each of `topics`, these are the
+    /// next peer with that topic on each of the first `rings` hash rings. `of` returns a peer's
+    /// topics.
     pub(super) fn monitored_in_each<'a>(
         &self,
         me: NodeKey,
@@ -95,7 +96,7 @@ impl Rings {
         })
     }
 
-    /// Returns the peers that monitor `me` in a partial view. See [`Rings::monitored_in_each`].
+    /// Returns the peers that monitor `me`: the inverse of [`Rings::monitored_in_each`].
     pub(super) fn monitors_in_each<'a>(
         &self,
         me: NodeKey,

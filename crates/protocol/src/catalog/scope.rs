@@ -10,26 +10,25 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Returns the number of landmarks, on which all nodes of a network must agree. With 64 landmarks,
-/// the size estimate is accurate to about an eighth.
+/// Returns how many peers every node keeps as a sample for estimating the network's size. All nodes
+/// must use the same number. With 64 such peers, the estimate's error is about 12%.
 pub(super) fn landmarks(crowd_above: usize) -> usize {
     (crowd_above / 16).clamp(8, 64)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// All entries.
     All,
     Shared {
         /// The topics to compare, in ascending order.
         topics: Box<[Topic]>,
-        /// The position of the last landmark.
+        /// Peers whose key hash is at most this value are included whatever their topics.
         landmarks: u64,
     },
 }
 
 impl Scope {
-    /// Returns whether the scope covers an entry with this landmark position and the topics `of`.
+    /// Returns whether the scope includes a peer with the key hash `position` and the topics `of`.
     pub(super) fn holds(&self, position: u64, of: &[Topic]) -> bool {
         match self {
             Self::All => true,
@@ -38,7 +37,7 @@ impl Scope {
     }
 }
 
-/// Hashes a peer's key to a position. The peers with the lowest positions are the landmarks.
+/// Hashes a peer's key. Every node keeps the peers with the lowest hashes, called landmarks.
 pub(super) fn landmark_position(peer: &NodeKey) -> u64 {
     let hash = Digest::from_parts(&[b"mosaik/catalog/landmark/1".as_slice(), &peer.0]);
     let bytes = hash.as_bytes().first_chunk();

@@ -130,9 +130,8 @@ impl Slot {
 /// The effect of merging an entry or an announcement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Merged {
-    /// The peer entered the visible catalog.
+    /// The peer is now listed as up, and was not before.
     Discovered,
-    /// The peer's entry was replaced.
     Updated,
     /// Only the time of the newest announcement changed.
     Refreshed,
@@ -141,9 +140,8 @@ pub(super) enum Merged {
 /// Whether the store has the entry that an announcement refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntryStatus {
-    /// The announced entry is stored.
     Known,
-    /// The announced entry has to be pulled.
+    /// The announced entry is not stored, and must be requested from a peer.
     Missing,
 }
 
@@ -163,7 +161,7 @@ pub(super) struct Store {
     /// All up and down peers, ordered by the timestamp of their latest announcement.
     by_age: BTreeSet<(UnixMillis, NodeKey)>,
     farewells_by_age: BTreeSet<(UnixMillis, NodeKey)>,
-    /// The visible peers, ordered by landmark position.
+    /// The peers that are up, ordered by the hash of their key.
     positions: BTreeSet<(u64, NodeKey)>,
     /// The time to which the local clock was last set back. Entries accepted before that may now be
     /// future-dated.
@@ -219,7 +217,7 @@ impl Store {
         &self.sum
     }
 
-    /// Returns the visible entries with `first <= key < end`.
+    /// Returns the entries of the peers that are up and have `first <= key < end`.
     pub(super) fn range(
         &self,
         first: NodeKey,
@@ -258,7 +256,7 @@ impl Store {
         sum
     }
 
-    /// Returns the scope that covers the landmarks and the entries with one of `topics`.
+    /// Returns a filter for the entries that have one of `topics` or that every node keeps.
     pub(super) fn shared(&self, topics: &[Topic]) -> Scope {
         Scope::Shared {
             topics: topics.into(),
@@ -266,31 +264,33 @@ impl Store {
         }
     }
 
-    /// Returns the highest position at which a peer is a landmark.
+    /// Returns the highest key hash among the landmarks, the peers with the lowest key hashes.
     pub(super) fn last_landmark(&self) -> u64 {
         let last = self.positions.iter().nth(self.landmarks - 1);
         last.map_or(u64::MAX, |(position, _)| *position)
     }
 
-    /// Returns the peer just after the last landmark, which a new landmark may have displaced.
+    /// Returns the peer that just misses being a landmark (one of the peers with the lowest key
+    /// hashes). It may have been one until the latest landmark was added.
     pub(super) fn former_landmark(&self) -> Option<NodeKey> {
         let next = self.positions.iter().nth(self.landmarks);
         next.map(|(_, peer)| *peer)
     }
 
-    /// Estimates the number of nodes from the landmarks. Never less than the visible entries.
+    /// Estimates the number of nodes from how close together the lowest key hashes are. The result
+    /// is at least the number of peers known to be up.
     pub(super) fn network_size(&self) -> usize {
         let known = self.up.len();
         if known <= self.landmarks {
             return known;
         }
-        // Positions are uniformly distributed, so the fraction of the position space below the last
-        // landmark approximates the fraction of nodes that are landmarks.
+        // Key hashes are uniformly distributed. If the lowest `self.landmarks` hashes span a
+        // fraction `share` of the hash range, they belong to about that fraction of all nodes.
         let share = (self.last_landmark() as f64 / u64::MAX as f64).max(f64::MIN_POSITIVE);
         known.max(((self.landmarks - 1) as f64 / share) as usize)
     }
 
-    /// Returns the visible entries whose keys begin with `prefix`.
+    /// Returns the entries of the peers that are up and whose keys begin with `prefix`.
     pub(super) fn with_prefix(&self, prefix: KeyPrefix) -> impl Iterator<Item = &Slot> {
         let mut first = [0; 32];
         first[..4].copy_from_slice(&prefix);
@@ -391,7 +391,8 @@ impl Store {
         })
     }
 
-    /// Checks that an announcement is new and whether its entry is stored. Ignores the signature.
+    /// Fails unless the announcement is new, and returns whether the entry that it announces is
+    /// stored. Does not verify the signature.
     pub(super) fn classify(
         &self,
         wall: UnixMillis,
@@ -437,7 +438,7 @@ impl Store {
         }
     }
 
-    /// Checks that a leave message is timely and not superseded. Ignores the signature.
+    /// Checks that a leave message has a valid time and is not outdated. Ignores its signature.
     pub(super) fn check_farewell(
         &self,
         wall: UnixMillis,
@@ -462,7 +463,7 @@ impl Store {
         }
     }
 
-    /// Replaces a peer's entry with a tombstone. Returns the entry's version if it was visible.
+    /// Replaces a peer's entry with its leave message. Returns the version if the peer was up.
     pub(super) fn depart(&mut self, farewell: Farewell) -> Option<Version> {
         let peer = farewell.peer;
         let version = self.up.get(&peer).map(|slot| slot.record.version);
@@ -482,7 +483,7 @@ impl Store {
         version
     }
 
-    /// Marks a visible peer as down until it announces itself again. Returns its entry's version.
+    /// Marks a live peer as down until it announces itself again. Returns its entry's version.
     pub(super) fn set_down(&mut self, wall: UnixMillis, peer: &NodeKey) -> Option<Version> {
         let mut slot = self.up.remove(peer)?;
         slot.down_at = wall;
@@ -493,17 +494,17 @@ impl Store {
         Some(version)
     }
 
-    /// Removes an entry without leaving a tombstone. Returns its version if it was visible.
+    /// Removes an entry without recording a departure. Returns its version if the peer was up.
     pub(super) fn forget(&mut self, peer: &NodeKey) -> Option<Version> {
         let version = self.up.get(peer).map(|slot| slot.record.version);
         self.take(peer);
         version
     }
 
-    /// Removes one expired entry. Returns its peer and, if the entry was visible, its version.
+    /// Removes one expired entry. Returns its peer and, if that peer was up, the entry's version.
     pub(super) fn purge_one(&mut self, wall: UnixMillis) -> Option<(NodeKey, Option<Version>)> {
         while let Some((issued, peer)) = self.farewells_by_age.first().copied() {
-            // Keep a tombstone until the entries that it blocks would be refused as stale anyway.
+            // Keep a leave message until the peer's earlier entries are too old to be accepted.
             if later(later(issued, self.purge_after), self.max_time_drift) >= wall {
                 break;
             }
@@ -521,7 +522,7 @@ impl Store {
         Some((peer, visible))
     }
 
-    /// Finds an entry that is still future-dated, once the clock change is `purge_after` old.
+    /// Finds an entry dated in the future, if the clock was set back over `purge_after` ago.
     fn purge_ahead(&mut self, wall: UnixMillis) -> Option<(UnixMillis, NodeKey)> {
         self.set_back_at.filter(|at| self.is_purged(wall, *at))?;
         let newest = self.by_age.iter().rev();
@@ -537,7 +538,6 @@ impl Store {
         later(issued, self.purge_after) < wall
     }
 
-    /// Returns when [`Store::purge_one`] is next due.
     pub(super) fn next_purge(&self) -> Option<UnixMillis> {
         let mut ages = self.by_age.iter().filter(|(_, peer)| *peer != self.me);
         let oldest = ages.next().map(|(issued, _)| *issued);

@@ -25,9 +25,9 @@ use {
 
 /// Maximum number of announcements covered by one comparison or sent in one message.
 pub(super) const WINDOW: usize = 2_048;
-/// Interval between comparisons while they keep finding new entries.
+/// Interval between catalog comparisons with peers, as long as they keep finding new entries.
 const PACE_MIN: Duration = Duration::from_millis(250);
-/// One in this many comparisons picks any connected peer instead of a ring neighbour.
+/// One in this many catalog comparisons is with any connected peer instead of a monitored one.
 const LINKED_EVERY: usize = 8;
 pub(super) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Limits on the running and the queued comparisons requested with `Input::SyncWith`.
@@ -44,11 +44,10 @@ pub(super) struct Session {
     pub(super) deadline: Instant,
     /// The topics being compared, or `None` for the whole catalog.
     topics: Option<Vec<Topic>>,
-    /// Whether the partner has replied at least once.
     pub(super) answered: bool,
     /// Whether the program requested this comparison and must be notified of the result.
     requested: bool,
-    /// Whether the exchange of ranges is finished. Pulls may still be pending.
+    /// Whether all key ranges have been compared. Requested entries may still be on their way.
     pub(super) ended: bool,
     /// Entries requested from the partner that have not arrived yet.
     pub(super) awaiting: BTreeSet<NodeKey>,
@@ -57,7 +56,7 @@ pub(super) struct Session {
     repeats: u16,
 }
 
-/// The comparisons this node opened, and when it opens the next.
+/// The catalog comparisons that this node has started, and the schedule for the next one.
 #[derive(Debug)]
 pub(super) struct Syncs {
     pub(super) sessions: BTreeMap<u32, Session>,
@@ -130,7 +129,7 @@ impl<A: Authority> Catalog<A> {
         self.open(now, peer, requested, topics, out);
     }
 
-    /// Opens a comparison of the landmarks and the entries with one of `topics`.
+    /// Starts comparing only the entries that have one of `topics` or that every node keeps.
     pub(super) fn open_shared(
         &mut self,
         now: Instant,
@@ -184,7 +183,7 @@ impl<A: Authority> Catalog<A> {
             self.store.part_sum(&scope, LOWEST, None)
         };
         let content = if sum.count() <= 1 {
-            // A joining node has at most one entry; listing it saves a round trip.
+            // List a lone entry (as on a new node) instead of hashing it, to save a round trip.
             RangeContent::Items(
                 self.store
                     .part(&scope, LOWEST, None)
@@ -285,8 +284,9 @@ impl<A: Authority> Catalog<A> {
         partners.into_iter().nth(chosen)
     }
 
-    /// Picks a topic peer or a sampled peer with equal probability. Prefers topic peers while new
-    /// entries keep arriving.
+    /// Picks the peer to compare catalogs with in a large network: with equal probability, one of
+    /// `topic_peers` or one from a random sample. Prefers `topic_peers` while the catalog is
+    /// `growing`.
     fn choose_in_crowd(
         &mut self,
         topic_peers: BTreeSet<NodeKey>,
@@ -325,8 +325,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// If `peer` is marked down, sends it a suspicion to refute and opens a comparison. Does
-    /// nothing while a comparison with it is running.
+    /// If `peer` is marked down, tells it so, which prompts it to announce that it is alive, and
+    /// starts comparing catalogs with it. Does nothing if such a comparison is already running.
     pub(super) fn notify_down_peer(&mut self, now: Instant, peer: NodeKey, out: &mut Outputs) {
         let Some(slot) = self.store.down().get(&peer) else {
             return;
@@ -413,8 +413,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Lets comparisons finish without the entry of `peer`, unless a pull for it is still pending.
-    /// This is needed because an entry often arrives by broadcast before the partner sends it.
+    /// Stops running comparisons from waiting for the entry of `peer`, unless it is still being
+    /// requested. An awaited entry often arrives by broadcast rather than through the comparison.
     pub(super) fn awaited_no_more(&mut self, peer: &NodeKey, out: &mut Outputs) {
         if self.pulls.is_waiting_for(peer) {
             return;

@@ -17,9 +17,10 @@ use {
 const MAX_REPORTS: usize = 1_024;
 /// Maximum number of pending reports from one reporter.
 const PER_REPORTER: usize = 16;
-/// How long a report waits for proof: about as long as a suspect has to refute a single report.
+/// How long a failure report waits for evidence that the suspected peer announced the version in
+/// the report. This is about as long as a peer has to refute a report from a single node.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of senders that are asked for the proof of one report.
+/// Maximum number of peers asked for the signed announcement that one failure report refers to.
 const MAX_SOURCES: usize = 4;
 
 #[derive(Debug)]
@@ -34,12 +35,11 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub(super) struct Unproven(BTreeMap<(NodeKey, NodeKey), Waiting>);
 
-/// The result of [`Unproven::keep`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kept {
-    /// The report is new and was stored.
     New,
-    /// A matching report was pending, but the sender is new or the version or incarnation is newer.
+    /// A report with the same reporter and suspect was pending, but this one arrived through
+    /// another peer or is about a newer version or incarnation.
     Again,
     /// The report was already pending, and no further sender should be asked for proof.
     Known,
@@ -71,7 +71,7 @@ impl Unproven {
         {
             return Kept::Full;
         }
-        // Keep the original deadline, so that a reporter cannot extend it by naming newer states.
+        // Keep the first deadline, or a reporter could extend it by claiming ever newer versions.
         let until = self
             .0
             .get(&key)

@@ -52,13 +52,13 @@ pub enum Input {
     Clock(UnixMillis),
     /// A message arrived. The driver must have authenticated its sender.
     Receive(Message),
-    /// Everything up to this token is stored.
+    /// All writes up to and including the `Output::Persist` with this token are stored.
     Persisted(Token),
     /// The store has failed; the member stops.
     StorageFailed,
-    /// Commands to apply. Proposals handed over together share an entry.
+    /// Proposes commands for replication. Proposals in the same list are batched into a log entry.
     Propose(Vec<Proposal>),
-    /// A strong read.
+    /// Requests a strong (linearizable) read. The core answers with `Output::Read`.
     Read(ReadId),
     /// The state machine has applied the log up to here.
     Applied(LogIndex),
@@ -70,8 +70,8 @@ pub enum Input {
         /// The entries that were read.
         entries: Vec<Entry>,
     },
-    /// A snapshot with metadata from `Core::snapshot_meta` is durable. The log may be compacted up
-    /// to `upto`, which is at most the snapshot's last index.
+    /// The driver has durably stored a snapshot, whose metadata it got from `Core::snapshot_meta`.
+    /// The log may be compacted up to `upto`, which must not exceed the snapshot's last index.
     SnapshotTaken {
         /// What the snapshot covers.
         meta: SnapshotMeta,
@@ -83,16 +83,16 @@ pub enum Input {
     SnapshotInstalled(Position),
     /// The requested snapshot is currently unavailable.
     SnapshotFailed(Position),
-    /// A link to this peer, on which both sides have proven the group's key, is up.
+    /// A link to this peer is up, and both sides have proven that they know the group's key.
     LinkUp(PeerKey),
     /// The last link to this peer is lost, or the peer no longer runs the group.
     LinkDown(PeerKey),
-    /// The peers, other than this node, that discovery shows in this group. Speeds formation up.
+    /// The other peers that discovery lists in this group. Knowing them helps it form sooner.
     Discovered(Vec<PeerKey>),
     /// Transfer leadership to the given voter, or to the most up-to-date one. Ignored by
     /// non-leaders.
     Transfer(Option<Member>),
-    /// Stop being an observer and vote with this preference. Ignored by non-observers.
+    /// Turns an observer into a voter with this leadership preference. Other members ignore it.
     Vote(Preference),
     /// Leave permanently: transfer leadership, commit this member's removal, then emit
     /// [`Event::Left`].
@@ -100,15 +100,18 @@ pub enum Input {
     /// Continue alone in a new lineage, because the majority is permanently lost. Dangerous:
     /// commits known only to that majority are lost.
     Recover,
-    /// Ask the leader, once, to remove this member. A member that still runs joins again.
+    /// Ask the leader to remove the given member, without retrying. A running member will rejoin.
     Remove(Member),
-    /// Whether an authenticated member refuses to admit this node, which prevents a bootstrap.
+    /// Whether an authenticated member refuses to admit this node. While one does, this node does
+    /// not bootstrap a group of its own.
     Refused(bool),
-    /// Whether a discovered peer of the group is connected, but has neither sent a hello nor been
-    /// rejected. While this is `true`, the member waits longer before it starts a lineage.
+    /// Whether a discovered peer of the group is connected, but has neither sent its hello message
+    /// nor been rejected. While `true`, this member waits longer before starting a history of its
+    /// own.
     Connecting(bool),
-    /// The process is about to exit. An in-memory member leaves. A durable member keeps its data,
-    /// and also its vote unless it is one of two durable voters. Ends with [`Event::Left`].
+    /// The process is about to exit. An in-memory member leaves the group. A durable member keeps
+    /// its data and remains a voter, except that it gives up its vote if it is one of only two
+    /// durable voters. The core emits [`Event::Left`] when it is done.
     Stop,
     /// Answer to [`Output::CheckProcess`], if the process ran on this machine.
     Process {
@@ -184,11 +187,11 @@ pub enum Output {
     CheckProcess {
         /// The voter.
         member: Member,
-        /// Its process.
+        /// The id of the process in which the voter was running.
         process: ProcessId,
     },
-    /// A restore has superseded this member's data: keep a copy of the store for the operator, then
-    /// answer with [`Input::SetAside`].
+    /// The group was restored from a backup, which supersedes this member's data. Keep a copy of
+    /// the store for the operator, then answer with [`Input::SetAside`].
     SetAside,
 }
 
@@ -247,7 +250,7 @@ pub enum ReadOutcome {
     /// The read may be served once the log is applied up to this index. The necessary
     /// [`Output::Apply`] has already been emitted.
     Ready(LogIndex),
-    /// No leader confirmed in time.
+    /// No leader confirmed the read before the timeout.
     Offline,
     /// Too many reads are waiting already.
     Overloaded,
@@ -264,41 +267,41 @@ pub enum Event {
         /// The current term.
         term: Term,
     },
-    /// The membership in force changed.
+    /// The group's current membership changed to the given one.
     Membership(Membership),
-    /// The member belongs to this lineage from now on.
+    /// The member belongs to this lineage (one Raft history of the group) from now on.
     Lineage(Lineage),
-    /// This member starts a new lineage from its log. The old lineage lost its majority, or lost a
-    /// merge whose winner then vanished. The state machine is unchanged. [`Event::Lineage`]
-    /// follows.
+    /// This member starts a new lineage (Raft history) from its own log. Either the old lineage
+    /// lost its majority, or it was to merge into another lineage that has since vanished. The
+    /// state machine is unchanged. An [`Event::Lineage`] is emitted afterwards.
     Continued {
         /// The previous lineage.
         from: Lineage,
         /// The new lineage, which starts at the end of this member's log.
         into: Lineage,
-        /// Whether the log certainly holds everything that the old lineage has committed.
+        /// Whether this member's log is known to contain every entry that `from` committed.
         complete: bool,
     },
-    /// This member moves to a continuation that another member started. The state machine is
-    /// unchanged. [`Event::Lineage`] follows.
+    /// This member moves to a new lineage (Raft history) that another member started to continue
+    /// the old one. The state machine is unchanged. An [`Event::Lineage`] is emitted afterwards.
     Followed {
         /// The previous lineage.
         from: Lineage,
         /// The new lineage, which continues `from`.
         into: Lineage,
-        /// As in [`Event::Continued`].
+        /// Whether `into` is known to contain every entry that `from` committed.
         complete: bool,
     },
-    /// This lineage lost a merge and will commit nothing more.
+    /// This member's lineage (Raft history) is merging into another, and will commit nothing more.
     Sealed {
         /// The lineage that ends.
         lineage: Lineage,
         /// The lineage that won the merge.
         winner: Lineage,
-        /// The number of commands committed in the sealed lineage.
+        /// The total number of commands that `lineage` committed before it ended.
         commands: Index,
     },
-    /// This member has left a lineage that lost a merge. The state machine is reset.
+    /// This member left its lineage for the one that won their merge. The state machine is reset.
     Merged {
         /// The lineage that lost the merge.
         from: Lineage,
@@ -316,8 +319,8 @@ pub enum Event {
     /// forbids it or both logs are compacted. An operator must choose a side, such as by restarting
     /// the other side's members with [`super::MergePolicy::Discard`].
     Apart(Lineage),
-    /// This node took a new incarnation and kept its log. It counts towards quorums again once it
-    /// is readmitted.
+    /// This node now acts as a new member (a new incarnation), but has kept its log. It counts
+    /// towards quorums again once the group has readmitted it.
     ///
     /// This happens when the store may hold less than the node acknowledged: the store is a copy, a
     /// leader detected lost entries, or peers know a later incarnation.
@@ -331,7 +334,7 @@ pub enum Event {
     Stalled(Option<Stall>),
     /// This in-memory voter is stopping, and no connected member has a full copy of its commands.
     LastCopy,
-    /// This member was removed from the group, and asks to join again.
+    /// This member was removed from the group. The core automatically asks to rejoin.
     Removed,
     /// This member has left the group, as asked.
     Left,

@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// Regression test: the leader kept reading its store for the nonexistent entry.
+/// Regression test: a rejection of a nonexistent entry made the leader keep trying to read it.
 // Guarantees: G1
 #[test]
 fn a_rejection_of_what_was_never_sent_is_ignored() {
@@ -37,7 +37,7 @@ fn a_rejection_of_what_was_never_sent_is_ignored() {
     assert!(out.iter().any(blamed), "{out:?}");
 }
 
-/// Encodes snapshot metadata whose deduplication window has evicted one origin up to `seq`.
+/// Encodes snapshot metadata which claims that a member's operations up to `seq` were already seen.
 fn forgetful(seq: u64) -> bytes::Bytes {
     let meta = SnapshotMeta::default().encode();
     let (origins, before) = meta.split_last().unwrap();

@@ -6,7 +6,7 @@ use {
     std::collections::{BTreeSet, HashSet},
 };
 
-/// Returns the tags of the acknowledged commands that no surviving lineage contains.
+/// Returns the ids of acknowledged commands that are in none of the logs left at the end of a run.
 pub fn missing(
     chronicle: &Chronicle,
     survivors: &BTreeSet<Lineage>,

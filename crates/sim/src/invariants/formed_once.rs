@@ -1,7 +1,8 @@
-//! If bootstrap requires a majority of all nodes, only one bootstrapped lineage ever has a leader.
+//! Checks that a group is bootstrapped only once if `min_voters` is a majority of all nodes: only
+//! one history started from scratch ever has a leader. Continuing an earlier history is allowed.
 //!
 //! This holds only while no node loses its disk and the group keeps `min_voters` voters, because
-//! removed nodes may bootstrap again. Continued lineages are exempt.
+//! removed nodes may bootstrap again.
 
 use {
     super::{Fact, Invariant, Scene, Subject},

@@ -40,7 +40,7 @@ use {
 pub struct Habits {
     /// The number of entries applied between snapshots. `None` disables automatic snapshots.
     pub snapshot_every: Option<u64>,
-    /// The number of entries before a snapshot that compaction keeps.
+    /// How many of the log entries that a snapshot includes are kept when the log is compacted.
     pub keep_entries: u64,
     /// The maximum delay before an applied entry is reported to the core.
     pub apply_lag: Nanos,
@@ -48,11 +48,11 @@ pub struct Habits {
     pub one_way_unseen: bool,
     /// Longest time until a lost link is reported.
     pub link_loss: Nanos,
-    /// Disk reads that stall, per mille.
+    /// The chance, out of 1,000, that a disk read stalls.
     pub stalled_reads: u32,
-    /// Processes that start with a wall clock far in the past, per mille.
+    /// The chance, out of 1,000, that a process starts with its wall clock far in the past.
     pub slow_clocks: u32,
-    /// Processes that start with a wall clock far in the future, per mille.
+    /// The chance, out of 1,000, that a process starts with its wall clock far in the future.
     pub fast_clocks: u32,
     /// Whether observers have no links to each other, as in groups with hundreds of observers.
     pub aloof_observers: bool,
@@ -81,7 +81,7 @@ impl Default for Habits {
 pub struct World {
     /// The scheduled events and the current virtual time.
     pub queue: Queue<Event>,
-    /// The paths between nodes.
+    /// The simulated network that carries messages between the nodes.
     pub network: Network,
     /// The nodes.
     pub nodes: Vec<Node>,
@@ -89,21 +89,21 @@ pub struct World {
     pub habits: Habits,
     /// The event trace.
     pub trace: Trace,
-    /// The ground truth for the invariants.
+    /// The run's committed entries, votes and leaders, against which the invariants are checked.
     pub chronicle: Chronicle,
     /// The requests and replies of all clients.
     pub history: History,
-    /// The lineage in which an operation was answered.
+    /// For each answered client operation, the lineage (Raft history) that answered it.
     pub answered_in: BTreeMap<OperationId, Lineage>,
-    /// Maps each acknowledged command's tag to the lineage that acknowledged it.
+    /// Maps the unique id of each acknowledged command to the Raft history that acknowledged it.
     pub acknowledged: BTreeMap<u64, Lineage>,
-    /// Maps each command tag to its operation.
+    /// Maps each command's unique id (its tag) to the client operation that submitted it.
     pub tags: BTreeMap<u64, OperationId>,
-    /// Completed operations with the client to notify. The caller drains this list.
+    /// Completed operations, each with its client, if any, and its outcome. Drained by the caller.
     pub ended: Vec<(OperationId, Option<usize>, Ended)>,
-    /// Nodes that have just acted as leader, for the nemesis to target.
+    /// Nodes that have just acted as leader, so that the fault injector can target them.
     pub acted: Vec<usize>,
-    /// Whether to halt when a node acts as a leader.
+    /// Whether `go_on` returns as soon as a node acts as leader, so that a fault can be injected.
     pub watch_leaders: bool,
     /// The number of commands that writers reported as dropped in merges.
     pub dropped: u64,
@@ -111,12 +111,12 @@ pub struct World {
     pub told: Vec<(usize, mosaik_protocol::consensus::Event)>,
     /// Members whose disks were lost.
     pub wiped: BTreeSet<Member>,
-    /// Message filters of a scenario.
+    /// Rules with which a scripted scenario drops or holds back matching messages.
     pub filters: Vec<Filter>,
-    /// Messages that a filter holds.
+    /// The messages that `filters` have held back, as `(sender, receiver, bytes)`.
     pub held: Vec<(usize, usize, Bytes)>,
     pub(crate) links: Links,
-    /// The current duplicate process, which uses another node's key.
+    /// An extra process that runs with the same key as one of the nodes, if there is one.
     pub(crate) twin: Option<Twin>,
     invariants: Invariants,
     seed: u64,

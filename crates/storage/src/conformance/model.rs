@@ -25,7 +25,7 @@ impl ModelGroup {
         last.map_or(self.base, |(&index, &(term, _))| Position { index, term })
     }
 
-    /// Applies everything except removal and creation. Returns `None` if the batch must be refused.
+    /// Applies a batch, except for creating or removing the group. Returns `None` if it is invalid.
     fn apply(&mut self, batch: &WriteBatch) -> Option<()> {
         if let Some(hard_state) = &batch.hard_state {
             self.hard_state = Some(hard_state.clone());

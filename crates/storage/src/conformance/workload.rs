@@ -1,4 +1,4 @@
-//! [`Workload`]: a series of batches that can continue after a crash and be checked from outside.
+//! [`Workload`]: reproducible writes for crash tests, whose result another process can verify.
 
 use {
     crate::{MemoryStore, faulty::SplitMix},

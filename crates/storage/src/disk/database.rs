@@ -19,8 +19,8 @@ use {
     },
 };
 
-/// Holds the node record, the group records and the lists of records to delete, each under its own
-/// key prefix. They share one table so that a commit touches few pages.
+/// The metadata of the store and of each group, and the lists of records awaiting deletion. Each
+/// kind has its own key prefix. They share one table so that a commit touches few pages.
 pub(super) const META: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("meta");
 /// Log entries and snapshot chunks.
 pub(super) const RECORDS: TableDefinition<'_, RecordKey, &[u8]> = TableDefinition::new("records");
@@ -67,8 +67,8 @@ pub(super) fn corrupt(
 }
 
 impl Database {
-    /// Opens the store in `medium`. Returns its node record, and the groups that were verified
-    /// while it was opened. A commit that a crash interrupted is reverted.
+    /// Opens the store in `medium`, reverting any commit that a crash interrupted. Returns the
+    /// store's metadata and the ids of the groups that were checked for corruption while opening.
     pub(super) fn open(
         medium: &Arc<dyn Medium>,
         file: &str,
@@ -148,7 +148,7 @@ impl Database {
         })
     }
 
-    /// Writes the node record and optional origin record, and makes all earlier commits durable.
+    /// Finishes a new store: writes its metadata and makes all earlier commits durable.
     pub(super) fn complete(
         &self,
         node: NodeRecord,
@@ -232,7 +232,7 @@ impl Database {
             .expect("the database is open until dropped")
     }
 
-    /// Reads the origin record, which exists only in backups and restored stores.
+    /// Reads the record that marks this store as a backup or a restored copy, if it is one.
     pub(super) fn origin(&self) -> Result<Option<Origin>, StoreError> {
         let reader = self.read()?;
         let value = reader

@@ -25,7 +25,7 @@ pub(super) const LOCK: &str = "LOCK";
 /// How long opening a store waits for read-only users to release the lock, so that a monitoring
 /// tool does not make a service fail to start.
 const READER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Name of the tables during a backup or restore. If this file exists, the copy is incomplete.
+/// Name of the database file while a backup or restore writes it. It marks the copy as incomplete.
 pub(super) const COPYING: &str = "groups.redb.copying";
 
 /// Why a disk store could not be opened.
@@ -128,7 +128,7 @@ impl DirectoryLock {
         let locked = loop {
             let locked = file.try_lock();
             let is_held = matches!(locked, Err(TryLockError::WouldBlock));
-            // Wait only for read-only stores. If a shared lock fails too, a writer holds the lock.
+            // Wait for readers but not for a writer. Only a writer also blocks a shared lock.
             if !is_held || file.try_lock_shared().is_err() || Instant::now() >= deadline {
                 break locked;
             }
@@ -155,7 +155,7 @@ impl DirectoryLock {
         }
     }
 
-    /// Fails if the lock file was absent at first and another store has created it since.
+    /// Fails if this reader found no lock file to lock, and a writer has since created one.
     pub(super) fn check(&self) -> Result<(), OpenError> {
         let path = self.directory.join(LOCK);
         let found = self.file.is_none() && path.try_exists().unwrap_or(true);
@@ -228,10 +228,9 @@ pub(super) fn open_files(
     Ok(media)
 }
 
-/// Fails if a directory without tables contains a partial copy or a non-empty journal.
-///
-/// Such a journal means that the tables were lost, because a new store creates its tables file
-/// before it writes the journal.
+/// Checks a directory that has no database file. Fails if it holds an interrupted copy or a
+/// non-empty journal. A new store creates its database file before it writes to the journal, so
+/// such a journal means that the database file was lost.
 fn refuse_remains(directory: &Path, tables: &Path) -> Result<(), OpenError> {
     let len = |name: &str| match fs::metadata(directory.join(name)) {
         Ok(metadata) => Ok(Some(metadata.len())),
@@ -268,8 +267,8 @@ pub(super) fn set_aside(directory: &Path) -> Result<PathBuf, OpenError> {
             Err(error) => return Err(failed(&kept, "create", &error).into()),
         }
     };
-    // Move the tables last. If a crash interrupts the move, the next open finds tables without a
-    // journal and reports damage.
+    // Move the database file last. After a crash midway, the next open then finds a database
+    // without its journal and reports the store as damaged.
     for name in [JOURNALS[0], JOURNALS[1], UNFINISHED, COPYING, TABLES] {
         let file = directory.join(name);
         match fs::rename(&file, kept.join(name)) {

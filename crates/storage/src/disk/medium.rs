@@ -36,9 +36,9 @@ pub trait Medium: fmt::Debug + Send + Sync + 'static {
 pub struct Media {
     /// Prefix of the file names in error messages, usually the directory.
     pub name: String,
-    /// The tables (`groups.redb`).
+    /// The redb database file, `groups.redb`.
     pub tables: Arc<dyn Medium>,
-    /// The journal (`journal-0` and `journal-1`).
+    /// The two files that make up the journal, `journal-0` and `journal-1`.
     pub journals: [Arc<dyn Medium>; 2],
 }
 
@@ -129,9 +129,8 @@ impl Media {
     }
 }
 
-/// File name of the tables.
+/// The name of the redb database file.
 pub(super) const TABLES: &str = "groups.redb";
-/// File names of the journal.
 pub(super) const JOURNALS: [&str; 2] = ["journal-0", "journal-1"];
 
 /// Name of the marker file that records a failed fsync until the store's files are rewritten.
@@ -144,7 +143,7 @@ pub(super) const UNSYNCED: &str = "unsynced";
 #[derive(Debug)]
 pub struct FileMedium {
     file: FileBackend,
-    /// On Apple systems, a second handle for [`super::sync_file`].
+    /// A second handle to the file, used only on Apple systems to sync with [`super::sync_file`].
     sync_handle: Option<File>,
     unsynced: PathBuf,
 }
@@ -203,7 +202,7 @@ impl Medium for FileMedium {
             None => self.file.sync_data(),
         };
         synced.inspect_err(|_| {
-            // Best effort: a file system that cannot create the marker rejects other writes too.
+            // Ignore errors: if the failed sync cannot even be recorded, later writes fail too.
             let _ = File::create(&self.unsynced);
         })
     }

@@ -12,7 +12,7 @@ const MAX_COMMANDS: usize = 65_536;
 /// Maximum item bytes retained. The latest command is always kept.
 const MAX_BYTES: usize = 32 << 20;
 
-/// A change to one item. The index is 0 except in vectors.
+/// A change to one item. The `u64` is the item's index in a vector, and 0 in other collections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ItemChange {
     Added(u64, Item),
@@ -34,7 +34,7 @@ impl ItemChange {
     }
 }
 
-/// The changes of one command, and its version.
+/// The collection's version after a command, and the changes that the command made.
 pub(crate) type Step = (u64, Arc<[ItemChange]>);
 
 /// Records the effects of a command.
@@ -42,7 +42,7 @@ pub(crate) type Step = (u64, Arc<[ItemChange]>);
 pub(crate) struct Notes {
     /// The changes to report to watchers, or `None` if there are no watchers.
     changes: Option<Vec<ItemChange>>,
-    /// The items that the command replaced or that expired, kept for a later merge.
+    /// The items that the command replaced or that expired, needed to merge diverged replicas.
     pub(crate) findings: Findings,
 }
 
@@ -65,7 +65,7 @@ impl Notes {
         }
     }
 
-    /// Records an insertion or replacement. `after` comes from `keep`.
+    /// Records an insertion or replacement. `after` is the new item, or `None` if nobody watches.
     pub(crate) fn put(&mut self, index: u64, before: Option<Item>, after: Option<Item>) {
         if let Some(after) = after {
             self.add(|| match before.clone() {
@@ -93,7 +93,7 @@ impl Notes {
     }
 }
 
-/// Maximum number of steps that a watcher fetches at once.
+/// Maximum number of commands whose changes a watcher fetches at once.
 const STEPS_PER_FETCH: usize = 64;
 
 /// Some of the requested changes are no longer retained.
@@ -112,7 +112,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Discards the history and starts a new epoch at `version`.
+    /// Discards the history after the whole content was replaced, and records from `version` on.
     pub(crate) fn restart(&mut self, version: u64) {
         let epoch = self.epoch + 1;
         *self = Self {

@@ -18,7 +18,7 @@ use {
 
 /// The format version that starts each snapshot.
 const FORMAT: u8 = 1;
-/// Maximum size of a snapshot's header or of one item. Exceeds the largest command.
+/// Maximum size of a snapshot's header or of one item. No command can write a larger item.
 const MAX_PART: u32 = 32 << 20;
 /// Collections below this many items fit the CPU caches and need no prefetching.
 const PREFETCH_MIN_ITEMS: usize = 4 << 10;
@@ -32,7 +32,7 @@ pub(crate) struct Content<S> {
     pub(crate) refused: Refused,
     pub(crate) schemas: Schemas,
     pub(crate) fences: Fences,
-    /// Merge conflicts. Excluded from the digest, because older mosaik versions do not save them.
+    /// Reports of merge conflicts. `digest` omits them, as older mosaik versions do not save them.
     pub(crate) reports: Reports,
 }
 
@@ -43,13 +43,14 @@ pub(crate) enum Command<'a, O> {
     Declare(#[serde(borrow)] Declared<'a>),
     /// An operation, with the fingerprint of its value type.
     Operate(Fingerprint, O),
-    /// Like `Operate`, but ignored if a later token of the same lock has been seen.
+    /// Like `Operate`, but ignored if a newer fencing token from the same lock has been seen.
     Fenced(Token, Fingerprint, O),
-    /// Advances the clock.
+    /// Advances the collection's clock without writing anything, so that items can expire.
     Tick,
-    /// An operation from the losing side of a merge. Its precondition is in the trailing bytes.
+    /// An operation replayed from the losing side when two diverged copies of the collection merge.
+    /// It applies only if its precondition, which is encoded after the command, holds.
     Guarded(Fingerprint, O),
-    /// An operation from the losing side of a merge that is reported but not applied.
+    /// An operation from the losing side of a merge. It is only recorded as a conflict.
     Displaced(Fingerprint, O),
     /// Makes future fencing tokens exceed the given value, after a merge or on recreating a lock.
     RaiseTokens(u64),
@@ -60,11 +61,10 @@ pub(crate) enum Command<'a, O> {
 struct Appendix {
     epoch: Option<Epoch>,
     displaced: u64,
-    /// Number of reports, which follow the timers.
+    /// The number of merge conflict reports in the snapshot. They are stored after the timers.
     reports: u64,
 }
 
-/// The snapshot header.
 #[derive(Serialize, Deserialize)]
 struct Head<'a> {
     version: u64,
@@ -74,7 +74,7 @@ struct Head<'a> {
     fences: Vec<Fence>,
     items: u64,
     clock: Clock,
-    /// Number of timers, which follow the items.
+    /// The number of expiry timers in the snapshot. They are stored after the items.
     timers: u64,
 }
 
@@ -115,7 +115,8 @@ impl<S: State> Content<S> {
         (self.schemas, self.fences) = (Schemas::default(), Fences::default());
     }
 
-    /// Prefetches the entries that `commands` modify, so that their cache misses overlap.
+    /// Loads the entries that `commands` modify into the CPU cache. Loading them all at once is
+    /// faster than taking one cache miss per command.
     pub(crate) fn touch<'a>(&self, commands: impl ExactSizeIterator<Item = &'a [u8]>) {
         if commands.len() < 2 || self.state.len() < PREFETCH_MIN_ITEMS {
             return;

@@ -57,7 +57,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// the lease expires, and [`Guard::lost`] resolves before that. A paused process cannot notice the
 /// loss, so fence its writes with a [`Token`].
 ///
-/// After a recovery that may have lost commands, no new holder is admitted for one lease period.
+/// If the group recovers from a lost majority, it may have lost the record of the current holder.
+/// In that case nobody can acquire the lock for one lease period.
 ///
 /// Nodes that wait for the lock get it in no particular order.
 ///
@@ -146,7 +147,7 @@ impl Lock {
         PeerId::try_from(held.value()).ok()
     }
 
-    /// Returns futures that wait for a condition. [`When::updated`] also covers holder changes.
+    /// Returns a handle for awaiting state changes. [`When::updated`] also fires on a new holder.
     pub const fn when(&self) -> &When {
         &self.shared.when
     }
@@ -175,7 +176,6 @@ pub(in crate::collections) struct Attempt {
     may_hold: bool,
 }
 
-/// Resolves with the outcome of a release command.
 type Released = Pin<Box<dyn Future<Output = Result<Version, Error<()>>> + Send>>;
 
 /// The fencing token and the lease deadline.
@@ -192,7 +192,7 @@ impl Attempt {
         }
     }
 
-    /// Tries to acquire the lock each time it is free. `shared` is the target's collection.
+    /// Waits until the lock is acquired. `shared` is the collection that stores the lock.
     pub(in crate::collections) async fn wait<S: State>(
         mut self,
         shared: &Replicated<S>,
@@ -202,7 +202,8 @@ impl Attempt {
             if self.target.is_free() || self.target.token(self.name().0).is_some() {
                 match self.acquire().await {
                     Ok(Some(held)) => return Ok(Guard::new(self, held)),
-                    // The lock looks free, but may still have a holder from before a recovery.
+                    // The lock looks free, but recovering from a lost majority may have erased the
+                    // record of its holder. Retry until that holder's lease must have expired.
                     Ok(None) if shared.is_waiting_out(self.lease) => {
                         tokio::time::sleep(RETRY_DELAY).await;
                         continue;
@@ -228,7 +229,7 @@ impl Attempt {
         Raw(&self.name.as_bytes()[..16])
     }
 
-    /// Returns the deadline of a lease requested at `asked`, allowing for leader clock jumps.
+    /// Returns until when a lease requested at `asked` is safe, even if the leader's clock jumps.
     fn until(&self, asked: Instant) -> Instant {
         asked + timers::guaranteed(self.lease)
     }
@@ -240,8 +241,8 @@ impl Attempt {
         }
         let asked = Instant::now();
         let held = self.request().await?;
-        // Renew the lease if the request was slow, for example during an election, because the
-        // local deadline counts from when the request was sent.
+        // The lease counts from when the request was sent, so a slow request (for example during an
+        // election) uses much of it up. In that case, renew the lease right away.
         if held.is_some() && asked.elapsed() > self.lease / RENEWALS_PER_LEASE {
             return self.request().await;
         }
@@ -257,7 +258,7 @@ impl Attempt {
             lease: timers::millis(self.lease),
         });
         acquired.await?;
-        // There is no token if the lease has already expired.
+        // There is no fencing token if someone else has the lock or our lease already expired.
         let token = self.target.token(self.name().0);
         self.may_hold = token.is_some();
         if let (Target::Single(_, Some(disposal)), Some(token)) = (&self.target, token) {
@@ -266,7 +267,7 @@ impl Attempt {
         Ok(token.map(|token| (token, self.until(asked))))
     }
 
-    /// Returns a closure that submits a release on each call.
+    /// Returns a closure that submits a command to release the lock. Call it again to retry.
     fn release(&self) -> impl Fn() -> Released + Send + 'static {
         let (target, name) = (self.target.clone(), self.name);
         move || {

@@ -17,7 +17,8 @@ use {
     tokio::time::Instant,
 };
 
-/// How long the later incarnation pauses publishing. It then retries, in case the other crashed.
+/// When two processes share a key, the newer one stops publishing its entry for this long. It then
+/// publishes again, in case the older one has crashed.
 pub(in crate::discovery) const YIELD_PERIOD: Duration = Duration::from_mins(1);
 
 /// Another process that uses this node's key: an identity was copied, or a secret used twice.
@@ -43,29 +44,28 @@ pub(crate) enum StartOrder {
     After(SharedKey),
 }
 
-/// Tracks this incarnation and others with the same key.
+/// Tracks this process and any other process (incarnation) that uses the same key.
 #[derive(Debug)]
 pub(in crate::discovery) struct Incarnations {
     mine: Life,
-    /// The other incarnation seen last, which may have exited.
+    /// The most recently seen other process with this node's key. It may have exited since.
     other: Option<Life>,
-    /// The newest entry version of `other`.
     latest: PeerEntryVersion,
-    /// Whether a local entry that names `other` has been published.
+    /// Whether this node has published an entry saying that it has seen the process `other`.
     named: bool,
     yields_until: Option<Instant>,
-    /// Another incarnation, and whether a comparison of uptimes showed that it started first.
+    /// Another process with this key, and `true` if comparing uptimes showed that it is older.
     decided: Option<(Life, bool)>,
 }
 
-/// The actions to take after seeing an entry signed by another incarnation.
+/// The actions to take after seeing an entry that another process signed with this node's key.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::discovery) struct Reaction {
-    /// The other incarnation, to be recorded in the local entry so that it can detect this node.
+    /// A process to mention in this node's entry, which tells that process that both are running.
     pub(in crate::discovery) name: Option<Life>,
     /// Whether to pause publishing the local entry.
     pub(in crate::discovery) yields: bool,
-    /// A newly detected running duplicate.
+    /// Set when another running process with this node's key is detected for the first time.
     pub(in crate::discovery) shared: Option<SharedKey>,
 }
 
@@ -122,7 +122,7 @@ impl Incarnations {
         }
     }
 
-    /// Records which of the two incarnations started first.
+    /// Records whether the process `other` started before this one.
     pub(in crate::discovery) const fn decide(&mut self, other: Life, was_first: bool) {
         self.decided = Some((other, was_first));
     }
@@ -134,12 +134,12 @@ impl Incarnations {
         }
     }
 
-    /// Returns the newest entry version of the running duplicate.
+    /// Returns the newest entry version seen from the other running process with this node's key.
     pub(in crate::discovery) const fn latest(&self) -> PeerEntryVersion {
         self.latest
     }
 
-    /// Processes an entry signed by another incarnation.
+    /// Decides how to react to an entry that another process signed with this node's key.
     pub(in crate::discovery) fn read(&mut self, entry: &PeerEntry, now: Instant) -> Reaction {
         let life = entry.life();
         let mut reaction = Reaction::default();
@@ -155,7 +155,7 @@ impl Incarnations {
             self.latest = entry.update_version();
             let is_known = self.yields_until.is_some();
             reaction.yields = self.is_after(life);
-            // Set this even if publishing continues, because `is_known` above relies on it.
+            // Set even if this node does not pause, so that the duplicate is reported only once.
             self.yields_until = Some(now + YIELD_PERIOD);
             reaction.shared = (!is_known).then(|| SharedKey {
                 address: entry.address().clone(),
@@ -165,12 +165,12 @@ impl Incarnations {
         reaction
     }
 
-    /// Records that the local entry naming the other incarnation was published.
+    /// Records that this node has published an entry saying that it has seen the other process.
     pub(in crate::discovery) const fn published(&mut self) {
         self.named = self.other.is_some();
     }
 
-    /// Returns whether publishing is paused in favour of an earlier incarnation.
+    /// Returns whether publishing is paused because an older process uses the same key.
     pub(in crate::discovery) fn yields(&self, now: Instant) -> bool {
         let is_later = self.other.is_some_and(|other| self.is_after(other));
         is_later && self.named && self.yields_until.is_some_and(|until| now < until)
@@ -200,7 +200,6 @@ mod tests {
         let last = entry(life(1), None);
         assert_eq!(incarnations.read(&last, Instant::now()).name, Some(life(1)));
         incarnations.published();
-        // A stale entry changes nothing, even if repeated or seen by a third incarnation.
         assert_eq!(
             incarnations.read(&last, Instant::now()),
             Reaction::default()

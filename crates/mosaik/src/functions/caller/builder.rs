@@ -48,7 +48,6 @@ pub struct Config {
     pub hedge_at: Option<f64>,
 }
 
-/// Refines the condition that makes a caller online.
 type OnlineWhen = Box<dyn Fn(HandlerConditions) -> HandlerConditions + Send + Sync>;
 
 impl fmt::Debug for Config {
@@ -131,20 +130,20 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Like [`Builder::require_ticket`], for handlers only.
+    /// Like [`Builder::require_ticket`], but only handlers need a ticket, which this caller checks.
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.handler_auth.push(Arc::new(validator));
         self
     }
 
-    /// Like [`Builder::require_ticket`], for callers only: handlers will check this node's tickets.
+    /// Like [`Builder::require_ticket`], but only callers need a ticket, which handlers check.
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.caller_auth.push(Arc::new(validator));
         self
     }
 
-    /// The call timeout, including the time to find a handler. Default: as set in the functions'
-    /// configuration, 30 s.
+    /// Sets the call timeout, which includes the time to find a handler. Defaults to the timeout in
+    /// the node's configuration for functions, which is 30 s unless changed.
     pub const fn with_call_timeout(mut self, timeout: Duration) -> Self {
         self.config.call_timeout = timeout;
         self

@@ -127,13 +127,13 @@ impl<'f, Req: Datum, Res: Datum, E: Datum> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Like [`Builder::require_ticket`], for callers only.
+    /// Like [`Builder::require_ticket`], but only callers need a ticket, which this handler checks.
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.caller_auth.push(Arc::new(validator));
         self
     }
 
-    /// Like [`Builder::require_ticket`], for handlers only: callers will check this node's tickets.
+    /// Like [`Builder::require_ticket`], but only handlers need a ticket, which callers check.
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.handler_auth.push(Arc::new(validator));
         self

@@ -26,16 +26,15 @@ use {
 /// Entries that may accumulate while another member fetches a snapshot. Beyond this the log is
 /// compacted, even if that member must restart its transfer.
 const MAX_RETAINED_ENTRIES: u64 = 262_144;
-/// Bytes that may accumulate while another member fetches a snapshot.
+/// Like `MAX_RETAINED_ENTRIES`, but limits the size of the log in bytes.
 const MAX_RETAINED_BYTES: u64 = 64 << 20;
-/// Size at which a log that cannot be compacted is reported.
+/// A warning is logged when a log that cannot be compacted reaches this size.
 const GROWTH_WARNING_BYTES: u64 = 64 << 20;
 /// Maximum number of messages deferred during a snapshot installation. Further ones are dropped.
 const DEFERRED_MESSAGES: usize = 1_024;
-/// Maximum total size of deferred messages.
+/// Maximum total size of the messages that are deferred while a snapshot is being installed.
 const DEFERRED_BYTES: usize = 64 << 20;
 
-/// The snapshot being stored.
 #[derive(Debug)]
 enum Stored {
     /// This member's own state, saved for compaction.
@@ -52,26 +51,25 @@ enum Stored {
 enum Stage {
     #[default]
     Idle,
-    /// Waiting for the applier to report how far it is safe to compact.
+    /// Waiting for the state machine to report how far the log can safely be compacted.
     Asked,
-    /// The applier has replied.
+    /// The state machine allows compaction up to this command, or not at all if `None`.
     Answered(Option<Index>),
-    /// The state is being staged.
+    /// The snapshot is being written to the store's staging area.
     Saving(Stored),
-    /// The state is being installed.
+    /// The store is replacing its current snapshot with the newly written one.
     Installing { snapshot: Stored, bytes: u64 },
 }
 
-/// A member's compaction state.
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
     pub(super) marks: Marks,
     stage: Stage,
-    /// The current attempt's id, used to ignore stale results.
+    /// Identifies the current attempt to store a snapshot. Results of earlier attempts are ignored.
     attempt: u64,
     /// The last entry removed by compaction.
     base: LogIndex,
-    /// Commands covered by the latest snapshot.
+    /// The number of commands that the latest snapshot includes.
     snapshot: consensus::Index,
     /// Size of the last stored snapshot.
     stored_bytes: u64,
@@ -80,9 +78,9 @@ pub(super) struct Compaction {
     growth_reported: bool,
     /// When a member was last offered a snapshot.
     offered: Option<Instant>,
-    /// The snapshot that the core has requested.
+    /// The snapshot that the consensus core has asked the driver to fetch from another member.
     wanted: Option<Box<SnapshotMeta>>,
-    /// A received snapshot to store once the staging area is free.
+    /// A received snapshot that must wait, because another snapshot is still being stored.
     reached: Option<Box<SnapshotMeta>>,
     /// The core's inputs, deferred while a received snapshot is installed. `None` at other times.
     deferred: Option<VecDeque<Input>>,
@@ -115,12 +113,12 @@ impl Compaction {
         self.snapshot
     }
 
-    /// Returns whether inputs to the core must be deferred.
+    /// Returns whether the core's inputs must wait, because a received snapshot is being installed.
     pub(super) const fn is_frozen(&self) -> bool {
         self.deferred.is_some()
     }
 
-    /// Accounts for an incoming message. Returns `false` if there is no capacity to defer it.
+    /// Reserves space for a message if inputs are being deferred. Returns `false` if none is left.
     pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
         let fits = self.deferred_bytes + bytes <= DEFERRED_BYTES;
         if self.is_frozen() && fits {
@@ -129,7 +127,7 @@ impl Compaction {
         !self.is_frozen() || fits
     }
 
-    /// Defers `input` if the core is frozen, and returns it otherwise.
+    /// Queues `input` while a received snapshot is being installed. Otherwise returns it unchanged.
     pub(super) fn defer(&mut self, input: Input) -> Option<Input> {
         let Some(deferred) = &mut self.deferred else {
             return Some(input);
@@ -141,7 +139,7 @@ impl Compaction {
         None
     }
 
-    /// Unfreezes the core and returns the deferred inputs.
+    /// Stops deferring inputs to the consensus core, and returns the inputs deferred so far.
     pub(super) fn thaw(&mut self) -> VecDeque<Input> {
         self.deferred_bytes = 0;
         self.deferred.take().unwrap_or_default()
@@ -151,12 +149,11 @@ impl Compaction {
         self.offered = Some(now);
     }
 
-    /// Records the core's request for a snapshot.
     pub(super) fn want(&mut self, meta: Box<SnapshotMeta>) {
         self.wanted = Some(meta);
     }
 
-    /// Cancels the snapshot request and returns its position.
+    /// Gives up on the snapshot being fetched, and returns the position of its last log entry.
     pub(super) fn cancel_request(&mut self) -> Option<Position> {
         self.reached = None;
         self.wanted.take().map(|meta| meta.last)
@@ -176,11 +173,12 @@ impl Member {
         matches!(self.store, Store::Disk(_))
     }
 
-    /// Starts or advances compaction. Called at the end of a round.
+    /// Starts or advances compaction. Called at the end of each iteration of the driver's loop.
     pub(super) fn maybe_compact(&mut self, io: &mut Io) {
         match self.compaction.stage {
             Stage::Idle if self.compaction.marks.is_due(self.compaction.stored_bytes) => {
-                // Allow six election timeouts, since a leader repeats a snapshot offer after four.
+                // A leader repeats its snapshot offer after four election timeouts. After six
+                // without an offer, assume that no member is fetching the snapshot any more.
                 let timeout = self.config.consensus().election_timeout * 6;
                 let waited_for = self
                     .compaction
@@ -201,7 +199,7 @@ impl Member {
         }
     }
 
-    /// Handles the applier's reply: the log may be compacted up to command `safe`.
+    /// Handles the state machine's reply that the log may be compacted up to command `safe`.
     pub(super) fn on_may_compact(&mut self, epoch: u64, safe: Option<Index>) {
         if epoch == self.epoch && matches!(self.compaction.stage, Stage::Asked) {
             self.compaction.stage = Stage::Answered(safe);
@@ -228,12 +226,12 @@ impl Member {
 
     fn take_snapshot(&mut self, safe: Index, io: &mut Io) {
         if self.compaction.wanted.is_some() {
-            // Skip the snapshot, because a state sync may have partly replaced the state.
+            // Take no snapshot now: one from another member may have partly replaced the state.
             return;
         }
         let Some(meta) = self.core.snapshot_meta(self.applied) else {
-            // The applier is so far behind that the core no longer caches its position. Ask again:
-            // the applier replies only after it has applied the queued entries.
+            // The last applied entry is so old that the core no longer caches its metadata. Retry
+            // by asking the state machine again: it applies all queued entries before it replies.
             if self.applied < self.dispatched {
                 self.compaction.stage = Stage::Asked;
                 self.machine.check_compaction(self.epoch);
@@ -251,7 +249,8 @@ impl Member {
         if !self.is_on_disk() {
             self.snapshot_taken(*meta, cut.index, io);
         } else if self.compaction.cannot_save {
-            // Without a snapshot, a restart needs the whole log. Compact only the command store.
+            // The state cannot be saved, so keep the whole log on disk to replay after a restart.
+            // Only the commands kept on the state machine's side can be discarded.
             self.machine.compact(cut.commands.into());
             self.note_growth();
         } else {
@@ -290,7 +289,6 @@ impl Member {
         self.machine.save(request);
     }
 
-    /// Handles the result of staging a snapshot.
     pub(super) fn on_saved(&mut self, attempt: u64, saved: Result<Saved, SaveError>, io: &mut Io) {
         if attempt != self.compaction.attempt {
             return;
@@ -360,7 +358,6 @@ impl Member {
         self.compaction.stage = Stage::Installing { snapshot, bytes };
     }
 
-    /// Handles the result of installing a snapshot.
     pub(super) fn on_installed(
         &mut self,
         attempt: u64,
@@ -410,7 +407,7 @@ impl Member {
         }
     }
 
-    /// Stores a snapshot that was waiting for the staging area.
+    /// Stores the received snapshot, if any, that had to wait for another snapshot to be stored.
     fn store_next(&mut self, io: &mut Io) {
         let Some(meta) = self.compaction.reached.take() else {
             return;
@@ -422,7 +419,7 @@ impl Member {
         }
     }
 
-    /// Handles the end of a state sync that the core requested.
+    /// Handles the end of a snapshot transfer from another member. `reached` is `true` on success.
     pub(super) fn on_synced(&mut self, position: Position, reached: bool, io: &mut Io) {
         let Some(meta) = self.compaction.wanted.take_if(|meta| meta.last == position) else {
             // The core no longer wants this snapshot.
@@ -443,7 +440,7 @@ impl Member {
         }
     }
 
-    /// Resumes from a snapshot that has been restored and, if necessary, stored.
+    /// Continues after a received snapshot has been loaded and, on a durable member, stored.
     fn resume_from(&mut self, meta: &SnapshotMeta, io: &mut Io) {
         let SnapshotMeta { last, commands, .. } = *meta;
         self.note_applied(last.index);

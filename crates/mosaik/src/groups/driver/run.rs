@@ -30,10 +30,10 @@ use {
     tokio::sync::{oneshot, watch},
 };
 
-/// The driver yields to other tasks after a round with at least this many commands.
+/// The driver yields to other tasks after handling at least this many commands in one iteration.
 const YIELD_THRESHOLD: usize = 8;
 
-/// Commands and reads kept for a group that has not started yet. More are refused.
+/// Maximum number of commands and reads queued for a group that is starting. More are refused.
 const MAX_STASHED: usize = 4_096;
 
 /// A group that has not started yet.
@@ -55,16 +55,16 @@ impl Opening {
 pub(crate) struct Driver {
     pub(super) io: Io,
     pub(super) members: HashMap<Slot, Member>,
-    /// The current slot of each group id.
+    /// Maps each group id to its slot, the number that identifies the group within this driver.
     pub(super) by_id: HashMap<Digest, Slot>,
     /// Joins that wait for this node to finish leaving the same group.
     waiting: HashMap<Digest, Box<Join>>,
-    /// Joins that wait for pending disk writes from this node's earlier membership of the group.
+    /// Requests to rejoin a group that wait until the writes from before it was left are on disk.
     settling: HashMap<Slot, Box<Join>>,
     opening: HashMap<Slot, Opening>,
-    /// Groups that received input in this round.
+    /// The groups that received input in the current iteration of the event loop.
     pub(super) dirty: BTreeSet<Slot>,
-    /// The number of slots assigned so far.
+    /// The counter from which each joined group gets its number (`Slot`) within this driver.
     pub(super) slots: Arc<AtomicU32>,
     pub(super) seen: SeenVersions,
     catalog: watch::Receiver<Catalog>,
@@ -73,10 +73,9 @@ pub(crate) struct Driver {
     duplicate_identity: Option<SharedKey>,
 }
 
-/// Whether the network is being closed.
 enum Closing {
     No,
-    /// Leaving all groups. The sender signals completion.
+    /// The node is leaving all groups, and sends on this channel when it has finished.
     Leaving(oneshot::Sender<()>),
     Left,
 }
@@ -142,7 +141,7 @@ impl Driver {
         loop {
             let (wake_at, clock) = (self.io.wake_at(), self.io.clock());
             if let Some(at) = wake_at {
-                // Never postpone a pending timer: a reset costs more than a spurious wakeup.
+                // Only move a pending timer earlier: waking too soon is cheaper than resetting it.
                 if at < alarm.deadline() || alarm.is_elapsed() {
                     alarm.as_mut().reset(at);
                 }
@@ -180,7 +179,7 @@ impl Driver {
             }
             self.settle();
             if busy {
-                // Let woken callers submit more requests, so that one round handles them all.
+                // Let the callers that just got replies send more requests, to form a larger batch.
                 tokio::task::yield_now().await;
             }
             inbox.take(&mut commands);
@@ -206,7 +205,7 @@ impl Driver {
             }
             Command::Propose(propose) => self.propose(propose),
             Command::Read { slot, question } => {
-                // If the group is gone, dropping the read notifies its caller.
+                // If the group is gone, `question` is dropped, which fails the caller's read.
                 self.with(slot, |member, io| member.read(question, io));
             }
             Command::Action { slot, action } => {
@@ -326,8 +325,8 @@ impl Driver {
                 let mut opened = store::open(&mut reader, id, fresh)?;
                 opened.restored.place = place;
                 opened.restored.backup = reader.copy_id();
-                // `place` identifies where the store was written, and 0 means unrecorded. In a
-                // backup, replace 0 with a value other than `place`, so the core detects the copy.
+                // The core detects a copied store by comparing the saved location `hard.place` with
+                // the actual `place`. If a backup has none saved (0), make up one that differs.
                 if reader.is_copy()
                     && let Some(hard) = &mut opened.restored.hard_state
                     && hard.place == 0
@@ -336,7 +335,7 @@ impl Driver {
                 }
                 Ok(Box::new(opened))
             });
-            // Drop before reporting the result, because the last handle closes the store.
+            // Drop first, so that this handle cannot keep the store open after the result is sent.
             drop(reader);
             inbox.notify(Command::Opened { join, opened });
         });
@@ -431,8 +430,8 @@ impl Driver {
         }
     }
 
-    /// Ends all groups while an older process runs with this node's key, because the two would keep
-    /// displacing each other.
+    /// Halts all groups if `by` names an older process that runs with this node's key. Otherwise
+    /// the two processes would keep taking each other's place in those groups.
     fn duplicate_identity(&mut self, by: Option<SharedKey>) {
         if let Some(first) = &by {
             for slot in self.members.keys().copied().collect::<Vec<_>>() {
@@ -474,7 +473,6 @@ impl Driver {
         }
     }
 
-    /// Finishes the round for every group that received input.
     fn finish_round(&mut self) {
         while let Some(slot) = self.dirty.pop_first() {
             let Some(member) = self.members.get_mut(&slot) else {
@@ -502,7 +500,6 @@ impl Driver {
     }
 }
 
-/// Waits for completed writes.
 async fn stored_by(disk: Option<&mut Disk>, clock: impl Fn() -> Instant) -> Vec<Done> {
     match disk {
         Some(disk) => disk.done(clock).await,

@@ -1,4 +1,4 @@
-//! Opening and accepting lanes.
+//! Opens and accepts lanes: one-way streams that carry all group traffic between two nodes.
 
 use {
     super::{
@@ -17,21 +17,21 @@ use {
 
 /// The revision of the group protocol that this node reads.
 const REVISION: u8 = 1;
-/// The resource id in a lane's header that requests the peer's protocol revision. Older versions
-/// ignore it and send an empty reply.
+/// Sent as the resource id in a stream's header to ask which protocol revision the peer supports.
+/// Older mosaik versions ignore the request and send an empty reply.
 const ASK_REVISION: Digest = Digest::from_bytes([1; Digest::LEN]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum LaneKind {
     /// Regular traffic of all groups.
     Main,
-    /// Catch-up traffic.
+    /// Large transfers to members that are catching up, kept apart so as not to delay commits.
     Bulk,
 }
 
 impl LaneKind {
-    /// Returns the queue capacity: twice the core's in-flight limit per member, so that flow
-    /// control applies before the queue drops frames.
+    /// Returns the send queue's capacity in bytes. It is twice what consensus may have in flight to
+    /// one member, so that consensus stops sending before the queue has to drop frames.
     const fn queue_bytes(self) -> usize {
         match self {
             Self::Main => 24 << 20,
@@ -70,7 +70,7 @@ pub(crate) async fn open(
     let opened = links
         .open(peer, Protocol::Groups, ASK_REVISION, greeting)
         .await?;
-    // The driver flushes only the main lane itself, because bulk writes would delay it.
+    // The driver task flushes regular traffic itself, but not bulk data, which would delay it.
     let flushes = (kind == LaneKind::Main).then(|| flushes.clone());
     let (mut sender, writer) = LaneSender::new(kind.queue_bytes(), flushes);
     sender.set_legacy(opened.reply.is_empty());

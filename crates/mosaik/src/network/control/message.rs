@@ -14,7 +14,6 @@ use {
     tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
 };
 
-/// Maximum request size.
 pub(super) const REQUEST_BYTES: u32 = 64 << 10;
 /// Maximum response size, enough for thousands of large groups.
 pub(super) const ANSWER_BYTES: u32 = 64 << 20;
@@ -46,7 +45,7 @@ pub(super) enum Kind {
     Refused,
 }
 
-/// Writes a value with the shape of its type.
+/// Writes a value together with its type's schema, so that other versions can decode it.
 pub(super) async fn write<D: Datum>(
     to: &mut (impl AsyncWrite + Unpin),
     kind: Kind,

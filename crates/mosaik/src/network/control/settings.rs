@@ -1,8 +1,8 @@
 //! Finds groups that are stored with other settings than the program now uses.
 //!
-//! Settings are part of a group's id, so changing one opens a new, empty group beside the stored one.
-//! The store records only ids. This module recognises a stored group by deriving the ids that a joined
-//! group would have with other consensus settings. It cannot recognise other types or validators.
+//! Settings are hashed into a group's id, so changing one opens a new, empty group. The store
+//! records only ids, so this module tries other consensus settings until the resulting id matches a
+//! stored one. It cannot find a group whose types or ticket validators have changed.
 
 use {
     super::{Refused, blocking},
@@ -18,7 +18,7 @@ use {
     std::collections::{BTreeSet, HashSet},
 };
 
-/// The highest `max_voters` tried when deriving candidate ids. The current value is also tried.
+/// Highest `max_voters` to try when guessing a stored group's settings, besides the current value.
 const MAX_VOTERS_TRIED: u32 = 9;
 
 /// A stored group that differs from a joined one only in its settings.
@@ -26,9 +26,9 @@ const MAX_VOTERS_TRIED: u32 = 9;
 pub struct OtherSettings {
     /// The stored group.
     pub id: GroupId,
-    /// Number of commands that it holds.
+    /// The number of commands in the stored group.
     pub commands: u64,
-    /// Its `min_voters`.
+    /// The `min_voters` setting with which the stored group was created.
     pub min_voters: u32,
     /// The settings that differ, with their stored and current values.
     pub differences: String,
@@ -94,7 +94,8 @@ fn differences(stored: &ConsensusConfig, now: &ConsensusConfig) -> String {
         .join(", ")
 }
 
-/// Returns the non-empty groups in `unused` that differ from `config` only in settings. Blocks.
+/// Returns the non-empty groups in `unused` that differ from `config` only in their consensus
+/// settings. Blocks on disk reads.
 pub(super) fn find(
     store: &mut DiskStore,
     unused: &BTreeSet<GroupId>,

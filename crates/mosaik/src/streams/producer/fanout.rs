@@ -5,8 +5,8 @@
 //! into per-subscription queues that reference the same bytes.
 //!
 //! A lossless queue retains sent items until they are confirmed, so that a consumer can reconnect
-//! ([`Fanout::resume`]). Until [`Fanout::release_first`], all items are retained for expected
-//! consumers ([`Fanout::begin_at_first`]).
+//! ([`Fanout::resume`]). A new queue also keeps every item until [`Fanout::release_first`], so that
+//! consumers that are still connecting can start at the first item ([`Fanout::begin_at_first`]).
 //!
 //! The queue is bounded in items and bytes. `super::keeper` decides which consumers are too slow.
 
@@ -27,10 +27,10 @@ use {
     tokio::sync::Notify,
 };
 
-/// A chunk is sealed at this size; larger items are chunks of their own.
+/// Items are appended to a chunk until it reaches this size. A larger item gets its own chunk.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Every consumer may have at least this many unconfirmed bytes. The value exceeds both the data in
-/// flight on a connection and the data sent between two progress reports.
+/// Lower bound for the limit on a consumer's unconfirmed bytes. It exceeds both the data in flight
+/// on a connection and the data sent between two of the consumer's confirmations.
 const UNCONFIRMED_BYTES_MIN: usize = 2 << 20;
 /// Frames at least this long become chunks without being copied.
 pub(super) const LARGE_FRAME_BYTES: usize = 4 << 10;
@@ -45,7 +45,8 @@ struct Chunk {
     payload: usize,
     first: u64,
     items: u64,
-    /// The number of subscriptions that still need this chunk, plus one while `holds_first` is set.
+    /// The number of subscriptions that still need this chunk. While the queue keeps items for
+    /// consumers that have yet to subscribe, those consumers together count as one more.
     pending: usize,
 }
 
@@ -59,28 +60,26 @@ impl Chunk {
 struct Subscription {
     /// Offset of the next item in the ring. Unused by filtered subscriptions.
     cursor: u64,
-    /// The private queue of filtered or history frames.
+    /// Frames for this subscription only: items that passed its filter, and replayed past items.
     own: VecDeque<Bytes>,
     own_bytes: usize,
-    /// Whether the subscription is filtered, and so bypasses the ring.
+    /// Whether the subscription has a filter. If so, it reads from `own`, not the shared queue.
     is_filtered: bool,
-    /// The ring's head when the subscription began.
+    /// How many items had been pushed to the shared queue when this subscription began.
     joined: u64,
-    /// Total frames added to `own`.
+    /// The number of frames ever added to this subscription's private queue, `own`.
     own_offered: u64,
     waker: Option<Waker>,
     cut: Option<Reason>,
     /// Total bytes of completely written batches.
     passed_bytes: u64,
     writer_state: Arc<WriterState>,
-    /// The batch being written.
     in_flight: Option<Batch>,
     unconfirmed: Unconfirmed,
-    /// Whether a writer is attached. If not, the subscription is waiting to be resumed.
+    /// Whether a task is sending to the consumer. If not, the subscription waits to be resumed.
     served: bool,
 }
 
-/// Tracks a subscription's sent and confirmed items.
 #[derive(Debug, Default)]
 struct Unconfirmed {
     /// Retained frames and their item counts, oldest first. Empty unless the queue is lossless.
@@ -89,7 +88,7 @@ struct Unconfirmed {
     /// The number of items written to the QUIC stream.
     sent: u64,
     confirmed: u64,
-    /// Confirmed items whose frames have been freed.
+    /// The number of confirmed items that have been removed from `frames`.
     freed: u64,
 }
 
@@ -129,7 +128,7 @@ impl Unconfirmed {
     }
 }
 
-/// State that a writer shares with the queue outside the queue's lock.
+/// State shared by the queue and the task that writes to a consumer. Usable without locking.
 #[derive(Debug, Default)]
 pub(super) struct WriterState {
     /// Interrupts the writer while it is blocked on writing to the consumer.
@@ -139,7 +138,7 @@ pub(super) struct WriterState {
 }
 
 impl WriterState {
-    /// Counts a consumer's report as progress.
+    /// Records that the consumer sent a progress report, which shows that it is still active.
     pub(super) fn on_report(&self) {
         self.reports.fetch_add(1, Ordering::Relaxed);
     }
@@ -158,7 +157,6 @@ impl WriterState {
 }
 
 impl Subscription {
-    /// Returns the total items offered to this subscription, given the ring's `head`.
     const fn offered(&self, head: u64) -> u64 {
         let shared = if self.is_filtered {
             0
@@ -182,13 +180,14 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// Returns the limit on a consumer's unconfirmed bytes, which one item may exceed.
+    /// Returns how many bytes a consumer may leave unconfirmed. A single item may be larger.
     fn unconfirmed_bytes(self) -> usize {
         self.bytes.max(UNCONFIRMED_BYTES_MIN)
     }
 }
 
-/// A producer's queue. Callers keep it in a mutex, and wake the returned wakers after unlocking.
+/// A producer's queue, kept in a mutex. Methods collect wakers in their `wake` argument, and the
+/// caller wakes them after releasing the mutex.
 #[derive(Debug)]
 pub(super) struct Fanout {
     capacity: Capacity,
@@ -198,19 +197,17 @@ pub(super) struct Fanout {
     ring_bytes: usize,
     open: BytesMut,
     open_items: u64,
-    /// Size of the open chunk in bytes, excluding framing.
+    /// Size in bytes, excluding framing, of the items in `open`, the chunk still being filled.
     open_payload: usize,
-    /// Whether all items so far are retained for known consumers that have not subscribed yet.
+    /// Whether every item is still kept, so that consumers about to subscribe miss nothing.
     holds_first: bool,
-    /// Whether `holds_first` is cleared as soon as the queue is full.
+    /// Whether a full queue may drop the items that it keeps for consumers about to subscribe.
     may_release_first: bool,
-    /// Items ever offered to the ring's subscriptions.
+    /// The number of items ever pushed to the shared queue, and so the offset of the next one.
     head: u64,
     next_id: SubscriptionId,
     subscriptions: BTreeMap<SubscriptionId, Subscription>,
-    /// Number of unfiltered subscriptions.
     unfiltered: usize,
-    /// Number of filtered subscriptions.
     filtered: usize,
     /// The number of writers that have registered a waker.
     parked: usize,
@@ -225,7 +222,7 @@ pub(super) struct Progress {
     pub(super) id: SubscriptionId,
     /// Number of items not yet completely written.
     pub(super) lag: usize,
-    /// The size of those items.
+    /// The size in bytes of the items that are not yet completely written.
     pub(super) lag_bytes: usize,
     /// The part of `lag_bytes` that is already written.
     pub(super) part_bytes: usize,
@@ -295,7 +292,8 @@ impl Fanout {
             .all(|one| one.outstanding(self.head) == 0)
     }
 
-    /// Returns the initial `pending` count of a new chunk.
+    /// Returns how many readers need a new chunk: one per unfiltered subscription, and one more
+    /// while items are kept for consumers that have yet to subscribe.
     fn followers(&self) -> usize {
         self.unfiltered + usize::from(self.holds_first)
     }
@@ -323,8 +321,8 @@ impl Fanout {
         self.may_release_first = true;
     }
 
-    /// Rewinds an unstarted subscription to the first item, applying `select` if it is filtered.
-    /// Returns `false` if the first items are no longer retained.
+    /// Moves a subscription that has sent nothing yet back to the stream's first item. If it has a
+    /// filter, `select` chooses its items. Returns `false` if the first item is no longer kept.
     pub(super) fn begin_at_first(
         &mut self,
         id: SubscriptionId,
@@ -361,7 +359,7 @@ impl Fanout {
         true
     }
 
-    /// Offers a frame to all unfiltered subscriptions. Only small frames are copied.
+    /// Queues a frame for all unfiltered subscriptions. Large frames are shared instead of copied.
     pub(super) fn push(&mut self, frame: &mut FrameSource<'_>, wake: &mut Vec<Waker>) {
         if self.followers() == 0 {
             // Count the item anyway, so that returning consumers learn how many they missed.
@@ -584,7 +582,7 @@ impl Fanout {
         Some(offered)
     }
 
-    /// Releases one subscription's hold on the chunks in `from..to`, and frees unneeded chunks.
+    /// Records that one reader is done with items `from..to`, and frees chunks that nobody needs.
     fn pass(&mut self, from: u64, to: u64) {
         let at = self.ring.partition_point(|chunk| chunk.first < from);
         for chunk in self
@@ -602,8 +600,8 @@ impl Fanout {
         }
     }
 
-    /// Collects unsent frames: at least one, and up to about `max_bytes`. The cursor advances only
-    /// in [`Fanout::taken`].
+    /// Collects a subscription's unsent frames: at least one, and up to about `max_bytes`. They
+    /// stay queued until the caller reports them as written with [`Fanout::taken`].
     pub(super) fn collect(
         &mut self,
         id: SubscriptionId,
@@ -772,12 +770,12 @@ impl Fanout {
         Some(subscription.offered(self.head))
     }
 
-    /// Returns the number of subscriptions, including detached ones.
+    /// Returns the number of subscriptions, including those waiting for a consumer to reconnect.
     pub(super) fn len(&self) -> usize {
         self.subscriptions.len()
     }
 
-    /// Returns the number of subscriptions that have a writer.
+    /// Returns the number of subscriptions, excluding those waiting for a consumer to reconnect.
     pub(super) fn served(&self) -> usize {
         let served = self.subscriptions.values().filter(|one| one.served);
         served.count()
@@ -836,7 +834,6 @@ pub(super) struct FrameSource<'b> {
 }
 
 impl<'b> FrameSource<'b> {
-    /// Wraps the frame in `buffer[start..]`.
     pub(super) fn new(buffer: &'b mut BytesMut, start: usize) -> Self {
         Self {
             payload: buffer.len() - frame::MAX_PREFIX,

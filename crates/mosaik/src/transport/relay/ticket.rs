@@ -1,4 +1,4 @@
-//! Sends a renewed ticket to a relay, because iroh keeps presenting its initial one.
+//! Sends a renewed ticket to a relay, because iroh only ever sends the ticket that it started with.
 
 use {
     super::{known::port, scout::HealthChecker},

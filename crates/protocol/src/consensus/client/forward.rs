@@ -33,7 +33,7 @@ impl Core {
         self.rouse(out);
     }
 
-    /// Wakes a quiescent follower and pings its leader, which may have failed in the meantime.
+    /// If heartbeats were paused for idleness, pings the leader, which may have failed unnoticed.
     pub(crate) fn rouse(&mut self, out: &mut Outputs) {
         if self.following.quiet
             && let Some(leader) = self.following.leader
@@ -44,13 +44,14 @@ impl Core {
         }
     }
 
-    /// See [`Status::suspended`](crate::consensus::Status::suspended).
+    /// Returns whether new commands must wait even if there is a leader. See `Status::suspended`.
     pub(crate) const fn is_suspended(&self) -> bool {
         self.gathering.is_some() || self.rival.is_some()
     }
 
-    /// Returns whether another entry of commands may be appended. `entries` limits the uncommitted
-    /// entries. Callers pass a lower limit for local proposals, which can wait and be batched.
+    /// Returns whether the leader may append more commands, given a limit of `entries` uncommitted
+    /// entries. Its own proposals get a lower limit than forwarded ones, as they can wait and be
+    /// batched.
     pub(crate) fn has_capacity(&self, entries: usize) -> bool {
         !self.is_suspended()
             && self.log.last_index().distance(self.commit) < entries as u64
@@ -113,7 +114,7 @@ impl Core {
                     self.proposals.taken(first, count, index, term, out);
                 }
                 Seen::At(index) => self.proposals.taken(first, count, index, term, out),
-                // The proposal completes when the log is applied, or times out.
+                // Leave the proposal pending. Applying the log resolves it, or else it times out.
                 Seen::Skipped | Seen::Forgotten => {}
             }
         }
@@ -233,7 +234,7 @@ impl Core {
             );
             return;
         }
-        // Report the operations that were already seen, and append the rest.
+        // The sender may be retrying. Reply with the status of duplicates, and append the rest.
         let known = (last + 1).saturating_sub(first).min(count);
         if known > 0 {
             self.answer_known(from, first, known, out);
@@ -250,7 +251,8 @@ impl Core {
         }
     }
 
-    /// Tells `from` the status of operations that it has resent, one message per consecutive run.
+    /// Tells `from` the status of operations that it sent again. Consecutive operations with the
+    /// same status share one message.
     fn answer_known(&mut self, from: Member, first: u64, count: u64, out: &mut Outputs) {
         let origin = Origin::Member(from);
         let verdict = |core: &Self, seq| match core.log.window().seen(&origin, seq) {

@@ -32,9 +32,8 @@ pub(crate) struct Following {
     pub(crate) heard: Instant,
     /// When to campaign, unless the leader is heard first.
     pub(crate) election_at: Instant,
-    /// Whether the group is quiescent, so that no heartbeats are expected.
+    /// Whether the leader has paused its heartbeats because the group is idle.
     pub(crate) quiet: bool,
-    /// When the leader was pinged.
     pub(crate) pinged: Option<Instant>,
     /// When to campaign, if the leader is suspected to have failed.
     pub(crate) suspect_at: Option<Instant>,
@@ -42,9 +41,9 @@ pub(crate) struct Following {
     pub(crate) matched: LogIndex,
     /// The last entry acknowledged to the leader.
     pub(crate) acked: LogIndex,
-    /// The leader awaits an acknowledgement.
+    /// Whether this follower owes the leader an acknowledgement.
     pub(crate) ack_due: bool,
-    /// The fault tolerance that the leader last reported, and the number of such reports.
+    /// The fault tolerance in the leader's latest heartbeat, and how many heartbeats reported one.
     pub(crate) strength: (Strength, u32),
 }
 
@@ -60,7 +59,7 @@ pub(crate) enum Standing {
     Pre,
     /// Collecting votes in the current term.
     Real,
-    /// Bootstrapping: offering this genesis entry to its voters.
+    /// Bootstrapping a group: proposing this first log entry to the voters that it lists.
     Founding(Bytes),
 }
 
@@ -256,7 +255,7 @@ impl Core {
     fn ask_for_pre_votes(&mut self, out: &mut Outputs) {
         if !self.is_voter() || self.is_observer() {
             if matches!(self.role, Role::Candidate(_)) {
-                // This member lost its vote. Stop campaigning, or the retry timer would spin.
+                // This member is no longer a voter. As a candidate, it would retry in a busy loop.
                 self.role = Role::Follower;
                 self.reset_election_timer();
             }
@@ -287,7 +286,6 @@ impl Core {
         }
     }
 
-    /// Campaigns in the next term.
     pub(crate) fn campaign(&mut self, transfer: bool, out: &mut Outputs) {
         if !self.is_voter() || self.is_observer() {
             return;
@@ -312,7 +310,8 @@ impl Core {
             return;
         }
         if !candidate.is_pre() && !self.storing.hard_stored() {
-            // Keep the term: the vote requests wait for a write, and a new term would need another.
+            // Vote requests are sent only once the term is on disk, and that write is still
+            // pending. Keep waiting, because starting a new term would need yet another write.
             let retry_at = self.now + self.retry_interval();
             if let Role::Candidate(candidate) = &mut self.role {
                 candidate.retry_at = retry_at;
@@ -365,7 +364,8 @@ impl Core {
         }
     }
 
-    /// Returns whether the first log entry, if any, is persisted, so that a founder's vote counts.
+    /// Returns whether the first log entry is persisted, or the log is empty. A member that
+    /// bootstraps a group must not count its own vote before then.
     fn own_genesis_stored(&self) -> bool {
         self.storing.durable() >= LogIndex(1).min(self.log.last_index())
     }
@@ -416,7 +416,7 @@ impl Core {
         }
     }
 
-    /// Reacts to a campaign: a leader sends heartbeats, and an idle follower pings its leader.
+    /// Handles a campaign by `from`: a leader sends heartbeats, an idle follower pings its leader.
     fn defend_leader(&mut self, from: Member, out: &mut Outputs) {
         self.wake();
         if let Some((leader, mut cx)) = self.leading() {

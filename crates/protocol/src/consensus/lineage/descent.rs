@@ -1,6 +1,7 @@
-//! Moves a member to a lineage that continues its own, or that was restored from a backup.
+//! Moves a member to a newer lineage (Raft history of the group): either one that continues the
+//! member's current lineage, or one that was restored from a backup.
 //!
-//! Two lineages that have each committed commands of their own are left to `merge`.
+//! If both lineages have committed commands of their own, the `merge` module handles them instead.
 
 use {
     crate::consensus::{
@@ -18,7 +19,8 @@ use {
 /// How another lineage is related to this member's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Kinship {
-    /// `Greater` if the other lineage stems from a later restore. Unrelated lineages are `Equal`.
+    /// Compares how recently the two lineages were restored from a backup: `Greater` if the other
+    /// one was restored later, and `Equal` if they are unrelated.
     pub(crate) generation: Ordering,
     /// Whether the other lineage continues this one.
     pub(crate) descends: bool,
@@ -26,12 +28,12 @@ pub(crate) struct Kinship {
     complete: bool,
     /// The part of this member's log that the other lineage certainly holds.
     pub(crate) shared: Prefix,
-    /// The number of commands that both lineages inherited. Both leaders compute the same value.
+    /// The number of commands from before the lineages diverged. Both sides compute the same value.
     pub(crate) inherited: Index,
 }
 
 impl Core {
-    /// Returns this member's log as a branch of its lineage.
+    /// Describes how far this member's log reaches, and how much of it is committed.
     pub(crate) fn tip(&self) -> Branch {
         Branch {
             lineage: self.lineage(),
@@ -73,7 +75,7 @@ impl Core {
             kinship.descends = true;
             kinship.complete = branch.complete;
         } else if let Some(branch) = ours.branch_of(lineage) {
-            // The other lineage is an ancestor. Count only its committed entries, which are final.
+            // Our lineage continues the other one. Only the other's committed entries are final.
             let committed = Prefix {
                 index: profile.commit,
                 commands: hello.committed,
@@ -98,7 +100,7 @@ impl Core {
     /// Moves a leaderless member to a lineage that continues or supersedes its own. Returns `true`
     /// if such a lineage exists, in which case the member must not start another.
     pub(crate) fn follow_successor(&mut self, out: &mut Outputs) -> bool {
-        // Stay if the voters can still elect a leader. The two leaders will then merge.
+        // Stay if this lineage can still elect a leader, which will then handle the merge.
         if self.is_voter() && !self.is_cut_off() {
             return false;
         }
@@ -139,11 +141,12 @@ impl Core {
         let is_led = hello
             .leader
             .is_some_and(|leader| leader.peer != self.me().peer);
-        // Truncate commands only if a leader can resend the committed ones.
+        // Joining discards the commands beyond the shared prefix. If there are any, the other
+        // lineage must have all committed commands, and a leader that can send them back.
         let has_no_more = self.log.end().commands <= kinship.shared.commands
             || kinship.complete && is_led
             || mutant!("descendant-always-wins");
-        // A restored member yields only to a lineage that has a leader.
+        // A member started from a backup joins the other lineage only if that lineage has a leader.
         let is_restored = self.storing.hard().history.restored_at != 0;
         kinship.descends
             && has_no_more
@@ -165,7 +168,7 @@ impl Core {
             .iter()
             .take_while(|branch| branch.complete);
         let complete = unbroken.any(|branch| branch.lineage == from);
-        // Take a new incarnation, so as not to count as one of the old voters that the log lists.
+        // Rejoin as a new member, because the inherited log may list the old identity as a voter.
         let hard = self.storing.change();
         hard.member.incarnation += 1;
         hard.vote = None;
@@ -201,8 +204,8 @@ impl Core {
     /// Drops the commands that a restore has rolled back, and joins the restored lineage.
     fn yield_to_restore(&mut self, report: &Report, shared: Prefix, out: &mut Outputs) {
         if !self.is_observer() {
-            // Wait: the other voters may be restarting, and the restore may have been meant for a
-            // single member.
+            // Do not discard data too soon. Our other voters may just be restarting, and the
+            // operator may have meant to restore one member rather than roll back the whole group.
             if self.leaderless_for() < self.config.death_timeout() {
                 return;
             }

@@ -27,7 +27,6 @@ use {
     },
 };
 
-/// A leadership transfer in progress.
 #[derive(Debug)]
 pub(crate) struct Transfer {
     pub(crate) to: Member,
@@ -41,8 +40,8 @@ pub(crate) struct Transfer {
 pub(crate) struct Leader {
     /// The replication progress of every other member.
     pub(crate) peers: BTreeMap<Member, Progress>,
-    /// The peak number of voters under this leader. Other lineages base merge decisions on the
-    /// advertised number, so it must not decrease.
+    /// The highest number of voters that this leader has had. It is advertised to diverged parts of
+    /// the group, which use it to decide how to merge, so it must never decrease.
     pub(crate) most_voters: u32,
     /// The first entry of the leader's term.
     pub(crate) term_start: LogIndex,
@@ -58,15 +57,15 @@ pub(crate) struct Leader {
     pub(crate) leaves: Vec<Member>,
     /// Whether the leader is quiescent: it runs no timers and sends nothing until it is woken.
     pub(crate) quiet: bool,
-    /// The fault tolerance reported in the last `told_strength` heartbeats.
+    /// The group's fault tolerance, as sent to the followers in the latest heartbeat.
     pub(crate) strength: Strength,
     told_strength: u32,
-    /// The index of the committed membership at the latest heartbeat.
+    /// The log index up to which membership changes were committed at the latest heartbeat.
     told_members: LogIndex,
     pub(crate) hello_at: Instant,
-    /// When the leader began to announce the committed seal.
+    /// When the leader began to announce the committed seal, the entry that ends a log for a merge.
     pub(crate) sealed_since: Option<Instant>,
-    /// The heartbeat round that announced the seal.
+    /// The heartbeat round that told the followers that this log has ended for a merge.
     pub(crate) told_seal: Option<u64>,
 }
 
@@ -180,7 +179,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether the leader has committed in its own term, and so knows the commit index.
+    /// Returns whether an entry of this term is committed. Until then, `commit` may be out of date.
     pub(crate) fn is_ready(&self, commit: LogIndex) -> bool {
         commit >= self.term_start
     }
@@ -191,7 +190,7 @@ impl Leader {
         [transfer, heartbeat].into_iter().flatten().min()
     }
 
-    /// Ends quiescence and restarts the peers' liveness timeouts.
+    /// Resumes after an idle period without heartbeats, and restarts the peers' liveness timeouts.
     pub(crate) fn wake(&mut self, now: Instant) {
         if self.quiet {
             self.quiet = false;
@@ -278,8 +277,8 @@ impl Leader {
     /// Starts a heartbeat round. Responses from a majority confirm leadership.
     pub(crate) fn heartbeat(&mut self, quiesce: bool, cx: &mut Cx<'_>, out: &mut Outputs) {
         let mut strength = self.strength_now(cx);
-        // Reads can start rounds faster than voters respond. Limit the rate of liveness checks, so
-        // that a voter does not count as missing before it has had time to respond.
+        // Each read can start a heartbeat round, so rounds may come faster than voters respond.
+        // Check liveness at most twice per interval, or such voters would wrongly count as missing.
         let interval = cx.config.heartbeat_interval;
         if self.round == 0 || cx.now.since(self.liveness_checked_at) >= interval / 2 {
             self.liveness_checked_at = cx.now;
@@ -331,7 +330,7 @@ impl Leader {
         let given_up = |voter: &Member| heard(voter).is_some_and(|at| cx.now.since(at) > limit);
         let voters = membership.voters();
         let missing = voters.iter().filter(silent).count();
-        // The voters are not stable yet if a learner is about to replace a missing voter.
+        // A membership change is imminent if a caught-up learner can replace a missing voter.
         let replaced = missing > 0 && self.caught_up(membership, cx).is_some();
         Strength {
             spare: (voters.len() - missing).saturating_sub(membership.quorum()) as u32,
@@ -342,8 +341,8 @@ impl Leader {
         }
     }
 
-    /// Sends an early heartbeat when no voter is missing any more or the membership has changed,
-    /// because members may be waiting for that.
+    /// Sends a heartbeat as soon as the set of voters is stable again after a failure or a
+    /// membership change. Members that wait for this need not wait for the next regular heartbeat.
     fn tell_when_whole(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
         let is_told = self.strength.whole && self.told_members >= cx.log.membership_index();
         if !is_told && !self.quiet && self.strength_now(cx).whole {
@@ -399,7 +398,7 @@ impl Core {
         let becomes_ready = !leader.is_ready(cx.commit) && leader.is_ready(committed);
         self.commit_to(committed, out);
         if becomes_ready && self.storing.hard().continued.is_some() {
-            // Announce the new lineage, because the members of its parent are waiting to join.
+            // This leader continues an earlier history. Tell its members that they can now join.
             self.greet_everyone(out);
         }
     }
@@ -423,13 +422,14 @@ impl Core {
         leader.heartbeat_at = next;
         let settled = cx.now.since(leader.since) >= cx.config.election_timeout;
         if settled && !leader.hears_quorum(&cx) && !mutant!("no-check-quorum") {
-            // Check-quorum failed. Step down, because another leader may exist by now.
+            // No majority has responded in time. Step down, as another leader may exist by now.
             let term = cx.storing.hard().term;
             self.become_follower(term, None, out);
             return;
         }
         let idle = may_rest && leader.is_idle(&cx);
-        // Report the strength twice before quiescing, because followers ignore the first report.
+        // Followers trust the reported fault tolerance only from the second heartbeat on, so send
+        // it twice before pausing heartbeats.
         let told = leader.told_strength >= 2 && leader.strength == leader.strength_now(&cx);
         if idle && told && leader.peers.values().all(|progress| progress.quiesced) {
             leader.quiet = true;
@@ -443,7 +443,6 @@ impl Core {
         self.greet_non_members(out);
     }
 
-    /// Ends the leader's quiescence.
     pub(crate) fn wake(&mut self) {
         let now = self.now;
         if let Role::Leader(leader) = &mut self.role {

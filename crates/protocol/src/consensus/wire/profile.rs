@@ -1,4 +1,5 @@
-//! [`Profile`]: the part of a hello from which members decide whether a group can continue.
+//! [`Profile`]: what a member reports about its storage and history in its hello message. Members
+//! use it to decide whether a group that lost its majority can continue.
 
 use {
     crate::consensus::{
@@ -23,13 +24,14 @@ pub struct Volatile {
     pub fate: Fate,
 }
 
-/// Whether a [`Volatile`] voter has ended. When reports are combined, the greatest value wins.
+/// Whether the process of a [`Volatile`] voter has ended. If members disagree, the greatest value
+/// by `Ord` wins, so `Ended` overrides `Open`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
     /// The voter may still be running in the given process.
     Open(ProcessId),
-    /// The voter has provably ended. Holds the end of its log if it announced its exit as the sole
-    /// voter, and otherwise [`Position::ZERO`].
+    /// The voter's process is known to have ended. If it was the only voter and announced its exit,
+    /// the value is its last log position. Otherwise the value is [`Position::ZERO`].
     Ended(Position),
 }
 
@@ -51,7 +53,7 @@ pub struct Profile {
     pub commands: Index,
     /// The number of commands that have been compacted out of the sender's log.
     pub compacted: Index,
-    /// The ancestry of the sender's lineage.
+    /// The earlier lineages (Raft histories of the group) from which the sender's lineage descends.
     pub ancestry: Ancestry,
     /// The voters that the sender knows to keep their state in memory.
     pub volatile: Vec<Volatile>,

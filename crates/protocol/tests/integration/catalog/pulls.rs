@@ -1,4 +1,4 @@
-//! Checks that one peer's offers cannot starve the pulls from other peers.
+//! Checks that a peer that offers many bogus entries cannot delay fetching entries from others.
 
 use {
     super::{
@@ -79,7 +79,7 @@ fn invented_offers_keep_no_entry_from_being_pulled() {
     for round in 0..10 {
         receive(&mut catalog, now, LIAR, &invented(0));
         receive(&mut catalog, now, LIAR, &invented(OFFERED));
-        // The honest peer's offer is pulled immediately, despite the pending pulls from the liar.
+        // The honest peer's entry is requested at once, although requests to `LIAR` are pending.
         let real = key(100 + round);
         let asked = receive(&mut catalog, now, HONEST, &Message::Offer(vec![item(real)]));
         let request = Request {

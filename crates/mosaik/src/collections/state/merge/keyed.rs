@@ -1,7 +1,8 @@
-//! Merges maps and sets. A write to a map becomes a transaction that expects the previous values.
+//! Merges diverged copies of a map or set by replaying the losing side's writes on the winning
+//! side. A map write becomes a transaction that applies only if it finds the same old values.
 //!
 //! The winning side may still hold an entry that expired on the losing side. A later write to that
-//! key lists the expired entry in its trailer, so that the winning side treats the entry as absent.
+//! key therefore carries the expired entry, so that the winning side treats the entry as absent.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -12,7 +13,6 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Returns an edit's key and new value, which is `None` for a removal.
 const fn result<'a>(edit: &Edit<'a>) -> Pair<'a> {
     match *edit {
         Edit::Insert(entry) => (entry.key, Some(entry.value)),
@@ -20,7 +20,7 @@ const fn result<'a>(edit: &Edit<'a>) -> Pair<'a> {
     }
 }
 
-/// The values that an operation expects.
+/// Returns the value that each key must have for a conditional operation to apply.
 fn conditions<'a>(operation: &KeyedOperation<'a>) -> Vec<Pair<'a>> {
     match operation {
         KeyedOperation::Exchange { key, expected, .. } => vec![(*key, *expected)],
@@ -56,7 +56,7 @@ fn edits<'a>(operation: &KeyedOperation<'a>) -> Vec<Edit<'a>> {
     }
 }
 
-/// Converts a map write to a transaction that expects the previous values, given in `found`.
+/// Converts a write to a transaction that applies only if its keys have the old values in `found`.
 fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOperation<'a> {
     let (mut expected, changes) = (conditions(operation), edits(operation));
     let mut before = BTreeMap::<&[u8], Vec<Raw<'a>>>::new();
@@ -66,7 +66,8 @@ fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOp
             .or_default()
             .push(Raw(item.value()));
     }
-    // If the write sets a key twice, `found` includes its own intermediate values. Drop those.
+    // If the write sets a key twice, `found` also lists the first value that it set. Remove that
+    // value, because the transaction must expect only values from before the write.
     let mut is_written = BTreeMap::new();
     for (key, value) in changes.iter().map(result) {
         if is_written.insert(key.0, value.is_some()) == Some(true) {
@@ -81,7 +82,8 @@ fn transaction<'a>(operation: &KeyedOperation<'a>, found: &'a [Item]) -> KeyedOp
     KeyedOperation::Transact { expected, changes }
 }
 
-/// Attaches the expired entries of the operation's keys, so that the winner treats them as absent.
+/// If the operation's keys had expired when it first ran, attaches the expired entries. The other
+/// side of the merge may still hold those entries, and must treat them as absent.
 fn after_expiry<'a>(operation: KeyedOperation<'a>, past: Past<'_>) -> Carried<KeyedOperation<'a>> {
     let absent: Vec<_> = match &operation {
         KeyedOperation::Insert(entry) => vec![entry.key],
@@ -188,7 +190,8 @@ impl<K: Kind> Rules<Self> for Keyed<K> {
             .collect();
         match &mut operation {
             KeyedOperation::Add { key, .. } => written.push(*key),
-            // Drop the conditions on absent keys, which were checked above allowing for expiry.
+            // Drop the "key is absent" conditions. They passed above, where expired entries count
+            // as absent, but could fail if the transaction checked them again.
             KeyedOperation::Transact { expected, .. } => {
                 expected.retain(|(_, value)| value.is_some());
             }

@@ -21,14 +21,14 @@ use {
 
 /// A client is stopped if it would idle longer than this, to avoid its background traffic.
 const MAX_IDLE: Duration = Duration::from_secs(40);
-/// Age at which a client is replaced, because a long-running client may switch to server mode.
+/// The DHT client is replaced at this age, before it may start acting as a DHT server for others.
 const MAX_CLIENT_AGE: Duration = Duration::from_mins(10);
-/// Peers contacted at once. Catalog sync finds the rest.
+/// Maximum number of peers from the DHT to contact at once. Their catalogs list the other peers.
 const MAX_CONTACTS: usize = 3;
-/// Interval for comparing the clocks to detect a suspend.
+/// How often the wall clock is compared with the monotonic clock, to detect a system suspend.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Runs a [`Machine`] against a DHT.
+/// Executes the DHT requests of the bootstrap state machine, [`Machine`], and feeds it the results.
 pub(super) struct Driver<D> {
     pub(super) machine: Machine,
     pub(super) dht: D,
@@ -36,15 +36,14 @@ pub(super) struct Driver<D> {
     pub(super) addresses: BoxStream<'static, EndpointAddr>,
     /// Yields the number of known peers, initially and on every change.
     pub(super) known: BoxStream<'static, usize>,
-    /// Contacts a peer in the background. Returns whether an attempt was needed.
+    /// Starts contacting a peer in the background. Returns `false` if there is no need to.
     pub(super) meet: Box<dyn Fn(EndpointAddr) -> bool + Send>,
     pub(super) wall: Box<dyn Fn() -> UnixMillis + Send>,
-    /// The zero point of the machine's clock.
+    /// The instant that the state machine in `machine` sees as time zero.
     pub(super) origin: time::Instant,
     pub(super) status: Arc<watch::Sender<DhtStatus>>,
 }
 
-/// A client and when it started.
 struct Client<T>(Arc<T>, time::Instant);
 
 /// Pending DHT requests.
@@ -96,7 +95,7 @@ impl<D: Dht> Driver<D> {
         }
     }
 
-    /// Contacts the first few unknown peers, and returns the ids that were handled.
+    /// Contacts up to `MAX_CONTACTS` new peers. Returns the peers contacted or skipped as known.
     fn meet_some(&self, records: Vec<Record>) -> Vec<PeerId> {
         self.status.send_modify(|status| {
             for record in &records {
@@ -183,7 +182,7 @@ async fn execute(table: Arc<impl Table>, request: Request) -> Input {
             info_hash,
             number,
         } => {
-            // Write before announcing, so that an attacker cannot claim the slot first.
+            // Write first: the announcement reveals the slot, which an attacker could then fill.
             let published =
                 table.put(&slot, &value).await && table.announce(info_hash, number).await;
             Input::Published(published)

@@ -28,10 +28,11 @@ pub(super) trait Dht: Send + Sync + 'static {
 
 /// A DHT connection. Requests finish within seconds, with an empty result if no node responds.
 pub(super) trait Table: Send + Sync + 'static {
-    /// Writes a slot so that it resists overwriting. Returns whether any node stored the value.
+    /// Stores `value` in a mutable DHT item, using the highest sequence number so that it cannot be
+    /// overwritten. Returns whether any DHT node stored it.
     fn put(&self, slot: &Slot, value: &[u8]) -> impl Future<Output = bool> + Send;
 
-    /// Returns the values that nodes hold for a slot.
+    /// Returns the values that DHT nodes hold for the mutable item `slot`. The nodes may disagree.
     fn get(&self, slot: &Slot) -> impl Future<Output = Vec<Vec<u8>>> + Send;
 
     /// Announces this machine's address and `port`. Returns whether any node accepted it.
@@ -40,6 +41,5 @@ pub(super) trait Table: Send + Sync + 'static {
     /// Returns the addresses announced under `info_hash`.
     fn peers(&self, info_hash: InfoHash) -> impl Future<Output = Vec<SocketAddrV4>> + Send;
 
-    /// Called before the connection is dropped.
     fn close(&self) -> impl Future<Output = ()> + Send;
 }
