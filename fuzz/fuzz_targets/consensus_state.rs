@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `consensus_state`.
+//! Fuzzes the decoding of the state that a consensus member persists.
 
 #![no_main]
 

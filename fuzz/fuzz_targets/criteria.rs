@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `criteria`.
+//! Fuzzes the decoding of subscription criteria.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the decoder `datum`.
+//! Fuzzes the decoding of a `Datum` from arbitrary bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the library's decoder `lane`.
+//! Fuzzes the decoder for lanes, the streams that carry group traffic between two nodes.
 
 #![no_main]
 

@@ -10,7 +10,6 @@ use {
     },
 };
 
-/// The library, followed by its dependencies.
 const PACKAGES: [&str; 8] = [
     "mosaik",
     "mosaik-storage",
@@ -59,7 +58,6 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
         let mut command = cargo::fresh();
         command
             .current_dir(&outside)
-            // Reuse the workspace's build artifacts.
             .env("CARGO_TARGET_DIR", root.join("target"))
             .args(["check", "--bins", "--keep-going"])
             .args(features);
@@ -116,7 +114,7 @@ fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
 fn unpack(root: &Path, outside: &Path, package: &str) -> Result<PathBuf, String> {
     let name = format!("{package}-{}", env!("CARGO_PKG_VERSION"));
     let archive = root.join(format!("target/package/{name}.crate"));
-    // Set fresh timestamps (`m`), or Cargo would reuse the build of an earlier package.
+    // tar's `m` flag gives the files fresh timestamps, so that Cargo cannot reuse an older build.
     let status = Command::new("tar")
         .arg("xmzf")
         .arg(&archive)

@@ -45,11 +45,10 @@ pub(crate) const FIGURES: &[Figure] = &[
 ];
 
 const MEGABYTE: f64 = 1e6;
-/// Target calls per second when raw throughput equals [`RAW_BYTES_AT_GOAL`].
+/// Target calls per second on a machine whose bare transport reaches [`RAW_BYTES_AT_GOAL`]. The
+/// target is scaled by the throughput actually measured.
 const CALL_RATE_GOAL: f64 = 60_000.0;
-/// Number of concurrent calls.
 const CONCURRENCY: usize = 64;
-/// Timeout for discovery and for each measurement.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A function that returns the requested number of bytes.
@@ -75,7 +74,6 @@ pub(crate) fn measure(runtime: &Runtime, name: &str, window: Duration) -> Option
     })
 }
 
-/// A handler and a connected caller, on separate nodes.
 struct Stage {
     nodes: Vec<Network>,
     handler: Handler<(u32, Bytes), Bytes>,

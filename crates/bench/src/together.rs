@@ -28,7 +28,6 @@ pub(crate) const FIGURES: &[Figure] = &[Figure::new(
 
 /// Number of concurrent function calls, and of concurrent map writes.
 const CONCURRENCY: usize = 64;
-/// Timeout for all nodes to connect.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 const ECHO: FunctionDef<Bytes, Bytes> =
@@ -80,7 +79,6 @@ impl Stage {
     }
 }
 
-/// Tasks that generate load until they are stopped.
 #[derive(Default)]
 struct Load {
     counter: Counter,

@@ -43,7 +43,6 @@ pub(crate) fn add(
     Ok(())
 }
 
-/// Generates the shell script that runs the program.
 fn run(call: &Call) -> Result<String, Error> {
     let mut script = "export HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin\ncd /root\n".to_owned();
     for (name, value) in &call.environment {

@@ -13,7 +13,6 @@ fn variable(name: &'static str) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-/// Overrides `setting` if the variable is set.
 pub(crate) fn text(name: &'static str, setting: &mut String) {
     if let Some(value) = variable(name) {
         *setting = value;
@@ -48,7 +47,6 @@ pub(crate) fn files(name: &'static str) -> Result<Vec<(PathBuf, String)>, Error>
     files.collect()
 }
 
-/// Reads a variable as a boolean flag.
 pub(crate) fn is_on(name: &'static str) -> bool {
     let value = variable(name).unwrap_or_default().to_ascii_lowercase();
     !["", "0", "false", "no", "off"].contains(&value.as_str())

@@ -11,7 +11,6 @@ use {
 
 /// Maximum number of keys in a set.
 pub const MAX_KEYS: usize = 32;
-/// Maximum size of a key set's text, in bytes.
 const MAX_TEXT: usize = 256 << 10;
 
 /// An error while parsing a key set.
@@ -169,7 +168,6 @@ fn read(jwks: &str) -> Result<Vec<VerifyingKey>, KeySetError> {
     Ok(keys)
 }
 
-/// The reason why a key cannot verify tokens.
 pub(crate) enum Unusable {
     /// The key has another purpose or an unsupported type.
     Other(String),
@@ -185,7 +183,6 @@ impl Unusable {
     }
 }
 
-/// Parses a single JWK.
 pub(crate) fn one(fields: &Map<String, Value>) -> Result<VerifyingKey, Unusable> {
     let text = |name: &str| fields.get(name).and_then(Value::as_str);
     let bytes = |name: &str| {

@@ -367,7 +367,7 @@ impl Jwt {
         let Some(expired) = claims.expires.into_iter().chain(by_age).min() else {
             return Ok(None);
         };
-        // Cap the leeway, so that a 3-second token is not accepted for 63 seconds.
+        // Cap the leeway at a tenth of the token's lifetime, so that short tokens stay short-lived.
         let tenth = lifetime(expired).map_or(TimeDelta::MAX, |lifetime| lifetime / 10);
         let end = later(expired, self.leeway.end.min(tenth).max(TimeDelta::zero()));
         if end <= now {

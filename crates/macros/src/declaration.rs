@@ -33,15 +33,15 @@ pub(crate) type Side = usize;
 
 /// Maps a key and its optional side prefix to a method call on one or both builders.
 pub(crate) enum Rule {
-    /// A requirement that the side named before the key must meet, so the call goes to the other
-    /// side's builder. Without a side prefix, it goes to both builders.
+    /// A requirement that one side must meet and the other side checks. A side prefix on the key
+    /// names who must meet it, so the other side's builder is called. Without one, both are.
     Enforced(&'static str),
     /// Applies to the side named before the key, or to both sides if none is named.
     Named(&'static str),
     /// Applies only to the given side. A prefix naming the other side is an error.
     Only(Side, &'static str),
-    /// Applies to both sides. A prefix selects a method or error message from `named`; without a
-    /// prefix, the method is `unnamed`.
+    /// The key applies to both sides' builders. Without a side prefix, it calls the method
+    /// `unnamed`. With one, `named` gives that side's method, or the error to report.
     Both {
         unnamed: &'static str,
         named: [Result<&'static str, &'static str>; 2],

@@ -59,7 +59,6 @@ const ANSWER_BYTES: usize = 1 + 32 + 1 + 64;
 /// Maximum size of a denial reason, chosen so that its length prefix fits in one byte.
 const REASON_BYTES: usize = 127;
 
-/// The reason why a handshake did not admit a client.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum HandshakeError {
     /// The client disconnected or failed to authenticate.
@@ -89,7 +88,8 @@ pub(crate) async fn handshake(
         deny(socket, "signature invalid").await;
         return Err(HandshakeError::Failed);
     };
-    // Read the count first, so that the session notices a revocation that races with admission.
+    // Read the access policy's change counter before admitting the client. If its ticket is revoked
+    // meanwhile, the session sees the counter change and checks again.
     let changes = shared.access.changes().count();
     let admitted = shared.admit(token.as_deref(), &peer).and_then(|admission| {
         let share = shared.quotas.enter(admission.network);

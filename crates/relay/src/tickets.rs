@@ -27,7 +27,6 @@ struct Ticket {
 }
 
 impl Tickets {
-    /// Creates a store that holds up to `most` tickets.
     pub(crate) fn new(most: usize) -> Self {
         Self {
             most: most.max(1),

@@ -44,7 +44,7 @@ pub struct Operation {
     /// The time and content of the response. If `None`, the operation may take effect at any time
     /// after `invoked`, or never.
     pub answered: Option<(Nanos, Reply)>,
-    /// The presumed position in the linearization. The checker verifies this hint.
+    /// A guess at the operation's position in the sequential order, which the checker verifies.
     pub place: Option<Place>,
 }
 
@@ -129,8 +129,8 @@ impl History {
         &self.operations
     }
 
-    /// Returns one lineage's history. Operations for which `answered` is true keep their replies.
-    /// Others in `held`, the lineage's log, are included without a reply.
+    /// Returns the history as one lineage saw it. Operations for which `answered` is true keep
+    /// their replies. Other operations in `held`, the lineage's log, are included without a reply.
     ///
     /// The remaining operations had no effect on this lineage and are omitted.
     #[must_use]

@@ -109,11 +109,12 @@ enum Action {
 
 #[derive(Clone, Copy, PartialEq)]
 enum TieBreaker {
-    /// The leader of a committed pair is tie-breaker until it votes for a peer or adds a voter.
+    /// The correct rule: once a two-voter membership is committed, its leader may continue alone,
+    /// until it votes for another node or adds a voter.
     Sound,
-    /// Faulty: the node keeps the role after voting for its partner.
+    /// A deliberate bug: the node stays tie-breaker after voting for the other voter.
     Fixed,
-    /// Faulty: the node takes the role before the two-voter membership is committed.
+    /// A deliberate bug: the node becomes tie-breaker before the two-voter membership is committed.
     Early,
 }
 
@@ -539,7 +540,8 @@ impl Model for Group {
                     })
                 })
             }),
-            // Continuing alone needs no action in the model: to others, it looks like message loss.
+            // A node that may continue alone must hold every committed entry. Actually continuing
+            // is not modelled, because to the other nodes it looks like message loss.
             Property::always(TIE_BREAKER, |_, world: &World| {
                 world
                     .nodes

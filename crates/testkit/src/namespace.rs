@@ -15,14 +15,15 @@ use {
 #[derive(Debug)]
 pub struct Namespace {
     holder: ChildGuard,
-    /// The holder exits when this pipe closes.
+    /// The standard input of the process that keeps the namespace alive. Closing it ends both.
     _input: ChildStdin,
     /// Whether a user namespace owns this namespace.
     users: bool,
 }
 
 impl Namespace {
-    /// Creates a network namespace in a new user namespace, falling back to the caller's own.
+    /// Creates a network namespace inside a new user namespace. If that fails, creates it in the
+    /// caller's user namespace, which requires privileges.
     pub fn hub() -> Result<Self, String> {
         let mut own = Command::new("unshare");
         own.args(["--user", "--map-root-user", "--net"]);
@@ -45,7 +46,7 @@ impl Namespace {
         self.holder.id()
     }
 
-    /// Starts the holder process through `command`, which creates the namespace.
+    /// Runs `command` to create the namespace, with an idle process inside that keeps it alive.
     fn held_by(mut command: Command, users: bool) -> Result<Self, String> {
         let mut holder = command
             .args(["sh", "-c", "echo there; exec cat"])

@@ -14,7 +14,6 @@ use {
     },
 };
 
-/// The lines read from one pipe so far.
 #[derive(Default)]
 struct Text {
     lines: Mutex<Vec<String>>,
@@ -40,7 +39,6 @@ impl Text {
         text
     }
 
-    /// Waits until the pipe is closed.
     fn complete(&self) {
         let is_closed = |_: &[String]| self.is_closed.load(Ordering::Relaxed).then_some(());
         let closed = self.wait(seconds(10), is_closed);
@@ -50,7 +48,6 @@ impl Text {
         );
     }
 
-    /// Waits until `find` returns a value for the lines. Returns `None` on timeout.
     fn wait<T>(&self, timeout: Duration, find: impl Fn(&[String]) -> Option<T>) -> Option<T> {
         let deadline = Instant::now() + timeout;
         let mut lines = self.lines.lock().expect("lines");

@@ -39,7 +39,7 @@ impl Node {
         if let Some(directory) = &self.data_dir {
             builder = builder.with_data_dir(directory);
         }
-        // Box this future, because it is much larger than the rest of any role's future.
+        // This future is large, so box it to keep the futures of all callers small.
         Ok(Box::pin(builder.build()).await?)
     }
 

@@ -49,7 +49,7 @@ pub struct Admission {
     pub claims: Claims,
     /// The ticket's statement of the peer's key, network and validity period.
     pub statement: Statement,
-    /// When the ticket or the collateral expires, whichever is first.
+    /// The earlier of the expiry times of the ticket and of Intel's verification data (collateral).
     pub until: DateTime<Utc>,
 }
 
@@ -260,7 +260,6 @@ impl Tdx {
         network: &Digest,
         now: DateTime<Utc>,
     ) -> Result<Admission, Refusal> {
-        // Run the cheap checks first.
         let ticket = Ticket::decode_for(ticket, Platform::Tdx, peer, network)?;
         let ends = self.validity.check(ticket.statement(), now)?;
         if self.must_generate_key && ticket.statement().key_origin() != KeyOrigin::Generated {

@@ -42,7 +42,6 @@ fn ticket(device: &Device, statement: Statement) -> Vec<u8> {
         .encode()
 }
 
-/// Returns a device and a collateral store that trusts its vendor.
 fn world() -> (Device, CollateralStore) {
     let vendor = Vendor::new();
     let store = CollateralStore::new(vendor.anchor());
@@ -250,7 +249,7 @@ fn older_collateral_is_refused_after_newer_was_seen_and_after_a_restart() {
         Err(rolled_back.clone())
     );
     assert_eq!(check(&policy(&restarted), &ticket), Err(Refusal::Revoked));
-    // Rollback is refused even if the newer collateral expired before the restart.
+    // A restarted store must refuse older collateral, even if the newer one has since expired.
     let late = newer.ends + TimeDelta::days(1);
     let restarted = CollateralStore::new(vendor.anchor());
     restarted.restore(&store.save(), late).unwrap();

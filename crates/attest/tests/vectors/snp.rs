@@ -44,7 +44,6 @@ fn a_genuine_processor_is_accepted_while_its_certificate_is_valid() {
 fn every_flipped_bit_and_every_truncation_is_refused() {
     const SIGNED_BYTES: usize = 0x2a0;
     let mut evidence = snp_evidence();
-    // In the signature, flip only one bit per byte.
     let of_signature = (SIGNED_BYTES..REPORT_BYTES).map(|byte| byte * 8 + byte % 8);
     for bit in (0..SIGNED_BYTES * 8).chain(of_signature) {
         evidence[bit / 8] ^= 1 << (bit % 8);

@@ -45,7 +45,6 @@ impl StateMachine for Count {
 /// The command that the benchmarks submit. It encodes to 64 bytes.
 pub(super) const COMMAND: [u64; 8] = [u64::MAX >> 8; 8];
 
-/// The nodes and their handles to one group.
 pub(super) struct Members {
     pub(super) nodes: Vec<Network>,
     pub(super) groups: Vec<Group<Count>>,
@@ -117,7 +116,6 @@ impl Members {
         Self::of(nodes, count).await
     }
 
-    /// Forms a group from the first `count` nodes.
     pub(super) async fn of(nodes: Vec<Network>, count: usize) -> Self {
         let members = nodes.iter().take(count);
         let groups: Vec<_> = members.map(|node| join(node, "bench")).collect();

@@ -23,7 +23,6 @@ use {
     },
 };
 
-/// The default port without TLS.
 const PLAIN_PORT: u16 = 3340;
 /// The default UDP port on which nodes discover their public address.
 const ADDRESS_PORT: u16 = 7842;
@@ -96,7 +95,6 @@ fn at_least_one(text: &str) -> Result<usize, String> {
     Ok(number.get())
 }
 
-/// Runs the relay until interrupted.
 pub(crate) async fn run(args: RelayArgs) -> Result<(), Failure> {
     let tickets = Tickets::read(&args)?;
     let mut config = Config::default();
@@ -168,7 +166,6 @@ async fn renew(tickets: Option<Tickets>) {
     }
 }
 
-/// The keys and revocations against which tickets are validated.
 struct Tickets {
     keys: KeySet,
     revocations: Revocations,

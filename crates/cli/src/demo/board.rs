@@ -7,19 +7,15 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// The number of points kept for the throughput chart.
 const HISTORY: usize = 240;
 
-/// A node's role in the group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// Not a member.
     #[default]
     None,
     Member,
     Leader,
-    /// A former member that was killed.
     Killed,
 }
 
-/// The state of the group at one instant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct GroupSample {
     /// The readings counted, summed over all members.
@@ -32,17 +28,14 @@ pub(crate) struct GroupSample {
     pub(crate) takeover: Option<Duration>,
 }
 
-/// The state of the map at one instant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MapSample {
     pub(crate) writes: u64,
-    /// The number of live readers.
     pub(crate) readers: usize,
     /// The number of writes by which the slowest reader lags.
     pub(crate) behind: u64,
 }
 
-/// The state of one node at one instant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct NodeSample {
     pub(crate) part: Part,
@@ -58,7 +51,6 @@ pub(crate) struct NodeSample {
     pub(crate) clean: bool,
 }
 
-/// The state of all nodes at one instant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sample {
     /// The time since the demo started.
@@ -70,7 +62,6 @@ pub(crate) struct Sample {
     pub(crate) map: MapSample,
 }
 
-/// The displayed statistics of one node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Row {
     pub(crate) name: String,
@@ -79,7 +70,6 @@ pub(crate) struct Row {
     pub(crate) bytes_per_second: f64,
 }
 
-/// The statistics that the demo displays.
 #[derive(Clone, Debug)]
 pub(crate) struct Board {
     /// How long the producer streams readings.
@@ -177,7 +167,6 @@ impl Board {
         self.rows.iter().skip(1)
     }
 
-    /// Returns a one-line summary of the group.
     pub(crate) fn group_line(&self) -> Option<String> {
         let group = self.group.as_ref()?;
         let name = |node: usize| self.rows[node].name.as_str();
@@ -197,7 +186,6 @@ impl Board {
         Some(format!("counted {counted}, {leader}{killed}"))
     }
 
-    /// Returns a one-line summary of the map.
     pub(crate) fn map_line(&self) -> String {
         let MapSample {
             writes,
@@ -208,7 +196,6 @@ impl Board {
         format!("{writes} writes, read on {readers} nodes, the last of them {behind} behind")
     }
 
-    /// Returns the progress line for plain output.
     pub(crate) fn line(&self) -> String {
         let (known, pairs) = self.acquaintance();
         let (items, bytes) = self.arriving();

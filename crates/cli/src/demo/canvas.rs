@@ -33,7 +33,6 @@ impl Style {
     }
 }
 
-/// One line of the screen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Line(Vec<(Style, String)>);
 
@@ -43,7 +42,6 @@ impl Line {
         self
     }
 
-    /// Appends another line's content.
     pub(super) fn then(mut self, other: Self) -> Self {
         self.0.extend(other.0);
         self
@@ -100,7 +98,6 @@ pub(super) fn framed(title: &str, width: usize, lines: Vec<Line>) -> Vec<Line> {
     panel
 }
 
-/// Wraps `text` at spaces into lines of at most `width` characters.
 pub(super) fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {

@@ -28,10 +28,8 @@ const POLL: Timespec = Timespec {
 /// Switches to the alternate screen, clears it and hides the cursor (xterm modes 1049 and 25).
 const ENTER: &str = "\x1b[?1049h\x1b[2J\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
-/// The fallback for terminals that do not report their size.
 const DEFAULT_SIZE: (u16, u16) = (80, 24);
 
-/// The terminal settings to restore.
 static SAVED_SETTINGS: Mutex<Option<Termios>> = Mutex::new(None);
 
 /// Restores the terminal, if its settings were changed.

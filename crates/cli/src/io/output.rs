@@ -41,17 +41,14 @@ pub(crate) async fn reader_left() {
     std::future::pending::<()>().await;
 }
 
-/// The capacity of the channel to the writing thread.
 const BATCHES: usize = 2;
 
-/// A writer that takes batches of items.
 pub(crate) struct Output {
     batches: mpsc::Sender<Vec<Bytes>>,
     thread: JoinHandle<io::Result<()>>,
 }
 
 impl Output {
-    /// Spawns the thread that writes batches to `writer`.
     pub(crate) fn to(writer: impl Write + Send + 'static) -> io::Result<Self> {
         let (batches, receiver) = mpsc::channel(BATCHES);
         let thread = std::thread::Builder::new()

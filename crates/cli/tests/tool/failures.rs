@@ -16,9 +16,9 @@ use {
 
 /// Two publishers that continuously stream numbered lines to three subscribers.
 struct Five {
-    /// The publishers of `first` and `second`.
+    /// The processes that publish the streams named `first` and `second`.
     publishers: [Arc<Mutex<Process>>; 2],
-    /// Two subscribers of `first` and one of `second`.
+    /// Two subscribers of the stream named `first`, and one of the stream named `second`.
     subscribers: [Process; 3],
     stop: Arc<AtomicBool>,
     _place: Place,
@@ -47,7 +47,6 @@ impl Five {
         for subscriber in &five.subscribers {
             subscriber.wait_lines(10);
         }
-        // Wait until each process has discovered all others.
         let ids = five.ids();
         five.each(|own, tool| {
             for id in ids.iter().filter(|id| *id != own) {
@@ -74,9 +73,8 @@ impl Five {
         }
     }
 
-    /// Asserts that every surviving process reports the peer `dead` as gone in time.
     fn all_report(&self, dead: &str, since: Instant) {
-        // Detection takes 3 s on an idle machine. The library's tests check the tighter bound.
+        // Detection usually takes 3 s, but allow for load. The library's own tests are stricter.
         let limit = seconds(15);
         let line = format!("peer {dead} is gone");
         self.each(|id, tool| {

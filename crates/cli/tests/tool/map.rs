@@ -54,7 +54,6 @@ impl Shell {
             .collect()
     }
 
-    /// Waits until every running node reports `count` voters.
     fn wait_voters(&self, count: usize) {
         let deadline = Instant::now() + seconds(60);
         let agrees = |node: &Value| {
@@ -128,10 +127,9 @@ fn scripts_share_a_map_that_somebody_keeps() {
             assert_eq!(on("rm", &["pear"]).0, Some(1), "it is gone");
             assert_eq!(on("get", &["pear"]).0, Some(1), "it is gone");
             assert_eq!(on("set", &["fig", "7", "--ttl", "200ms"]), done(&[]));
-            // The entry expires without an explicit `rm`.
             assert_eq!(watcher.wait_lines(5)[3..], ["set\tfig\t7", "rm\tfig"]);
             assert_eq!(on("set", &["fig", "7", "--ttl", "0"]).0, Some(2));
-            // A number either round-trips exactly or is rejected.
+            // A number must read back exactly as it was written, or else be rejected by `set`.
             let number = "94.52706955539223";
             assert_eq!(on("set", &["fig", number]), done(&[]));
             assert_eq!(on("get", &["fig"]), done(&[number]));
@@ -143,7 +141,7 @@ fn scripts_share_a_map_that_somebody_keeps() {
             assert_eq!(on("ls", &[]), done(&["apple\t45", "pear\t\"sold out\""]));
             assert_eq!(watcher.wait_lines(2)[0], "set\tapple\t45");
         }
-        // Stop the keeper. After a restart, it must restore the map from disk.
+        // Stop the process that hosts the map. When restarted, it must restore the map from disk.
         keeper.terminate();
         keeper.succeed(seconds(30));
     }
@@ -306,7 +304,7 @@ fn adding_min_keepers_later_names_the_stored_map_and_its_settings() {
     let keeper = shell.keeper("MAP --data-dir a");
     shell.output("map set MAP apple 45");
     stop(keeper);
-    // Run twice, because the warning must also appear once the directory holds both maps.
+    // The first run creates a second map in the directory. The next run must still warn.
     for _ in 0..2 {
         let keeper = shell.start("map keep MAP --data-dir a --min-keepers 2");
         says(&keeper, "min_voters = 1 (now 2)");

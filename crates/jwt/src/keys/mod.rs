@@ -74,7 +74,6 @@ impl SigningKey {
     }
 }
 
-/// Does not show the key.
 impl fmt::Debug for SigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SigningKey")

@@ -1,7 +1,8 @@
 //! [`Ticker`]: advances the clock of an idle collection.
 //!
-//! Only commits advance the clock, so the leader commits ticks while timers are pending and there
-//! are no writes. A new leader ticks immediately, because time between leaders does not count.
+//! A collection's clock advances only on commits, so an idle leader commits empty commands (ticks)
+//! while timers are pending. A new leader ticks at once to restart the clock, which stops while
+//! there is no leader.
 
 use {
     super::{
@@ -24,14 +25,13 @@ use {
     tokio_util::task::AbortOnDropHandle,
 };
 
-/// Retry delay after a failed tick.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// When a collection needs a tick, by this node's clock.
 #[derive(Clone, Copy, Debug)]
 struct Due {
     at: Instant,
-    /// The term in which the clock last advanced.
+    /// The leader's term at the time when the collection's clock last advanced.
     term: u64,
 }
 
@@ -42,7 +42,6 @@ impl Due {
     }
 }
 
-/// A collection's tick schedule and ticker.
 #[derive(Debug, Default)]
 pub(crate) struct Time {
     /// The next tick's deadline. Receivers are woken only when it moves earlier.
@@ -71,7 +70,7 @@ impl Time {
 }
 
 impl<S: State> Replicated<S> {
-    /// Returns whether a node could still hold a lease of this length from before a recovery.
+    /// Returns whether a lease of length `lease` granted before a group recovery may still be held.
     pub(super) fn is_waiting_out(&self, lease: Duration) -> bool {
         let content = self.store.read();
         content
@@ -81,7 +80,8 @@ impl<S: State> Replicated<S> {
     }
 }
 
-/// Returns whether `term` follows a recovery, so that a tick must start the expiry of old leases.
+/// Returns whether the group was recovered before `term` and no command has recorded that yet. A
+/// tick is then needed to start the countdown on leases granted before the recovery.
 fn begins_epoch<S: State>(store: &Store<S>, term: Term) -> bool {
     let is_new = |timers: &Timers| timers.is_new_epoch(term.as_u64());
     S::HAS_LEASES && store.read().state.timers().is_some_and(is_new)
@@ -121,12 +121,12 @@ async fn tick<S: State>(store: Arc<Store<S>>, group: Group<Machine<S>>) {
     loop {
         group.when().is_leader().await;
         let next = *due.borrow_and_update();
-        // Cannot fail, because this task holds the store that owns the sender.
+        // Waiting for a change cannot fail, because `store` keeps the channel's sender alive.
         let earlier = due.changed();
         match next {
             None if !begins_epoch(&store, group.status().term) => tokio::select! {
                 _ = earlier => {}
-                // Check again after an outage, because a recovery requires a tick.
+                // An outage may end in a recovery, after which leases need a tick, so check again.
                 () = group.when().offline(), if S::HAS_LEASES => group.when().online().await,
             },
             Some(next) if next.is_later(group.status().term) => {

@@ -1,7 +1,7 @@
 //! Readable type descriptions that identify a collection.
 //!
-//! Types match by structure, not name. Keys must match exactly, but values only by kind. All
-//! structs are one kind and all enums another, so that value types can evolve.
+//! Types match by structure, not name. Key types must match exactly. Value types match loosely so
+//! that they can evolve: any struct matches any struct, and any enum matches any enum.
 
 use {
     crate::primitives::{Datum, Digest, shape::Shape},
@@ -9,12 +9,12 @@ use {
     mosaik_primitives::ShortFmtExt,
 };
 
-/// Describes the kind of a value type.
+/// Returns a rough outline of the structure of `V`, or its type name if the structure is unknown.
 pub(super) fn rough<V: Datum>() -> String {
     Shape::of::<V>().map_or_else(|| type_name::<V>().to_owned(), |shape| shape.outline())
 }
 
-/// Describes a key type. Equal descriptions imply equal structure.
+/// Describes the key type `K` so precisely that types of different structure never match.
 pub(super) fn exact<K: Datum>() -> String {
     let Some(shape) = Shape::of::<K>() else {
         return type_name::<K>().to_owned();

@@ -103,11 +103,11 @@ pub enum CommandError<M: StateMachine> {
     /// commands was or will be executed. Contains the decoding error.
     #[error("Command cannot be read back from its own bytes: {1}")]
     Unreadable(Vec<M::Command>, Arc<str>),
-    /// The outcome was not known in time. The commands may have been executed, all of them or none,
-    /// or may still be. Submitting them again may execute them twice.
+    /// The outcome was not known in time. Either all of the commands were executed or none were,
+    /// and they may still be executed later. Submitting them again may execute them twice.
     #[error("The outcome of the commands is not known")]
     Unknown {
-        /// The commands.
+        /// The commands whose outcome is unknown, returned to the caller.
         commands: Vec<M::Command>,
         /// The first command's log position, if a leader reported one. If the group commits another
         /// command at that index, these commands were not executed there.
@@ -117,9 +117,9 @@ pub enum CommandError<M: StateMachine> {
     /// executed.
     #[error("Commands of {bytes} bytes exceed the limit of {max}")]
     TooLarge {
-        /// The commands.
+        /// The rejected commands, returned to the caller.
         commands: Vec<M::Command>,
-        /// Their encoded size in bytes.
+        /// The total encoded size of the commands, in bytes.
         bytes: usize,
         /// The limit in bytes.
         max: usize,
@@ -128,9 +128,9 @@ pub enum CommandError<M: StateMachine> {
     /// executed.
     #[error("Too many commands at once, at most {max} are taken")]
     TooMany {
-        /// The commands.
+        /// The rejected commands, returned to the caller.
         commands: Vec<M::Command>,
-        /// The limit.
+        /// The maximum number of commands that the group accepts at once.
         max: usize,
     },
     /// Too many commands are waiting already. These were not and will not be executed.

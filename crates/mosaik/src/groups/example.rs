@@ -66,7 +66,7 @@ impl StateMachine for Stock {
     }
 }
 
-/// All processes that run this in a network of the same name are members of one group.
+/// Joins the stock group. All processes that call this on the same network join the same group.
 pub async fn keep_stock(network: &Network) -> Result<u64, Box<dyn Error>> {
     // Anyone who has the key can join.
     let key = GroupKey::from_secret("something long that nobody guesses");
@@ -88,6 +88,6 @@ pub async fn keep_stock(network: &Network) -> Result<u64, Box<dyn Error>> {
             count: 5,
         })
         .await?;
-    // The answer reflects every command committed before, on any member.
+    // A strong query sees every command committed before it, whichever member submitted it.
     Ok(stock.query(item, Strong).await?.into())
 }

@@ -43,8 +43,9 @@ use {
     tokio::sync::{oneshot, watch},
 };
 
-/// Size of the core's entry cache with a custom state sync. It fits all unapplied and in-flight
-/// entries, because the core can only compact up to a cached entry. Compaction frees the cache.
+/// Size of the consensus core's log entry cache for groups with a custom state sync. Their logs can
+/// be compacted only up to an entry that is still cached, so the cache must hold all unapplied and
+/// in-flight entries. Compaction frees the cached entries.
 const CACHE_BYTES: usize = 24 << 20;
 
 /// How long this node tolerates an older process with the same key before it ends its own groups.
@@ -79,7 +80,6 @@ async fn watch_duplicate_identity(mut start_order: watch::Receiver<StartOrder>, 
         let first = match start_order.wait_for(is_after).await.as_deref() {
             Ok(StartOrder::After(first)) => first.clone(),
             Ok(_) => continue,
-            // The network has closed.
             Err(_) => return,
         };
         let ended = start_order.wait_for(|start_order| !is_after(start_order));
@@ -117,7 +117,7 @@ struct Inner {
     token_floor: Option<Arc<TokenFloor>>,
     /// Joined groups, so that joining twice returns the same group.
     joined: Mutex<HashMap<GroupId, Joined>>,
-    /// See [`Groups::joins`].
+    /// Whether this node has ever joined a group. Receivers are notified of each new group.
     joins: watch::Sender<bool>,
 }
 
@@ -239,7 +239,7 @@ impl Groups {
         existing.collect()
     }
 
-    /// Returns the lower bound for fencing tokens, or `None` if it cannot be stored or read.
+    /// Returns this node's persistent minimum for fencing tokens, or `None` if it is unavailable.
     pub(crate) fn token_floor(&self) -> Option<Arc<TokenFloor>> {
         self.0.token_floor.clone()
     }
@@ -250,7 +250,7 @@ impl Groups {
         if !self.0.inbox.notify(Command::Close(done)) {
             return;
         }
-        // The driver enforces its own departure timeout. The extra window allows for high load.
+        // Wait one `departure_window` longer than the driver's own timeout, in case of high load.
         let wait_limit = self.0.departure_window * (super::driver::HAND_OVER_WINDOWS + 1);
         if tokio::time::timeout(wait_limit, left).await.is_err() {
             tracing::debug!("timed out leaving groups; some members may not be notified");
@@ -287,7 +287,7 @@ impl Groups {
                     }
                     return Group(existing);
                 }
-                // The machine has the same signature but a different type.
+                // The group was already joined with a different machine type of equal signature.
                 Err(_) => Some(Halted::Other(OTHER_MACHINE.into())),
             },
         };
@@ -371,7 +371,7 @@ impl Groups {
             inbox.notify(Command::Join(Box::new(join)));
             let leadership = shared.leadership.subscribe();
             let shown = Arc::downgrade(&shared);
-            // A wait this long is normal: bootstrapping needs it even with all members present.
+            // Forming a group takes this long even with all members present, so do not warn sooner.
             let usual = config.consensus().bootstrap_delay + config.consensus().election_timeout;
             waiting::for_members(
                 &self.0.discovery,

@@ -74,15 +74,15 @@ impl<T: Place> CursorWatcher<T> {
         self.until(move |place| place > before)
     }
 
-    /// Resolves with the new position once it is behind the position at the time of the call. This
-    /// happens when uncommitted entries are replaced, or on the losing side of a merge.
+    /// Waits until the watched position falls below its current value, and returns the new one.
+    /// This happens when uncommitted entries are replaced, or on the losing side of a merge.
     pub fn reverted(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
         let before = self.now();
         self.until(move |place| place < before)
     }
 
-    /// Resolves with the current position once it is at `place` or further. For a range, `place` is
-    /// its last index.
+    /// Waits until the watched position is at or past `place`, and returns it. If `place` is a
+    /// range, waits for its last index.
     pub fn reaches<P: IndexOrRange>(
         &self,
         place: P,

@@ -44,7 +44,6 @@ impl PeerInfo {
         self.rtt.is_some_and(|rtt| rtt < threshold)
     }
 
-    /// Returns a copy with the given round-trip time.
     pub(crate) fn with_rtt(&self, rtt: Duration) -> Self {
         Self {
             entry: self.entry.clone(),
@@ -52,7 +51,6 @@ impl PeerInfo {
         }
     }
 
-    /// Returns the entry if it is signed.
     pub(crate) fn as_signed(&self) -> Option<&Arc<SignedPeerEntry>> {
         match &self.entry {
             Held::Signed(entry) => Some(entry),

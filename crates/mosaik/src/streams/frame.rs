@@ -48,7 +48,7 @@ pub(super) fn prefix_len(framed: &[u8]) -> usize {
 pub(super) enum Control {
     /// The number of items that the consumer missed, or 0 if unknown.
     Missed(u32),
-    /// No item follows; the code says why.
+    /// The stream has ended, for the reason that this code identifies.
     End(u32),
 }
 
@@ -66,17 +66,19 @@ impl Control {
     }
 }
 
-/// The reset code that disconnects a consumer. Unlike a frame, it reaches a stalled reader.
+/// The QUIC reset code with which a producer disconnects a consumer. A reset is used because,
+/// unlike a frame, it reaches a consumer that has stopped reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reset {
-    /// The reason (`transport::close`).
+    /// The reason for disconnecting, as one of the codes defined in `transport::close`.
     pub(super) code: u32,
     /// The subscription's final item count, if the producer has closed.
     end: Option<u32>,
 }
 
 impl Reset {
-    /// The final count is sent modulo this value, which exceeds any buffer size.
+    /// The final item count is sent modulo this value, to fit in the reset code. The number of
+    /// missed items can still be computed, because no buffer holds this many.
     const MODULUS: u64 = (1 << 30) - 1;
 
     /// Creates a reset. `end` is the subscription's final item count, including undelivered items.

@@ -29,7 +29,7 @@ pub(super) struct Inner {
     pub(super) producers: Mutex<HashMap<StreamId, Vec<(TypeId, Registered)>>>,
     /// The number of subscriptions that each peer has on this node.
     pub(super) subscribers: Mutex<HashMap<PeerId, usize>>,
-    /// Tracks every served subscription, since writers outlive their producer's last handle.
+    /// Tracks the tasks that serve subscriptions, which may still run after a producer is dropped.
     pub(super) served: TaskTracker,
     /// Cancelled on shutdown, which stops all consumers and closes any new producer.
     pub(super) closing: CancellationToken,
@@ -65,7 +65,8 @@ impl Streams {
         streams
     }
 
-    /// Acquires a subscription permit for a peer, reserving some sub-streams for other protocols.
+    /// Acquires a permit for one more subscription from `peer`. Returns `None` if the peer's
+    /// remaining sub-streams are all reserved for other protocols.
     pub(super) fn subscriber(&self, peer: PeerId) -> Option<Subscriber> {
         let all = self.0.links.limits().substreams_per_peer as usize;
         let others = (all / 64).max(4).min(all / 2);

@@ -39,7 +39,7 @@ const VERDICT_TTL: Duration = Duration::from_secs(2);
 pub(crate) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Capacity of the verdict cache, and of the validation queue.
 const MAX_PEERS: usize = 65_536;
-/// While the queue is busy, watchers are notified after this many verdicts.
+/// While more peers await validation, watchers are notified once per this many validated peers.
 const NOTIFY_BATCH: usize = 64;
 
 const PREDICATE_FAILED: Denial = Denial::fixed("predicate", "the `require` predicate is not met");
@@ -59,12 +59,12 @@ pub(crate) struct Policy(Arc<Inner>);
 struct Inner {
     /// The policy's owner, for logs.
     owner: &'static str,
-    /// Whether peers without a ticket are expected, and so not reported.
+    /// Whether it is normal for peers to have no ticket, in which case that is not reported.
     is_optional: bool,
     require: Require,
     validators: Vec<Arc<dyn TicketValidator>>,
     changes: Changes,
-    /// Whether any validator can change without notification.
+    /// Whether a validator may change its verdicts without telling us, so that it must be polled.
     needs_polling: bool,
     state: Mutex<State>,
     verdict_ready: Condvar,
@@ -207,9 +207,9 @@ impl Policy {
         }
     }
 
-    /// Non-blocking version of [`Policy::admit`]. On a cache miss, starts validation and returns
-    /// `None`. Retry after the next [update](Policy::updates) or [`RECHECK_INTERVAL`], and keep an
-    /// admitted peer until then.
+    /// Non-blocking version of [`Policy::admit`]. If no verdict is cached, starts validation and
+    /// returns `None`. The caller should ask again after the next [update](Policy::updates) or
+    /// [`RECHECK_INTERVAL`], and meanwhile not disconnect a peer that it admitted earlier.
     pub(crate) fn known(&self, peer: &PeerInfo) -> Option<Verdict> {
         self.look_up(peer, None)
     }
@@ -232,7 +232,8 @@ impl Policy {
             return Some(answer.verdict.clone());
         }
         if state.is_stalled() {
-            // Keep unexpired admissions, so that stalling the validator cannot evict other peers.
+            // The validator is stuck, so reject the peer unless its earlier admission is still
+            // valid. This way, a peer that stalls the validator cannot get others evicted.
             let admitted = known.filter(|answer| self.0.still_admits(answer, peer));
             return Some(admitted.map_or(Err(STALLED), |answer| answer.verdict.clone()));
         }

@@ -33,7 +33,8 @@ struct Book {
 #[derive(Debug)]
 pub(crate) struct AddressBook;
 
-/// Keeps an address registered until dropped. Lookups return an id's latest listing.
+/// Keeps a peer's address in the address book until dropped. If a peer has several listings,
+/// lookups return the newest.
 #[derive(Debug)]
 pub(crate) struct Listing {
     id: PeerId,

@@ -17,16 +17,15 @@ use {
     },
 };
 
-/// How often the clocks are compared.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After a pause this long, peers may have timed out our connections.
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// After a pause this long, connections that miss [`PING_TIMEOUT`] are closed.
+/// After the process was suspended for this long, connections that do not answer a ping within
+/// [`PING_TIMEOUT`] are closed.
 const LONG_PAUSE_THRESHOLD: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// A reading of the monotonic and wall clocks.
 struct Clocks {
     monotonic: Instant,
     wall: SystemTime,
@@ -75,8 +74,8 @@ pub(crate) async fn watch(links: Links) {
                 let is_new = !now.is_subset(&known);
                 known = now;
                 if is_new {
-                    // iroh rechecks its relays when interfaces change. Forcing a check here could
-                    // loop, because some routers report a new address on every check.
+                    // Only retry our links. iroh rechecks its relays itself, and forcing it to
+                    // could loop forever, because some routers report a new address on every check.
                     tracing::debug!(?known, "local address changed");
                     links.try_again();
                 }

@@ -42,7 +42,6 @@ const MARK: &str = "@ ";
 
 const MEMBERS: usize = 3;
 const CLIENTS: usize = 8;
-/// The number of faults injected per run.
 const FAULTS: u64 = 3;
 /// A member counts as making progress once it completes this many operations.
 const MIN_OPERATIONS: usize = 20;
@@ -50,7 +49,7 @@ const MIN_OPERATIONS: usize = 20;
 /// The lock's lease, set to the minimum allowed.
 const LEASE: Duration = Duration::from_secs(1);
 
-/// The values of a transaction's two keys. Other objects use only the first slot.
+/// The state of an object under test: two values for a transaction's keys, otherwise just one.
 type Values = [Option<u8>; 2];
 
 /// The current values and the highest fencing token seen.
@@ -89,7 +88,6 @@ impl New {
     }
 }
 
-/// A client operation on [`Values`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Call {
     Read(usize),
@@ -169,7 +167,7 @@ enum Thing {
     Fenced,
 }
 
-/// The map keys that only transactions write.
+/// The two map keys that are written only by transactions.
 const PAIR: [u8; 2] = [100, 101];
 /// The map key for fenced writes.
 const FENCED: u8 = 102;
@@ -231,7 +229,7 @@ fn member() {
     let Ok(role) = std::env::var(ROLE) else {
         return;
     };
-    // Die with the parent test process, even while paused.
+    // Have the kernel kill this process when the parent test exits, even if this one is paused.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .expect("it is asked for");
     tracing_subscriber::fmt()
@@ -458,7 +456,6 @@ impl Things {
         };
         match answer {
             Some(answer) => say(&Report::Told(id, now(), answer)),
-            // Back off while the collection is unavailable.
             None => tokio::time::sleep(Duration::from_millis(20)).await,
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -526,7 +523,6 @@ impl Things {
     }
 }
 
-/// The reports collected from the member processes during one run.
 #[derive(Default)]
 struct Heard {
     asked: BTreeMap<u64, (u64, Thing, Call)>,
@@ -579,7 +575,7 @@ impl Heard {
 
 struct Members {
     network: Digest,
-    /// Declared before `place`, so that the processes are killed before it is removed.
+    /// Declared before `place`, so that the processes are killed before that directory is removed.
     processes: [Option<ChildGuard>; MEMBERS],
     place: TempDir,
     router: Option<Router>,
@@ -678,7 +674,6 @@ impl Members {
         });
     }
 
-    /// Injects one random fault and then heals it.
     fn inject_fault(&mut self, random: &mut Prng) {
         let mut pass = |most_ms| {
             std::thread::sleep(Duration::from_millis(random.next() % most_ms));
@@ -785,7 +780,6 @@ fn what_no_order_explains_is_found() {
         asked(call, Answer::Applied(true), at, answered)
     };
     let read = |value, at, answered| asked(Call::Read(0), Answer::Value(value), at, answered);
-    // Two concurrent writes, with reads that overlap them.
     let good = [
         write(1, 0, 10),
         write(2, 0, 10),

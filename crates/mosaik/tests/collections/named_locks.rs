@@ -37,7 +37,7 @@ async fn dropped_locks_leave_no_stored_groups() {
 async fn tokens_of_an_erased_lock_keep_growing_when_the_clock_is_behind() {
     let (network, directory) = (network_id(), TempDir::new("data"));
     on_disk(network, directory.path(), None).await.close().await;
-    // Store a minimum fencing token, as if it had been saved with the clock centuries ahead.
+    // Store a minimum fencing token far above any that the current wall-clock time would produce.
     let mut latest = 1u64 << 55;
     std::fs::write(directory.file("token-floor"), latest.to_string()).expect("it is written");
     for _ in 0..2 {

@@ -92,7 +92,8 @@ async fn the_side_that_has_cut_its_log_is_given_way_to() {
     );
     one.enter(0..MANY).await;
     one.is_cut().await;
-    // This fork commits more commands, but the compacted fork must still win the merge.
+    // `two` commits more commands, but `one` has compacted its log and must therefore win the
+    // merge.
     let values = 1_000..1_000 + 2 * MANY;
     let small = values.clone().map(|value| (value, Vec::new()));
     succeeds("commands", two.group.execute_many(small)).await;

@@ -144,7 +144,6 @@ async fn defaults_of_builders_are_the_documented_ones() {
     network.close().await;
 }
 
-/// A user-defined backoff with a constant delay.
 #[derive(Clone)]
 struct Steady(Duration);
 
@@ -178,7 +177,6 @@ async fn the_configured_backoff_is_what_consumers_get() {
         .with_backoff(Steady(wait * 2));
     assert_eq!(first_wait(&own.build().config().backoff), Some(wait * 2));
     network.close().await;
-    // The default backoff retries, starting with a delay of less than five minutes.
     let default = Config::builder().build().expect("the default works");
     let Config { backoff } = default.clone();
     assert!(first_wait(&Config { backoff }.backoff).is_some());
@@ -226,7 +224,6 @@ async fn definitions_open_what_they_name() {
     network.close().await;
 }
 
-/// A stream definition written without the macro.
 struct ByHand;
 
 impl StreamProducer for ByHand {

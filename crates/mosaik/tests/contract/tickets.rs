@@ -174,7 +174,6 @@ async fn subscribers(here: &Network, bad: &Network, good: &Network) {
     assert!(!met.is_condition_met());
 }
 
-/// Tests a consumer whose validator panics on a producer's ticket.
 async fn producers(here: &Network, bad: &Network, good: &Network) {
     let _refused = bad.streams().produce::<u8>();
     let mut producer = good.streams().produce::<u8>();
@@ -202,7 +201,6 @@ async fn members(here: &Network, bad: &Network, good: &Network) {
     assert_eq!(sum(&members[0]).await, (6, 2));
     assert!(members[0].bonds().get(&bad.local().id()).is_none());
     assert!(outside.leader().is_none());
-    // The driver still serves other groups.
     let alone = here
         .groups()
         .with_key("alone")

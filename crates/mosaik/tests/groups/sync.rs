@@ -21,7 +21,6 @@ use {
     },
 };
 
-/// Records the activity of a node's state sync.
 #[derive(Debug, Default)]
 struct Trace {
     committed: Vec<Cursor>,
@@ -142,7 +141,7 @@ impl StateSyncProvider for Host {
             return Err(message);
         };
         assert_eq!(carried.len(), 100_000);
-        // Do not check for a bond with the sender, because it may have ended by now.
+        // We cannot assert that a bond with the sender exists, since it may have ended.
         assert_ne!(sender, cx.local_id());
         let mut trace = self.trace.lock().expect("not poisoned");
         let is_new = trace.heard.insert((sender, number));
@@ -156,7 +155,7 @@ impl StateSyncProvider for Host {
         self.trace.lock().expect("not poisoned").committed.push(at);
         for bond in cx.bonds().iter() {
             let peer = *bond.peer().id();
-            // Resend after a bond has ended, because its messages may have been lost.
+            // Send another hello if the previous bond has ended, since the last may be lost.
             if self.greeted.get(&peer).is_none_or(Bond::is_terminated) {
                 self.greeted.insert(peer, bond);
                 self.hellos += 1;

@@ -11,10 +11,10 @@ use {
     testkit::seconds,
 };
 
-/// Failover usually takes under 5 s. The limit must stay below iroh's idle timeout of 30 s.
+/// Time limit for a failover, which usually takes under 5 s. It must be below iroh's 30 s idle
+/// timeout, or a node that merely waits for that timeout would pass.
 const FAILOVER_SECONDS: u32 = 20;
 
-/// Waits for the report of a direct or a relayed path, and returns its description.
 fn path(process: &Process, direct: bool) -> String {
     let accept =
         |report: &Report| matches!(report, Report::Path { direct: is, .. } if *is == direct);
@@ -78,13 +78,13 @@ fn when_the_machine_of_a_relay_vanishes_nodes_go_on_through_another_and_back() {
 
 #[test]
 fn a_relay_with_a_wrong_certificate_holds_up_no_other() {
-    // The certificate is valid only for the first two relays.
+    // Start three relays. They share a certificate that is not valid for the third.
     let Some(pair) = pair([Site::SymmetricNat; 2], 3) else {
         return;
     };
     let nodes = pair.start_looking_for(&[77, 78, 79, 80]);
     nodes[1].wait_progress(seconds(60));
-    // Run well past the 10 s in which packets for the nonexistent peers would fill iroh's queue.
+    // Packets for the nonexistent peers could fill iroh's queue within 10 s, so run much longer.
     let long_enough = Instant::now() + Duration::from_secs(25);
     while Instant::now() < long_enough {
         nodes[1].wait_numbers(seconds(10));
@@ -121,7 +121,7 @@ fn a_relay_that_ends_disturbs_nobody_who_is_reached_directly() {
         nodes[1].discard_reports();
         relay.kill();
         nodes[1].wait("many numbers", |report| {
-            // Paths are reported only on change, so any path report fails the test.
+            // The path must not change. A node reports its path only when it changes.
             assert!(!matches!(report, Report::Path { .. }), "{report:?}");
             matches!(report, Report::Numbers(count) if count % 1_000 == 0)
         });
@@ -140,7 +140,7 @@ fn when_a_direct_path_appears_nodes_move_to_it_and_nothing_is_lost() {
     pair.world
         .drop("ip saddr 10.90.12.0/24 ip daddr 10.90.11.0/24");
     let nodes = pair.start(false);
-    // The receiver learns the sender's addresses through the relay.
+    // The receiver learns the sender's address via the relay, and must report it as unreachable.
     nodes[1].wait("why not directly", |report| match report {
         Report::Path { text, .. } => text.contains("nothing came back from 10.90.11.2:"),
         _ => false,

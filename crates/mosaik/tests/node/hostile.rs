@@ -186,7 +186,7 @@ async fn one_peer_holds_no_more_connections_than_its_limit() {
             held.push((connection, None));
         }
     }
-    // The accepting node chooses which connection to close.
+    // Wait for any of the connections to close, since the accepting node chooses which one.
     let closed = futures::future::select_all(held.iter().map(|(one, _)| Box::pin(one.closed())));
     let (closed, _, _) = within("the surplus is closed", closed).await;
     let ConnectionError::ApplicationClosed(close) = closed else {

@@ -118,7 +118,7 @@ async fn small_items_are_decoded_when_there_is_room_for_them() {
         assert_eq!(within("item", consumer.recv()).await.unwrap().0, n as u8);
     }
     let most = DECODED_MAX.load(Ordering::Relaxed);
-    // Besides the queue, the application and the receiving task each hold some items.
+    // Allow 50% over the queue's limit, for items held by the application and the receiving task.
     assert!(most <= LIMIT + LIMIT / 2, "{most} were decoded at one time");
 }
 

@@ -13,7 +13,6 @@ use {
     },
 };
 
-/// Waits for the next `Connected` or `Disconnected` event.
 async fn turn(events: &mut Events) -> ConsumerEvent {
     within("an event", async {
         loop {
@@ -204,7 +203,7 @@ async fn a_buffer_of_no_items_is_refused_and_not_taken_for_another() {
     drop(builder.build());
 }
 
-/// Regression test: the resume offset was dropped with the subscription, hiding missed items.
+/// Regression test: a consumer forgot its position on unsubscribing, so it reported no gap later.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missed_of_a_producer_that_is_not_wanted_for_a_while_is_told() {

@@ -9,7 +9,7 @@ use {
     std::sync::{Arc, Mutex},
 };
 
-/// A validator that always accepts the ticket `b"clerk"`, and any other until `others` expires.
+/// Accepts the ticket `b"clerk"` forever, and every other ticket until the time in `others`.
 #[derive(Clone)]
 pub struct Clerks {
     pub others: Arc<Mutex<Expiration>>,

@@ -39,15 +39,15 @@ pub(super) enum Tag {
     Char = 9,
     Text = 10,
     Bytes = 11,
-    /// Values up to [`Tag::End`].
+    /// A sequence. Its elements follow, terminated by [`Tag::End`].
     Seq = 12,
-    /// Keys and values up to [`Tag::End`].
+    /// A map. Alternating keys and values follow, terminated by [`Tag::End`].
     Map = 13,
-    /// Names and values up to [`NO_NAME`].
+    /// A struct. Alternating field names and values follow, terminated by [`NO_NAME`].
     Struct = 14,
-    /// Followed by the variant's name.
+    /// An enum variant without data. The variant's name follows.
     UnitVariant = 15,
-    /// Followed by the variant's name and payload.
+    /// An enum variant with data. The variant's name and payload follow.
     Variant = 16,
     End = 17,
 }
@@ -84,7 +84,7 @@ pub(super) const SMALL: u8 = 0x80;
 pub(super) const NO_NAME: u64 = 0;
 /// Precedes a name that is written in full.
 pub(super) const NEW_NAME: u64 = 1;
-/// The offset added to the index of a previously written name.
+/// A repeated name is encoded as its index plus this offset, because 0 and 1 are reserved.
 pub(super) const FIRST_NAME: u64 = 2;
 /// Maximum number of indexed names per value. Further names are always written in full.
 pub(super) const NUMBERED_NAMES: usize = 256;
@@ -318,7 +318,6 @@ impl Serializer for &mut Named<'_> {
     }
 }
 
-/// Implements the sequence and tuple traits, which write the elements and an end tag.
 macro_rules! parts {
     ($($of:ident :: $part:ident),*) => {$(
         impl $of for &mut Named<'_> {
@@ -344,7 +343,6 @@ parts!(
     SerializeTupleVariant::serialize_field
 );
 
-/// Implements the struct traits, which write name-value pairs and omit skipped fields.
 macro_rules! fields {
     ($($of:ident),*) => {$(
         impl $of for &mut Named<'_> {

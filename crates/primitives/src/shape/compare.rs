@@ -8,7 +8,6 @@ use {
 };
 
 const MAX_DIFFERENCES: usize = 8;
-/// Maximum length of one reported difference, in characters.
 const MAX_DIFFERENCE_CHARS: usize = 400;
 /// Maximum nesting depth compared. The decoder rejects deeper values.
 const MAX_DEPTH: usize = 256;
@@ -97,7 +96,6 @@ impl<'s> Comparison<'s> {
         self.report(&text);
     }
 
-    /// Reports a missing or rejected field.
     fn differ_at(&mut self, field: &str, what: &str) {
         self.path.push(Shown(field).to_string());
         let text = format!("field \"{}\" {what}", self.path.join("."));
@@ -256,7 +254,6 @@ impl Shape {
         matches!(self.node(id), Node::Number(Number::U8))
     }
 
-    /// Returns `true` if `node` is a string, a byte string, or a sequence or array of `u8`.
     fn is_octets(&self, node: &Node) -> bool {
         match node {
             Node::Text | Node::Bytes => true,
@@ -295,8 +292,8 @@ impl Elements<'_> {
         }
     }
 
-    /// Iterates over the element types. An array yields `MAX_NODES` items regardless of its length,
-    /// which bounds the work.
+    /// Iterates over the element types. For an array, repeats the element type `MAX_NODES` times
+    /// instead of once per element, so that a huge declared length cannot slow the comparison.
     fn iter(&self) -> Box<dyn Iterator<Item = Id> + '_> {
         match self {
             Self::Same(_, id) => Box::new(core::iter::repeat_n(*id, super::MAX_NODES)),

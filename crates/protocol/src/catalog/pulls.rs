@@ -4,7 +4,8 @@
 //! quota of queued and in-flight requests, and sources are served round-robin. If a source misses a
 //! deadline, all its offers are dropped.
 //!
-//! As in the failure detector, times use a clock that stops while this node is stalled.
+//! All times here come from a clock that stops while this node is stalled, so that a local pause
+//! does not make a source miss its deadline.
 
 use {
     super::{
@@ -16,13 +17,12 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Maximum number of requests in flight.
 const IN_FLIGHT: usize = 64;
 /// Maximum number of requests in flight from one source's queue.
 const IN_FLIGHT_PER_SOURCE: usize = IN_FLIGHT / 2;
 /// One source's queue may use at most the total capacity divided by this number.
 const QUOTA_DIVISOR: usize = 4;
-/// Maximum number of requests for an entry. After that, anti-entropy has to find it again.
+/// Maximum number of requests for an entry. After that, it is left to the periodic catalog sync.
 const MAX_ATTEMPTS: u8 = 8;
 /// How long a source has to deliver a requested entry. Each delivery restarts the timeout.
 const PULL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ pub(super) enum Claim {
 struct Pull {
     version: Version,
     asked: Option<NodeKey>,
-    /// When the answer is overdue, or when to ask again.
+    /// The deadline for the response if a request is in flight, otherwise the time to ask again.
     due: Instant,
     attempts: u8,
 }
@@ -151,8 +151,8 @@ impl Pulls {
         true
     }
 
-    /// Returns whether `account` may queue another pull. If the total capacity is used up, tries to
-    /// evict a pull from the longest queue.
+    /// Returns whether the queue that `account` identifies has room for another pull. If the
+    /// capacity shared by all queues is used up, tries to evict a pull from the longest one.
     fn reserve(&mut self, account: &Account) -> bool {
         let mine = self.queues.get(account).map_or(0, |s| s.pulls.len());
         if mine >= self.max.div_ceil(QUOTA_DIVISOR) {
@@ -290,8 +290,8 @@ impl Pulls {
         });
     }
 
-    /// Returns when to call [`Pulls::ready`] again; valid right after a call to it. Pulls that are
-    /// already due are ignored, because they are blocked by a request in flight.
+    /// Returns when to call [`Pulls::ready`] again. Use this right after `ready`: any pull that is
+    /// still due then is waiting for a request in flight, so it needs no timer.
     pub(super) fn next_deadline(&self, now: Instant) -> Instant {
         let pulls = self.queues.values().flat_map(|queue| queue.pulls.values());
         let due = pulls.map(|pull| pull.due).filter(|due| *due > now);
@@ -312,7 +312,6 @@ mod tests {
         NodeKey(key)
     }
 
-    /// Offers the entries of `peers` from `source` and returns how many were queued.
     fn offer(pulls: &mut Pulls, now: Instant, source: u64, peers: core::ops::Range<u64>) -> usize {
         let added = peers.filter(|n| pulls.add(now, key(*n), VERSION, key(source), Claim::Offered));
         added.count()

@@ -238,7 +238,6 @@ proptest! {
         }
     }
 
-    /// No sequence of operations exceeds the size limits.
     #[test]
     fn the_store_is_bounded(ops in vec(any_op(), 0..120)) {
         let mut store = Store::new(&config(3, 6, 2));

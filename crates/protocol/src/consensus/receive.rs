@@ -32,8 +32,9 @@ impl Core {
                 incarnation,
                 surely,
             } => {
-                // Trust the report only if its term is at least that of the last log entry. Do not
-                // use this member's current term, which failed elections may have inflated.
+                // The sender says that this member's incarnation is outdated. Take that as certain
+                // only if the sender's term is at least that of our last log entry. Our current
+                // term is no use here, because failed elections may have inflated it.
                 let known = if mutant!("futile-term-shuts-out") {
                     self.storing.hard().term
                 } else {

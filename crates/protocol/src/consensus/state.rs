@@ -20,24 +20,24 @@ const SNAPSHOT_VERSION: u8 = 1;
 /// The state that a member must persist besides its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
-    /// This member's identity. A node without a hard state takes a new incarnation.
+    /// This member's identity. A node that has lost this state returns under a new incarnation.
     pub member: Member,
     /// The member's lineage. If it is [`Lineage::NONE`], any stored log is stale and is discarded.
     pub lineage: Lineage,
     /// The latest term seen in the lineage.
     pub term: Term,
-    /// The candidate voted for in that term.
+    /// The candidate that this member voted for in `term`.
     pub vote: Option<Member>,
-    /// The number of starts, which keeps operation ids unique across restarts.
+    /// How many times this member has started. Keeps operation ids unique across restarts.
     pub starts: u64,
     /// A lower bound on the commit index. The entries up to it were persisted before this state.
     pub commit: LogIndex,
-    /// The index of the recovery entry and the parent lineage, if this member started a
-    /// continuation. The entry is written after the hard state, and is rewritten at startup if it
-    /// is missing.
+    /// Set if this member continued the group without a quorum: the index of the log entry that
+    /// records this, and the previous lineage. That entry is stored after the hard state, so this
+    /// field is used to recreate it if a crash came in between.
     pub continued: Option<(LogIndex, Lineage)>,
-    /// The store's location when this state was written; see [`super::Restored::place`]. 0 if
-    /// unknown or written in format version 1.
+    /// A fingerprint of the store's location when this state was written, to detect a copied store;
+    /// see [`super::Restored::place`]. It is 0 if unknown, as in format version 1.
     pub place: u64,
     /// The facts that decide whether this member may continue without the other voters.
     pub history: History,
@@ -46,15 +46,17 @@ pub struct HardState {
 /// The part of the hard state that decides whether a member may continue after losing its quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The ancestry of the member's lineage.
+    /// The earlier lineages from which the member's lineage descends.
     pub ancestry: Ancestry,
     /// The voters that are known to keep their state in memory.
     pub volatile: Vec<Volatile>,
     /// The other voter of a two-voter group, if this member may continue without that voter.
     pub outvotes: Option<Member>,
-    /// [`super::Restored::backup`] as of the latest start.
+    /// Identifies the backup or restore that created the store, or 0 if none did. This is the value
+    /// of [`super::Restored::backup`] at the member's latest start.
     pub backup: u64,
-    /// When the member started from a backup, if it has not followed or led since; otherwise 0.
+    /// The time at which the member started from a backup. It is 0 if the member did not, or if it
+    /// has since followed a leader or become one.
     pub restored_at: u64,
 }
 
@@ -156,11 +158,11 @@ pub struct SnapshotMeta {
     pub last: Position,
     /// The number of commands that the snapshot covers.
     pub commands: Index,
-    /// Committed time of the latest command.
+    /// The timestamp that was committed with the snapshot's last command.
     pub time: UnixMillis,
-    /// The membership as of the last entry.
+    /// The membership as of the last entry that the snapshot covers.
     pub membership: Membership,
-    /// Operations known to be applied.
+    /// The operations that the snapshot includes, recorded so that retries are not applied twice.
     pub window: Window,
 }
 

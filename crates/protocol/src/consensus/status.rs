@@ -11,17 +11,17 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RoleName {
-    /// Belongs to no lineage.
+    /// The member has not yet joined or bootstrapped a group, so it has no lineage.
     Fresh,
     /// Follows a leader or waits for one. Includes learners and observers.
     Follower,
-    /// Is collecting pre-votes.
+    /// The member is asking whether it could win an election (pre-vote) before it starts one.
     PreCandidate,
-    /// Is campaigning, or bootstrapping a group.
+    /// The member is asking for votes, to become leader or to bootstrap a group.
     Candidate,
     /// Leads the group.
     Leader,
-    /// Is resubmitting its commands to the winner of a merge.
+    /// The member's side lost a merge, and it is resubmitting its commands to the winning side.
     Retired,
     /// Has stopped permanently.
     Stopped,
@@ -33,7 +33,8 @@ pub enum RoleName {
 pub struct Status {
     /// This member.
     pub me: Member,
-    /// The member's lineage, or [`Lineage::NONE`].
+    /// The lineage that the member belongs to, which distinguishes forks of the same group. It is
+    /// [`Lineage::NONE`] until the member has joined one.
     pub lineage: Lineage,
     /// The current role.
     pub role: RoleName,
@@ -53,7 +54,7 @@ pub struct Status {
     pub commit: LogIndex,
     /// The number of commands known to be committed.
     pub committed: Index,
-    /// The last entry emitted to the driver.
+    /// The last committed entry that the core has handed to its caller to apply.
     pub emitted: LogIndex,
     /// The last entry reported as applied.
     pub applied: LogIndex,
@@ -61,12 +62,12 @@ pub struct Status {
     pub base: LogIndex,
     /// The latest membership in the log.
     pub membership: Membership,
-    /// The index at which that membership took effect.
+    /// The log index at which `membership` took effect.
     pub membership_index: LogIndex,
-    /// Whether the log ends in a seal.
+    /// Whether the log ends in a seal, the final entry of a lineage that has lost a merge.
     pub sealed: bool,
-    /// Whether commands must wait although there may be a leader: until the other members have
-    /// joined a continuation, or while another generation has a leader.
+    /// Whether commands are held back even if there is a leader. This happens after a recovery
+    /// until the other members have joined, and while another generation of the group has a leader.
     pub suspended: bool,
     /// Whether this member is quiescent, so that it neither sends nor expects heartbeats.
     pub quiet: bool,

@@ -29,7 +29,7 @@ pub struct WriteBatch {
     pub remove: bool,
     /// Creates the group, which must not exist yet. The fields below require an existing group.
     pub create: Option<Incarnation>,
-    /// Replaces the hard state.
+    /// Replaces the hard state: what a member persists besides its log, such as its term and vote.
     pub hard_state: Option<Bytes>,
     /// Adds chunks to the staging area, so that a large snapshot needs no large batch.
     pub stage: Vec<Chunk>,

@@ -98,7 +98,6 @@ impl<'t> Parser<'t> {
         self.skip_space();
     }
 
-    /// Consumes `symbol` if it comes next.
     fn symbol(&mut self, symbol: &str) -> bool {
         let found = self.rest().starts_with(symbol);
         if found {
@@ -107,7 +106,6 @@ impl<'t> Parser<'t> {
         found
     }
 
-    /// The next word, or an empty string if there is none.
     fn peek_word(&self) -> &'t str {
         let rest = self.rest();
         if !rest.starts_with(is_name_start) {
@@ -116,7 +114,6 @@ impl<'t> Parser<'t> {
         &rest[..rest.find(|c| !is_name_part(c)).unwrap_or(rest.len())]
     }
 
-    /// Consumes the keyword `word` if it comes next.
     fn word(&mut self, word: &str) -> bool {
         let found = self.peek_word() == word;
         if found {
@@ -125,7 +122,6 @@ impl<'t> Parser<'t> {
         found
     }
 
-    /// An error that says what was expected and what was found.
     fn expected<T>(&self, what: &str) -> Parsed<T> {
         let found = match (self.peek_word(), self.rest().chars().next()) {
             (_, None) => "the end".to_owned(),

@@ -431,7 +431,8 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// A new sample needs a new fixture line. Changing an existing line needs a new format version.
+/// Compares each sample's encoding with its line in the fixture file. Add a line for a new sample,
+/// but never change an existing line without introducing a new format version.
 #[test]
 fn encodings_are_the_committed_bytes() {
     let path = concat!(
@@ -549,7 +550,8 @@ fn any_entry_body() -> impl Strategy<Value = Bytes> {
     ]
 }
 
-/// A hello that claims a better log, or a continuation of the receiver's lineage at any position.
+/// Generates a hello whose sender claims to have a better log than the receiver, or to have
+/// continued the receiver's group from an arbitrary position.
 fn any_profile() -> impl Strategy<Value = Body> {
     let lineages: Vec<_> = cores().into_iter().map(|(lineage, _)| lineage).collect();
     let lineage = proptest::sample::select(lineages);
@@ -655,7 +657,6 @@ fn any_body() -> impl Strategy<Value = Body> {
     ]
 }
 
-/// Returns cores in each role that occurs in a small cluster.
 fn cores() -> Vec<(Lineage, Core)> {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.execute(2, "a");
@@ -684,7 +685,6 @@ proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let bytes = Bytes::from(bytes);
-        // Any value that decodes must also round-trip.
         if let Ok(message) = Message::decode(bytes.clone()) {
             prop_assert_eq!(Message::decode(message.encode()), Ok(message));
         }

@@ -37,8 +37,8 @@ fn lineages_with_leaders(cluster: &Cluster) -> usize {
     lineages.collect::<BTreeSet<_>>().len()
 }
 
-/// Regression test: two of a genesis's three voters elected a leader, while the third bootstrapped
-/// with two other nodes. The group forked although `min_voters` was a majority of the five.
+/// Regression test: five nodes formed two groups although `min_voters` was a majority. Two of the
+/// three proposed voters elected a leader, while the third formed a group with the other two nodes.
 // Guarantees: G5
 #[test]
 fn a_named_member_that_founds_elsewhere_leaves_too_few_to_lead() {

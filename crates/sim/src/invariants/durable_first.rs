@@ -56,7 +56,7 @@ impl Invariant for DurableFirst {
                 let leader = scene.stored(&message.to).filter(|image| {
                     image.hard.lineage == message.lineage && image.hard.term == message.term
                 });
-                // Compare terms only if the leader's disk has the entry, as its writes may lag.
+                // The leader may not have stored the entry yet, leaving no term to compare with.
                 let theirs = leader.and_then(|image| image.term(*matched));
                 let ours = durable.term(*matched);
                 let snapshot = durable.snapshot.as_ref();

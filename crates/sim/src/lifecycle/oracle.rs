@@ -1,5 +1,6 @@
-//! Checks guarantees H1, H2 and H4 of `docs/guarantees.md` against what users can observe: node
-//! state, acknowledgements and events. The `observers` invariant checks H3.
+//! Checks that a group never loses writes or stalls silently (H1, H2 and H4 in
+//! `docs/guarantees.md`), using only what users can observe: node state, acknowledgements and
+//! events. The `observers` invariant checks that readers never write (H3).
 
 use {
     crate::{
@@ -18,9 +19,9 @@ type Writes = BTreeSet<u64>;
 
 #[derive(Clone, Default)]
 struct User {
-    /// The value of `Node::life` when the node was last observed.
+    /// The node's `Node::life` counter when it was last observed. A change indicates a restart.
     life: u32,
-    /// The acknowledged writes that the node held when the world last settled.
+    /// The acknowledged writes that the node held at the end of the last quiet period.
     held: Writes,
     /// Whether the node has reported a merge, which replaces its state, since `held` was recorded.
     was_reset: bool,
@@ -36,7 +37,8 @@ pub(super) struct Oracle {
     together: BTreeMap<(usize, usize), Nanos>,
     /// For each acknowledged write, the acknowledged writes that were applied before it.
     pasts: BTreeMap<u64, Writes>,
-    /// The writes that each lineage must keep: those held by its founder's peers when it began.
+    /// For each lineage, the writes that it must not lose, because peers connected to the node that
+    /// started the lineage held them at that time.
     owed: BTreeMap<Lineage, Writes>,
     /// The lineages whose `Continued` event reported that no writes were lost.
     complete: BTreeSet<Lineage>,
@@ -72,7 +74,7 @@ fn state(world: &World, node: &Node) -> Vec<u64> {
     content(world, node.lineage, node.machine.commands)
 }
 
-/// Checks guarantee H4: a writer that cannot write must have reported a valid reason.
+/// Checks that a node that cannot write has reported a valid reason (H4 in `docs/guarantees.md`).
 pub(super) fn explain_refusal(world: &World, node: usize) -> Result<(), Failure> {
     let name = node_name(node);
     if !is_stalled(&world.nodes[node]) {
@@ -185,8 +187,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Returns the writes held by peers connected to `node` for over 500 ms, optionally only by
-    /// those in `lineage`.
+    /// Returns the writes held by the peers that have been connected to `node` for over 500 ms. If
+    /// `lineage` is given, only peers in that lineage count.
     fn beside(&self, world: &World, node: usize, lineage: Option<Lineage>) -> Writes {
         let others = world.nodes.iter().filter(|other| {
             let since = self.together.get(&(node, other.id));
@@ -265,10 +267,11 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks guarantee H2 after a quiet period.
+    /// After a quiet period, checks that no acknowledged write was reordered or silently lost (H2).
     pub(super) fn settled(&mut self, world: &World) -> Result<(), Failure> {
         let chronicle = &world.chronicle;
-        // Generations are comparable only among lineages that descend from the same bootstrap.
+        // Check whether the group was bootstrapped only once. Otherwise, the generation numbers of
+        // its lineages have different starting points and cannot be compared.
         let founded_once = chronicle
             .lineages
             .keys()
@@ -282,7 +285,8 @@ impl Oracle {
         {
             let (name, state) = (node_name(node.id), state(world, node));
             for (at, tag) in state.iter().enumerate() {
-                // Compare only writes in one line of descent, as the sides of a fork are unordered.
+                // Writes on different sides of a fork have no order, so `other` counts as earlier
+                // only if it was acknowledged in the same lineage as `tag` or in an ancestor.
                 let is_earlier = |other: &&u64| {
                     self.pasts[tag].contains(other)
                         && chronicle
@@ -308,7 +312,7 @@ impl Oracle {
                 }
             }
             let user = &mut self.users[node.id];
-            // Skip stalled nodes, because a restarted node needs a leader to apply its log.
+            // A stalled node may appear to lack writes, as it needs a leader to reapply its log.
             if is_stalled(node) {
                 continue;
             }

@@ -16,8 +16,8 @@ use {
 impl World {
     /// Checks that `nodes` share one lineage, one leader and the same applied state.
     ///
-    /// If `apart` is set or all lineages have compacted their logs, several lineages are allowed
-    /// and each is checked separately.
+    /// Several lineages are allowed if `apart` is set, or if they cannot merge because all have
+    /// compacted their logs. Each lineage is then checked separately.
     pub fn agreement(&self, nodes: &[usize], apart: bool) -> Result<(), String> {
         let mut lineages: BTreeMap<Lineage, BTreeSet<(u64, u64)>> = BTreeMap::new();
         let mut leaders: BTreeMap<Lineage, Vec<char>> = BTreeMap::new();
@@ -63,7 +63,7 @@ impl World {
         leader.is_some_and(|node| self.has_compacted(node))
     }
 
-    /// Returns whether the node has compacted commands, which it then cannot resubmit in a merge.
+    /// Returns whether the node has compacted away commands, so it cannot resubmit them in a merge.
     pub(crate) fn has_compacted(&self, node: &Node) -> bool {
         let line = self.chronicle.line(node.view.lineage);
         let base = node.core.as_ref().map(|core| core.status().base);

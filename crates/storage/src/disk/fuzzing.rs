@@ -81,7 +81,7 @@ pub fn record(bytes: &[u8]) -> bool {
             };
             assert_eq!(decode_origin(encode_origin(origin, &mut out)), Ok(origin));
         }
-        // These cases add no checksum, so they exercise checksum verification.
+        // Unlike the cases above, these add no valid checksum, so they fuzz the checksum check.
         3 => return decode_entry((3, 1), body).is_ok() | decode_chunk((3, 1), body).is_ok(),
         _ => return decode_node(body).is_ok() | decode_group(&group, body).is_ok(),
     }

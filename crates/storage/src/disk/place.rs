@@ -54,8 +54,8 @@ impl Birth {
         }
     }
 
-    /// Returns `true` if both may describe the same file. Unless `check_inode` is set, inode
-    /// numbers are only a fallback, because some file systems reassign them on every mount.
+    /// Returns `true` if both may describe the same file. Inodes are compared only if `check_inode`
+    /// is set or a creation time is missing, as some file systems change them on every mount.
     fn matches(&self, other: &Self, check_inode: bool) -> bool {
         let same_inode = self.inode.is_none() || other.inode.is_none() || self.inode == other.inode;
         match (self.nanos, other.nanos) {
@@ -89,8 +89,9 @@ impl Birth {
     }
 }
 
-/// Returns the directory's non-zero place id and rewrites the marker. The caller must hold the
-/// directory lock, and the store's files must exist.
+/// Returns the directory's place id, a non-zero number that changes when the store is copied, and
+/// rewrites the marker file that records it. The caller must hold the directory lock, and the
+/// store's files must exist.
 pub(super) fn settle(directory: &Path) -> Result<u64, StoreError> {
     let path = directory.join(PLACE);
     let known = match fs::read_to_string(&path) {
@@ -118,7 +119,8 @@ fn births(directory: &Path, mark: &str) -> io::Result<Vec<(String, Birth)>> {
     names.into_iter().map(birth).collect()
 }
 
-/// Parses a marker and returns its place id, if it matches the files in `directory`.
+/// Parses the marker file's `text` and returns the directory id in it. Returns `None` if the text
+/// is invalid or does not describe the files now in `directory`, as after a copy.
 fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let mut lines = text.lines();
     if lines.next()? != HEADER {
@@ -127,7 +129,8 @@ fn recognize(directory: &Path, text: &str) -> Option<u64> {
     let number = lines.next()?.strip_prefix("place ")?;
     let number = u64::from_str_radix(number, 16).ok()?;
     let mut found = births(directory, PLACE).ok()?.into_iter();
-    // Finder copies keep their creation times, so also compare inodes where those are stable.
+    // macOS Finder preserves creation times when copying, so also compare inodes if they are
+    // stable.
     #[cfg(target_os = "macos")]
     let check_inode = {
         let kind = rustix::fs::statfs(directory)
@@ -179,7 +182,8 @@ fn mark(directory: &Path, number: u64) -> Result<(), StoreError> {
         return Err(failed(&new, "write", &error));
     }
     fs::rename(&new, &path).map_err(|error| failed(&path, "rename", &error))?;
-    // A crash before this step makes the store look like a copy, which errs on the safe side.
+    // On Windows, renaming can change the creation time, so restore it. If we crash first, the
+    // store is later treated as a copy, which is safe.
     #[cfg(windows)]
     set_created(&path, created).map_err(|error| failed(&path, "write", &error))?;
     sync_directory(directory).map_err(|error| failed(directory, "fsync", &error))

@@ -16,7 +16,6 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The destination for a batch's result.
 #[derive(Debug)]
 pub(super) enum Reply {
     Later { handle: Arc<Mailbox>, token: Token },
@@ -43,7 +42,6 @@ impl Reply {
     }
 }
 
-/// A batch that is queued for the disk.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) batch: WriteBatch,
@@ -77,7 +75,7 @@ impl Drop for Pending {
     }
 }
 
-/// The completions for one handle.
+/// Holds the results of one store handle's batches until the handle collects them.
 #[derive(Debug, Default)]
 pub(super) struct Mailbox(Mutex<MailboxState>);
 
@@ -98,7 +96,7 @@ impl Mailbox {
         free
     }
 
-    /// Reverts one [`Self::reserve`].
+    /// Undoes one call to [`Self::reserve`], for a batch that was not submitted after all.
     pub(super) fn release(&self) {
         lock(&self.0).outstanding -= 1;
     }
@@ -125,7 +123,7 @@ impl Mailbox {
     }
 }
 
-/// The result for a thread that blocks until its batch is written.
+/// Passes a batch's result to the thread that is blocked waiting for it.
 #[derive(Debug, Default)]
 pub(super) struct Slot {
     result: Mutex<Option<Result<(), StoreError>>>,
@@ -276,7 +274,7 @@ impl Queue {
                 .sum::<usize>();
         }
         self.freed.notify_all();
-        // Wake a handle only once for consecutive completions.
+        // If consecutive results go to the same mailbox, wake its owner once, after the last.
         let mut to_wake: Option<Arc<Mailbox>> = None;
         for (mut pending, result) in ended {
             let Some(mailbox) = pending.answer(result) else {

@@ -39,7 +39,7 @@ pub(super) struct Shared {
     pub(super) home: Home,
 }
 
-/// The resources that a store holds in its directory. Empty for a store on custom media.
+/// A store's directory lock and reserved disk space. Both are unset if it has no directory.
 #[derive(Debug, Default)]
 pub(super) struct Home {
     /// Disk space reserved for the tables.
@@ -118,7 +118,8 @@ impl Shared {
         run: impl Fn(&Database) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         self.read(|database| {
-            // Wait only after getting `database`: reopening the file can revert applied commits.
+            // Wait for the journal to be applied only once `database` is in hand. If we waited
+            // first, the file could be reopened in between, which can revert applied commits.
             self.pipeline.wait_applied()?;
             run(database)
         })
@@ -137,7 +138,8 @@ impl Shared {
         Path::new(&self.file).parent().unwrap_or(Path::new(""))
     }
 
-    /// Fails if a writer opened the directory while this read-only store had no lock file to hold.
+    /// Fails if a writer has opened the directory in the meantime. That can happen to a read-only
+    /// store, which holds no lock if the directory had no lock file.
     pub(super) fn check_lock(&self) -> Result<(), OpenError> {
         self.home.lock.as_ref().map_or(Ok(()), DirectoryLock::check)
     }
@@ -145,7 +147,7 @@ impl Shared {
     /// Reopens the file, which reverts non-durable commits. Must not be called after a failed
     /// fsync.
     ///
-    /// Returns the node record, and whether the reserve had to be released to open the file.
+    /// Returns the node record, and whether reserved disk space had to be freed to open the file.
     pub(super) fn reopen(&self) -> Result<(NodeRecord, bool), StoreError> {
         // Hold the lock throughout, so that reads wait until the file is open again.
         let mut current = lock(&self.database);

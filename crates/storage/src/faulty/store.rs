@@ -40,7 +40,7 @@ impl FaultPlan {
     };
 }
 
-/// A fault for the next sync, regardless of the plan.
+/// A fault to inject into the next sync, regardless of the probabilities in the `FaultPlan`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The write fails with [`StoreError::Io`], and the store stops.
@@ -240,7 +240,7 @@ impl<S: LogStore> FaultyStore<S> {
         crash
     }
 
-    /// Damages a record of the group. The group can no longer be used, and is never reset.
+    /// Simulates a corrupt record in `group`, which makes the group permanently unusable.
     pub fn damage(&mut self, group: GroupId) {
         let position = format!("record {} of group {group}", self.rng.below(1 << 20));
         let what = "checksum does not match".to_owned();

@@ -17,7 +17,6 @@ use {
 const START_MS: u64 = 1_767_225_600_000;
 const INTENTS: u32 = 20_000;
 
-/// Times `run`, which performs `times` operations, and prints the operations per second.
 fn measure(what: &str, times: u32, run: impl FnOnce()) {
     let start = Instant::now();
     run();

@@ -30,7 +30,7 @@ fn vectors() -> Vec<Vector> {
     vectors.vectors
 }
 
-/// Checks that a recovered secp256k1 key owns the address `signer`, ignoring case. Other keys pass.
+/// Returns whether a secp256k1 `key` has the address `signer`. Always `true` for other key types.
 fn signs_for(key: PublicKey, signer: &str) -> bool {
     !matches!(key, PublicKey::Secp256k1(_))
         || key.implicit_account().as_str() == signer.to_lowercase()
@@ -113,7 +113,6 @@ fn messages() -> Vec<String> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Mutates a few characters of real messages.
     #[test]
     fn damaged_messages_are_read_or_refused(
         vector in 0..16_usize,

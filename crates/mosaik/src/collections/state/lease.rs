@@ -12,10 +12,10 @@ use {
 pub(super) const ATTEMPT_ID_BYTES: usize = 16;
 pub(super) const HOLDER_ID_BYTES: usize = 32;
 
-/// An operation on a lock. New operations are added at the end.
+/// An operation on a lock. Add new variants at the end, to keep the encoding stable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LeaseOperation<'a> {
-    /// Takes the lock if it is free, or if this attempt has it already.
+    /// Takes the lock if it is free or already held by `attempt`, the id of this acquisition.
     Acquire {
         #[serde(borrow)]
         attempt: Raw<'a>,
@@ -25,13 +25,13 @@ pub(crate) enum LeaseOperation<'a> {
         /// The lease duration in milliseconds.
         lease: u64,
     },
-    /// Renews the lease for the given milliseconds, if this attempt holds the lock.
+    /// Renews the lease for the given milliseconds, if the lock is held under the given attempt id.
     Renew(#[serde(borrow)] Raw<'a>, u64),
-    /// Releases the lock, if this attempt holds it.
+    /// Releases the lock, if it is held under the given attempt id.
     Release(#[serde(borrow)] Raw<'a>),
 }
 
-/// The lock's holder, if any, stored as an item mapping the attempt id to the node id.
+/// The state of a lock. While it is held, `held` pairs the acquisition's id with the node's id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lease {
     pub(crate) held: Option<Item>,

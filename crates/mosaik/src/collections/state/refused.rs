@@ -5,7 +5,6 @@ use {
     std::collections::VecDeque,
 };
 
-/// Maximum number of indices retained.
 const MAX_INDICES: usize = 65_536;
 
 /// Indices of recent commands that had no effect. Replicated, so that a writer learns its outcome
@@ -26,7 +25,7 @@ impl Refused {
         self.indices.push_back(index);
     }
 
-    /// Returns whether an applied command had an effect, or `None` if its outcome was evicted.
+    /// Returns whether the command at `index` had an effect, or `None` if it is too old to tell.
     pub(crate) fn had_effect(&self, index: u64) -> Option<bool> {
         (index > self.forgotten).then(|| self.indices.binary_search(&index).is_err())
     }

@@ -9,12 +9,12 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// An operation on a cell. New operations are added at the end.
+/// An operation on a cell. Add new variants at the end, to keep the encoding stable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SingleOperation<'a> {
     Clear,
     Write(#[serde(borrow)] Raw<'a>),
-    /// Compare-exchange. `None` stands for no value.
+    /// Replaces the value if it equals `expected`. `None` stands for an empty cell.
     Exchange {
         #[serde(borrow)]
         expected: Option<Raw<'a>>,

@@ -78,7 +78,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.shared.len()
     }
 
-    /// Returns `true` if there is no value.
+    /// Returns `true` if the set contains no values.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -92,7 +92,8 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.shared.find::<T, Q>(value).is_some()
     }
 
-    /// Returns the remaining TTL as of the latest write, if `value` is present and has a TTL.
+    /// Returns how long `value` had left to live at the time of the set's latest write, or `None`
+    /// if it is absent or has no TTL.
     pub fn ttl<Q>(&self, value: &Q) -> Option<Duration>
     where
         T: Borrow<Q>,

@@ -175,7 +175,8 @@ async fn an_unknown_peer_can_be_asked_for_its_entry() {
     close(nodes).await;
 }
 
-/// Events must not precede their snapshot, or a subscriber in between would miss the peer.
+/// The catalog must be updated before the event is sent. Otherwise, code that subscribes and reads
+/// the catalog between the two steps would miss the peer.
 // Guarantees: D1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_subscribes_and_then_looks_misses_nobody() {
@@ -186,7 +187,7 @@ async fn whoever_subscribes_and_then_looks_misses_nobody() {
         let newcomer = entry(id, &secret);
         let (peer, discovery) = (secret.public(), node.discovery().clone());
         let looking = tokio::task::spawn_blocking(move || {
-            // The latest subscribers whose snapshot did not yet contain the new peer.
+            // The latest event receivers that were created before the peer appeared in the catalog.
             let mut waiting = VecDeque::new();
             loop {
                 let events = discovery.events();

@@ -42,14 +42,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const TICKET_PROPAGATION: Duration = Duration::from_secs(2);
 /// Maximum concurrent attempts per call.
 const MAX_ATTEMPTS: usize = 3;
-/// A handler that refused is retried only if the time left is this multiple of the refusal's
-/// latency. Timing out mid-attempt would turn a definite refusal into an unknown outcome.
+/// A handler that refused a call is retried only if the time left is at least this many times what
+/// the refusal took. A retry that times out would turn a definite refusal into an unknown outcome.
 const MARGIN: u32 = 4;
-/// The time reserved by [`MARGIN`] is clamped to between 1/16 and 1/4 of the call's timeout.
+/// Divisors that keep the time needed for a retry ([`MARGIN`]) within 1/16 to 1/4 of the timeout.
 const LAST_PART_MIN: u32 = 16;
 const LAST_PART_MAX: u32 = 4;
 
-/// An encoded request and its call options.
 pub(super) struct EncodedCall {
     pub(super) request: Bytes,
     pub(super) deadline: Instant,
@@ -60,7 +59,6 @@ pub(super) struct EncodedCall {
     pub(super) many: bool,
 }
 
-/// A handler's response.
 pub(super) enum Answered {
     /// A unary result: the encoded value or application error.
     One(Result<Bytes, Bytes>, Readings),
@@ -72,7 +70,6 @@ pub(super) enum Answered {
     },
 }
 
-/// Why a call failed.
 #[derive(Debug)]
 pub(super) enum Failure {
     Timeout,
@@ -89,11 +86,9 @@ pub(super) enum Failure {
 struct Progress {
     begun: Instant,
     tried: Tried,
-    /// The number of attempts in flight.
     running: usize,
-    /// The most recent refusal.
     refusal: Option<Refusal>,
-    /// The latency of that refusal.
+    /// How long the most recently refused attempt took.
     refused_in: Duration,
     /// The error of an attempt whose outcome is unknown.
     unknown: Option<LinkError>,
@@ -111,7 +106,6 @@ impl Progress {
         }
     }
 
-    /// Returns the failure to report when giving up.
     fn failure(&mut self) -> Failure {
         if let Some(error) = self.unknown.take() {
             return Failure::Unknown(error);
@@ -121,13 +115,12 @@ impl Progress {
                 Failure::Rejected(reason)
             }
             Some(Refusal::Unreachable(error)) => Failure::Transport(error),
-            // The deadline passed before the request was sent.
+            // An attempt was under way, but the deadline passed before it sent the request.
             None if self.running > 0 => Failure::Transport(LinkError::Timeout),
             _ => Failure::Unavailable,
         }
     }
 
-    /// Records the refusal of an attempt started at `started`.
     fn refused(
         &mut self,
         peer: PeerId,
@@ -156,7 +149,7 @@ impl Pool {
     /// Executes a request on a handler that accepts it.
     pub(super) async fn call(&self, encoded_call: &EncodedCall) -> Result<Answered, Failure> {
         let mut progress = Progress::new();
-        // Whether a handler may have a request that it has not answered yet.
+        // Set while a handler may have received the request without having answered it.
         let is_sent = AtomicBool::new(false);
         let settled = self.settle(encoded_call, &mut progress, &is_sent);
         match tokio::time::timeout_at(encoded_call.deadline, settled).await {
@@ -195,7 +188,7 @@ impl Pool {
         }
     }
 
-    /// Like [`Pool::settle`], for a request that may be executed twice.
+    /// Tries handlers until one answers. The request is idempotent, so attempts may overlap.
     async fn settle_idempotent(
         &self,
         encoded_call: &EncodedCall,
@@ -204,7 +197,7 @@ impl Pool {
     ) -> Result<Answered, Failure> {
         self.budget.deposit();
         let mut attempts = FuturesUnordered::new();
-        // The first failover is not charged to the retry budget.
+        // A call's first retry is always allowed. Later ones draw on the shared retry budget.
         let mut is_free = true;
         let mut may_retry = || std::mem::take(&mut is_free) || self.budget.withdraw();
         let mut should_start = true;
@@ -333,7 +326,7 @@ impl Pool {
                 () = later => {}
                 () = tasks.cancelled() => {}
                 Ok(()) = candidates.changed() => {
-                    // A changed discovery entry may reverse an earlier refusal.
+                    // The handlers have changed, so one that refused the call may now accept it.
                     progress.tried.allow_retries();
                 }
             }
@@ -353,7 +346,7 @@ impl Pool {
             RequestTooLarge::REASON,
         ];
         if *reason == NoCapacity::REASON {
-            // Add no delay here, because `Record` already backs off from a full handler.
+            // Retry at once: handler selection already avoids a full handler for a while.
             return Some(now);
         }
         if *reason == NotAllowed::REASON {
@@ -365,7 +358,8 @@ impl Pool {
         (!permanent.contains(reason)).then_some(now + RETRY_DELAY)
     }
 
-    /// Resolves when an idempotent request should be hedged because its handler is silent or slow.
+    /// Resolves when the handler is so slow or silent that an idempotent request should also be
+    /// sent to another handler.
     async fn stalls(
         &self,
         encoded_call: &EncodedCall,

@@ -7,7 +7,7 @@ use {
     std::sync::Arc,
 };
 
-/// Open calls at which load spills over to the next nearest handler.
+/// Number of open calls on a handler at which new calls go to the next nearest handler instead.
 const SPILL_THRESHOLD: usize = 64;
 
 type Ranking = Arc<dyn Fn(&CandidateInfo) -> u64 + Send + Sync>;
@@ -18,14 +18,16 @@ type Ranking = Arc<dyn Fn(&CandidateInfo) -> u64 + Send + Sync>;
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub enum Preference {
-    /// The nearest handler, spilling over to the next nearest in steps of 64 open calls.
+    /// The handler with the lowest round-trip time. Once it has 64 open calls, the next nearest is
+    /// used. When all handlers have 64, the threshold rises to 128, and so on.
     #[default]
     LowestRtt,
     /// The handler with the fewest running calls. See [`CandidateInfo::load`].
     LeastLoaded,
     /// Each handler in turn.
     RoundRobin,
-    /// The same handler for the same key. When a handler joins or leaves, only its keys move.
+    /// Calls with the same key go to the same handler. When a handler joins or leaves, only the
+    /// keys that it gains or loses are reassigned.
     Sticky(UniqueId),
     /// The handler with the lowest rank. See [`Preference::ranked_by`].
     #[doc(hidden)]

@@ -13,9 +13,9 @@ conditions! {
     pub struct HandlerConditions on CandidatesMap, peer: CandidateInfo::entry;
     /// Requires at least `min` handlers. Default: 1.
     minimum_of;
-    /// Counts only handlers that have all of these tags, and all tags that were added before.
+    /// Counts only handlers that have all of these tags. Repeated calls add tags.
     with_tags;
-    /// Counts only handlers that meet this predicate, and all that were added before.
+    /// Counts only handlers that meet this predicate. Repeated calls add predicates.
     with_predicate;
     /// Resolves when the condition is met. Stays pending if the caller is dropped before that.
     Future;

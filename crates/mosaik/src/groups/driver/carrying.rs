@@ -1,4 +1,5 @@
-//! Rewrites a collection's commands as their effects when two forks of a group merge (ADR 13).
+//! Rewrites a collection's commands when two forks of a group merge, so that they describe the
+//! effect that they had on the losing fork (ADR 13).
 //!
 //! The core sends the losing side's commands in batches, and resends each until the winner has it.
 //! The driver drops the first send and starts a rewrite on another thread. A later resend then
@@ -26,7 +27,7 @@ const COMMAND_OVERHEAD: usize = 8;
 /// Set when a rewrite ends: the new commands, or `None` if the rewrite must be retried.
 type Rewritten = Arc<OnceLock<Option<Vec<Bytes>>>>;
 
-/// Identifies the input of a rewrite, so that the result is used only for the same batch.
+/// Identifies the commands being rewritten for a merge, so that the result replaces only those.
 #[derive(PartialEq, Eq)]
 struct Batch {
     lineage: Lineage,
@@ -34,18 +35,19 @@ struct Batch {
     has_legacy_peer: bool,
 }
 
-/// A member's current rewrite, and its records of legacy peers (older mosaik versions).
+/// Tracks the commands being rewritten for a merge, and the peers that run older mosaik versions.
 #[derive(Default)]
 pub(super) struct Carrying {
     current: Option<(Batch, Rewritten)>,
-    /// The losing lineage in the last legacy peer warning, kept to warn only once per merge.
+    /// The losing lineage of the last merge that logged an outdated peer. Prevents repeat warnings.
     warned_of: Option<Lineage>,
-    /// Legacy peers from which entries are withheld. Only peers with a bond stay listed.
+    /// Peers whose mosaik version is too old to apply some entries, which are therefore not sent to
+    /// them. Disconnected peers are removed whenever a peer is added.
     withheld: Vec<PeerKey>,
 }
 
 impl Member {
-    /// Adapts an outgoing message of a collection. Returns whether to send it.
+    /// Rewrites a collection's outgoing message if a merge requires it. Returns whether to send it.
     pub(super) fn prepare(&mut self, message: &mut Message, io: &Io) -> bool {
         match &mut message.body {
             Body::Resubmit(batch) if !batch.commands.is_empty() => {
@@ -70,7 +72,8 @@ impl Member {
         up.is_some_and(|up| up.lane.is_legacy())
     }
 
-    /// Replaces the commands of a batch. Returns `false` while their replacements are not ready.
+    /// Rewrites a batch's commands for the winning side of a merge. The work runs in the
+    /// background, and this returns `false` until it is done.
     fn rewrite(
         &mut self,
         carrier: Arc<dyn Carrier>,
@@ -184,7 +187,7 @@ impl Member {
         is_portable
     }
 
-    /// Returns the connected legacy members from which entries are withheld.
+    /// Returns the connected members whose mosaik version is too old to be sent some entries.
     pub(super) fn outdated(&self) -> Vec<PeerId> {
         let peers = self
             .carrying
@@ -196,7 +199,8 @@ impl Member {
             .collect()
     }
 
-    /// Logs that this side's commands were handed to a merge's winner, and frees the rewrite state.
+    /// Logs that this node has resubmitted its commands after losing a merge, and frees the state
+    /// used to rewrite them.
     pub(super) fn finish_handover(
         &mut self,
         (from, into): (Lineage, Lineage),
@@ -207,7 +211,7 @@ impl Member {
         self.carrying.current = None;
         let group = self.config.group_id();
         if dropped == 0 && self.machine.carrier().is_some() {
-            // Conflicts are only known once the winner's log is applied.
+            // Conflicts cannot be counted yet: they appear when the winning side's log is applied.
             tracing::warn!(
                 ?group, %from, %into, commands, resubmitted,
                 "merged into the other side of the group; any conflicts are logged separately",

@@ -30,15 +30,16 @@ use {
     tokio::sync::{Semaphore, oneshot},
 };
 
-/// Quota of unprocessed KiB per peer and lane kind. A larger frame takes the whole quota.
+/// Maximum KiB of received frames that may await processing, per peer and kind of lane. A frame
+/// larger than this is charged the full amount, so it waits until no others are pending.
 const QUOTA_KIB: usize = 4 << 10;
-/// Multiple of the handshake timeout after which an idle lane closes if its peer has not proven a
-/// group key. With the default timeout, the lane outlasts the retry delay of a refused member.
+/// An idle lane is closed after this many handshake timeouts, unless its peer has proven that it
+/// holds a group key. By default, that is long enough for a refused member to retry.
 const IDLE_TIMEOUT_FACTOR: u32 = 8;
 /// Maximum size of a lane's first message.
 const MAX_HEADER_BYTES: usize = 64;
 
-/// Quotas per peer and lane kind, so that opening more lanes gains no capacity.
+/// Limits unprocessed bytes. A peer's lanes of one kind share a quota, so more lanes do not help.
 #[derive(Default)]
 struct Quotas(Mutex<HashMap<(PeerId, LaneKind), Weak<Semaphore>>>);
 
@@ -149,7 +150,8 @@ impl IncomingLane {
                     }
                 }
                 Some(Ok(Read::NeedsProof)) => {
-                    // Wait for the driver to process earlier frames, which may contain the proof.
+                    // Large frames require proof that the peer knows the group key. It may be in an
+                    // earlier frame, so wait until those are processed and release their quota.
                     drop(self.quota.acquire_many(QUOTA_KIB as u32).await.ok()?);
                     if !self.is_proven() {
                         return Some("oversized frame before the group key was proven".to_owned());
@@ -162,7 +164,7 @@ impl IncomingLane {
         }
     }
 
-    /// Reads frames. Returns `None` if an unproven peer times out.
+    /// Reads frames. Returns `None` if the peer idles too long before proving it has a group key.
     async fn read(&mut self, frames: &mut Vec<Frame>) -> Option<Result<Read, ReaderError>> {
         loop {
             if self.is_proven() {
@@ -281,7 +283,8 @@ impl Driver {
         }
     }
 
-    /// Looks up a slot. Returns `None` if its group has ended, and fails if it was never assigned.
+    /// Returns the member of the group in `slot`, or `None` if that group has ended. Fails if no
+    /// group was ever given this slot.
     fn member_at(&mut self, slot: Slot) -> Result<Option<(&mut Member, &mut Io)>, &'static str> {
         if slot >= self.slots.load(Ordering::Acquire) {
             return Err("frame for an unassigned group slot");

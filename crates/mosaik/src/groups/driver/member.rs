@@ -43,13 +43,13 @@ use {
     },
 };
 
-/// How often an active core is given the wall-clock time.
+/// How often the consensus core of an active group is told the wall-clock time.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Multiplies the departure timeout for one of the last two voters, whose loss would stall a group.
+/// How many times longer than usual a leaving voter may take to hand over if the group has at most
+/// two voters. Such a group would stall if the voter just disappeared.
 pub(crate) const HAND_OVER_WINDOWS: u32 = 4;
 
-/// A proposal that awaits its outcome.
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) reply: Reply,
@@ -76,13 +76,13 @@ pub(super) struct Member {
     pub(super) shared: SharedGuard,
     pub(super) bonds: BTreeMap<PeerKey, Bond>,
     pub(super) admission: Admission,
-    /// Whether the core was told that a member refuses this node.
+    /// Whether the consensus core has been told that another member refuses to admit this node.
     pub(super) is_refused: bool,
-    /// Peers that user code is validating, each with any `Hello` received meanwhile.
+    /// Peers waiting for the application to validate them, with any `Hello` they sent meanwhile.
     pub(super) asked: BTreeMap<PeerKey, Option<Hello>>,
     /// Peers that discovery shows in the group.
     pub(super) listed: Listed,
-    /// The listed peers that this member maintains bonds with.
+    /// The peers in `listed` with which this member tries to stay connected.
     pub(super) wanted: BTreeSet<PeerKey>,
     /// Whether this member has only ever been an observer.
     pub(super) observes: bool,
@@ -91,11 +91,11 @@ pub(super) struct Member {
     /// Proposals to submit at the end of the round.
     batch: Vec<Proposal>,
     pub(super) linger: Linger,
-    /// A completed write to confirm to the core at the end of the round.
+    /// A finished store write, to be reported to the consensus core at the end of the round.
     pub(super) confirm: Option<Token>,
     /// Inputs, such as store results, to feed to the core at the end of the round.
     pub(super) inputs: VecDeque<Input>,
-    /// The last entry sent to the applier.
+    /// The index of the last entry handed over to be applied to the state machine.
     pub(super) dispatched: LogIndex,
     pub(super) applied: LogIndex,
     /// Counts the state machine's resets.
@@ -116,15 +116,15 @@ pub(super) struct Member {
     pub(super) pacing: Pacing,
     /// The state machine has stopped, but the member still votes and stores the log.
     stateless: bool,
-    /// The incarnation for which [`is_role_settled`] last held. Required for going online.
+    /// The incarnation (run) of this member in which [`is_role_settled`] last returned `true`. The
+    /// member goes online only if this is its current incarnation.
     settled: Option<u64>,
-    /// The membership that pacing was last computed for.
+    /// The lineage and log index of the membership for which `pacing` was last updated.
     paced_as: Option<(Lineage, LogIndex)>,
     /// If set, the member is dropped at the end of the round.
     pub(super) over: Option<EndReason>,
 }
 
-/// How a group ends on this node.
 #[derive(Clone, Debug)]
 pub(super) enum EndReason {
     Left,
@@ -139,7 +139,7 @@ impl Member {
     ) -> Result<Self, NotStarted> {
         let commands = restored.snapshot.as_ref().map(|meta| meta.commands);
         if let Store::Disk(log) = &store {
-            // Never go below the stored incarnation: it is a timestamp, and clocks can be set back.
+            // The incarnation is a timestamp. Keep it from decreasing if the clock was set back.
             join.core.incarnation = join.core.incarnation.max(log.incarnation());
         } else {
             join.core.process = Some(io.process());
@@ -247,12 +247,11 @@ impl Member {
         self.handle(Input::Read(id as u64), io);
     }
 
-    /// Handles a control request from the application.
     pub(super) fn on_action(&mut self, action: Action, io: &mut Io) {
         match action {
             Action::Transfer(to) => {
                 let member = to.map(|peer| self.member_of(&peer));
-                // Never transfer leadership to a non-member.
+                // `Some(None)` means that the requested peer is not a member, so it cannot lead.
                 if member != Some(None) {
                     self.handle(Input::Transfer(member.flatten()), io);
                 }
@@ -281,13 +280,13 @@ impl Member {
             .map(|(member, _)| *member)
     }
 
-    /// Starts to leave. A durable member keeps its data unless it leaves for good.
+    /// Starts to leave the group. A member stored on disk keeps its data unless `for_good` is set.
     pub(super) fn leave(&mut self, for_good: bool, io: &mut Io) {
         if self.leaving.is_some() {
             return;
         }
         if !self.batch.is_empty() {
-            // Flush earlier proposals, which may still be lingering.
+            // Before leaving, submit the proposals that are still waiting to be batched.
             self.propose_batch(io);
         }
         let keeps_membership = !for_good && self.config.durability() == Durability::Disk;
@@ -309,7 +308,7 @@ impl Member {
         self.check_left();
     }
 
-    /// Completes a departure early if there is no bonded peer to hand over to.
+    /// Finishes leaving the group at once if no peer is connected that could take over.
     fn check_left(&mut self) {
         if self.leaving.is_some() && self.bonds.values().all(|bond| bond.up.is_none()) {
             self.over.get_or_insert(EndReason::Left);
@@ -321,7 +320,6 @@ impl Member {
         self.over.get_or_insert(EndReason::Left);
     }
 
-    /// Handles the result of a write to the store.
     pub(super) fn on_stored(&mut self, done: Done, io: &mut Io) {
         if done.result.is_ok() {
             self.shared.metrics.store_time.record(done.took);
@@ -336,7 +334,6 @@ impl Member {
         }
     }
 
-    /// Handles the result of a read from the store.
     pub(super) fn on_fetched(&mut self, from: LogIndex, entries: Result<Vec<Entry>, StoreError>) {
         match entries {
             Ok(entries) => self.inputs.push_back(Input::Fetched { from, entries }),
@@ -349,7 +346,8 @@ impl Member {
         if self.core.is_leader() {
             return self.handle(Input::Tick, io);
         }
-        // Send `Connecting` instead of `Tick`, since any input advances the core's timers.
+        // Tell the core whether a reachable peer has yet to be heard from. No separate `Tick` is
+        // needed, because every input advances the core's timers.
         let mut bonds = self.bonds.values();
         let connecting = bonds.any(|bond| {
             !bond.evidence.is_rejected
@@ -398,7 +396,7 @@ impl Member {
         self.over.is_none()
     }
 
-    /// Returns whether the batch should linger for more proposals.
+    /// Returns whether to delay the current batch so that more proposals can join it.
     fn should_linger(&mut self, now: Instant) -> bool {
         let commands = self.batch.iter().map(|one| one.commands.len());
         let batch = Batch {
@@ -430,7 +428,7 @@ impl Member {
         }
     }
 
-    /// Discards everything that has been applied.
+    /// Resets the state machine and the applied index, so that the log is applied from the start.
     pub(super) fn start_over(&mut self) {
         self.dispatched = LogIndex::ZERO;
         self.applied = LogIndex::ZERO;
@@ -590,8 +588,8 @@ impl Member {
             // Set the reason before waking callers, whose errors include it.
             self.shared.status.lock().halted = Some(why.clone());
         }
-        // Fail pending requests. Lingering proposals never reached the core, so they were certainly
-        // not executed. The outcome of others may be unknown.
+        // Fail all pending requests. Proposals still in `batch` never reached the consensus core,
+        // so they were certainly not executed. For other proposals, the outcome may be unknown.
         for held in std::mem::take(&mut self.batch) {
             if let Some(waiting) = self.proposals.try_remove(held.id as usize) {
                 let outcome = Outcome::NotDone(NotDone::Stopped);
@@ -660,8 +658,8 @@ impl Member {
     }
 }
 
-/// Returns whether a new member's role is settled: it is a voter and no other voter is missing, or
-/// it is a non-voter that is not about to be promoted.
+/// Returns whether a newly joined member has reached its final role. That requires the group to be
+/// missing no voter and, if this member is a learner, that it is not about to become a voter.
 fn is_role_settled(status: &Status) -> bool {
     let standing = status.membership.standing(&status.me);
     status.strength.is_some_and(|strength| match standing {

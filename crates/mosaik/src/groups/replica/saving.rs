@@ -25,7 +25,7 @@ const INITIAL_BYTES: usize = 64 << 10;
 /// Creates a state machine in its initial state.
 pub(in crate::groups) type MachineFactory<M> = Box<dyn Fn() -> M + Send + Sync>;
 
-/// The means to reset a machine to its initial state.
+/// Holds what is needed to reset a state machine to its initial state.
 pub(super) struct Initial<M> {
     can_save: bool,
     pub(super) factory: Option<MachineFactory<M>>,
@@ -85,7 +85,6 @@ impl Write for LimitedBuffer {
     }
 }
 
-/// A writer that can be cancelled.
 struct Stoppable<W, F> {
     to: W,
     is_cancelled: F,
@@ -157,7 +156,8 @@ fn save<M: StateMachine>(
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// Checks whether the machine supports saving, and stores its initial state if that is small.
+    /// Checks whether the state machine supports saving, and keeps its initial state for later
+    /// resets if that state is at most `INITIAL_BYTES` long.
     pub(in crate::groups) fn save_initial(&mut self) -> Result<(), Halted> {
         let mut buffer = LimitedBuffer::default();
         let machine = &self.parts.machine;

@@ -16,7 +16,6 @@ pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 17;
 
-/// The size of a stored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Saved {
     pub(crate) chunks: u32,
@@ -100,7 +99,7 @@ impl<S: LogStore> Write for ChunkWriter<'_, S> {
         Ok(taken)
     }
 
-    /// Does nothing, because a partial snapshot is useless.
+    /// Does nothing. A snapshot is usable only when complete, so `finish` writes the last chunk.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

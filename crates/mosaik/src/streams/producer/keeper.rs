@@ -25,16 +25,17 @@ use {
 
 /// Interval between checks while the queue is full.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Checks without progress before a blocking consumer is disconnected. The resulting 5 s allow for
-/// slow processing of a single item.
+/// Consecutive checks (5 s in total) after which a consumer that blocks the producer and makes no
+/// progress is disconnected. This leaves time to process one slow item.
 const MAX_STALLED_CHECKS: u32 = 100;
-/// Number of checks (250 ms) that a consumer may lag by a whole buffer, to allow for scheduling.
+/// Consecutive checks (250 ms in total) for which a consumer may lag a whole buffer behind the
+/// others before it is disconnected. This tolerates brief scheduling delays.
 const MAX_LAGGING_CHECKS: u32 = 5;
 
 /// Spawns the task that disconnects slow or unauthorized consumers until the producer has drained.
 pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
     let tasks = streams.0.links.tasks().clone();
-    // Network shutdown waits for this token.
+    // While this token is held, network shutdown waits.
     let served = streams.0.served.token();
     let (streams, shared) = (streams.clone(), Arc::clone(shared));
     tasks.spawn(async move {
@@ -53,7 +54,6 @@ pub(super) fn spawn(streams: &Streams, shared: &Arc<Shared>) {
     });
 }
 
-/// A subscription's progress as of the previous check.
 #[derive(Clone, Copy, Default)]
 struct Record {
     activity: u64,
@@ -61,14 +61,13 @@ struct Record {
     behind: u32,
 }
 
-/// Detects slow consumers.
 #[derive(Default)]
 struct LagDetector(HashMap<SubscriptionId, Record>);
 
 impl LagDetector {
     /// Checks a full queue and returns the subscriptions to disconnect.
     fn check(&mut self, progress_snapshots: &[Progress]) -> Vec<SubscriptionId> {
-        // The queue is full, so the largest lag equals the buffer's size.
+        // This runs only when the queue is full, so the slowest consumer's lag is the queue's size.
         let buffer = progress_snapshots
             .iter()
             .map(|one| one.lag)
@@ -87,7 +86,8 @@ impl LagDetector {
             } else {
                 0
             };
-            // Large items take long to send, so exempt a consumer whose backlog is over half sent.
+            // A large item takes long to send, so do not count a consumer as lagging once more than
+            // half of the bytes that it is behind by have been sent.
             let has_half = one.part_bytes > one.lag_bytes / 2;
             record.behind = if holds_up && someone_keeps_up && !has_half {
                 record.behind + 1
@@ -106,7 +106,6 @@ impl LagDetector {
     }
 }
 
-/// Disconnects slow consumers until the producer closes.
 async fn disconnect_slow(shared: &Shared) {
     loop {
         shared.refused.notified().await;
@@ -162,7 +161,8 @@ async fn revalidate(streams: &Streams, shared: &Shared) {
     }
 }
 
-/// Revalidates one subscriber. Falls back to `consumer` if the peer has left the catalog.
+/// Checks that a subscriber is still admitted, and disconnects it if not. Uses the peer's latest
+/// discovery entry, or `consumer` if discovery no longer knows the peer.
 pub(super) fn recheck(streams: &Streams, shared: &Shared, id: SubscriptionId, consumer: &PeerInfo) {
     let known = streams.0.discovery.entry(consumer.id());
     let peer = known.as_ref().unwrap_or(consumer);
@@ -181,7 +181,6 @@ pub(super) fn recheck(streams: &Streams, shared: &Shared, id: SubscriptionId, co
 mod tests {
     use super::*;
 
-    /// Builds a `Progress` with 100-byte items.
     fn one(id: u64, lag: usize, taken: u64) -> Progress {
         Progress {
             id,

@@ -31,7 +31,6 @@ impl When {
         }
     }
 
-    /// Attaches the diagnostic that explains a long wait.
     pub(crate) fn explained_by(mut self, waiting: Waiting) -> Self {
         self.waiting = Some(waiting);
         self

@@ -21,27 +21,24 @@ use {
     tokio::{sync::oneshot, time::Instant},
 };
 
-/// Maximum number of parallel handshakes per dial.
 const MAX_HANDSHAKES: usize = 3;
-/// The delay before a parallel handshake: a minimum, and a multiple of the current handshake time.
-/// Scaling the delay avoids adding load to a busy machine.
+/// A dial starts another parallel handshake after `STAGGER_FACTOR` times the estimated handshake
+/// time, but no sooner than `STAGGER_MIN`. A busy machine thus starts fewer handshakes.
 const STAGGER_MIN: Duration = Duration::from_secs(2);
 const STAGGER_FACTOR: u32 = 4;
-/// Length of each sleep within that delay. Many short sleeps take longer on a busy machine.
+/// The delay between parallel handshakes is slept in steps of this length. Each step overshoots on
+/// a busy machine, so the delay grows with the load.
 const STEP: Duration = Duration::from_millis(50);
 
 type Outcome = Result<Arc<Conn>, LinkError>;
 
-/// The dials under way.
 #[derive(Default)]
 pub(super) struct Dials {
     to: Mutex<HashMap<PeerId, Shared<oneshot::Receiver<Outcome>>>>,
-    /// The current estimate of a handshake's duration.
     handshake_time: Mutex<Duration>,
 }
 
 impl Dials {
-    /// Records the duration of a successful handshake.
     fn took(&self, time: Duration) {
         let mut handshake_time = self.handshake_time.lock();
         // Limit the effect of outliers caused by packet loss, such as after system sleep.
@@ -103,7 +100,7 @@ impl Links {
     async fn attempt(&self, addr: EndpointAddr) -> Outcome {
         let peer = addr.id;
         let endpoint = self.endpoint().ok_or(LinkError::Shutdown)?;
-        // Add all relays now: iroh tries other paths only after the last one has failed.
+        // List every relay up front, or iroh would try further paths only after this one fails.
         let addr = relay::everywhere(self.relays()).fold(addr, EndpointAddr::with_relay_url);
         let connecting = connect(&self.0.dials, &endpoint, addr);
         let outcome = tokio::time::timeout(self.0.limits.handshake_timeout, connecting).await;
@@ -124,8 +121,8 @@ impl Links {
     }
 }
 
-/// Connects with staggered handshakes. Retransmissions back off, so a fresh handshake finds a newly
-/// available path sooner.
+/// Connects by starting several handshakes, a short delay apart. A running handshake retransmits
+/// less and less often, so a new one is quicker to find a path that has just become available.
 async fn connect(
     dials: &Dials,
     endpoint: &Endpoint,

@@ -41,9 +41,8 @@ struct Run {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Track {
-    /// The highest pruned sequence number. Operations up to it can no longer be appended.
+    /// The highest sequence number dropped from `runs`. No operation up to it can be appended.
     forgotten: u64,
-    /// Sorted by both sequence number and index.
     runs: VecDeque<Run>,
 }
 
@@ -60,8 +59,8 @@ impl Track {
             .map_or(Index::ZERO, |run| run.index.plus(run.count - 1))
     }
 
-    /// Keeps only the latest [`limits::WINDOW_RUNS`] runs among the first `applied` commands.
-    /// Returns whether the total number of runs is now within that limit.
+    /// Drops the oldest runs until at most [`limits::WINDOW_RUNS`] start within the first `applied`
+    /// commands. Returns `true` if the total, including unapplied runs, is now within that limit.
     fn forget(&mut self, applied: Index) -> bool {
         while let Some(next) = self.runs.get(limits::WINDOW_RUNS) {
             if next.index > applied {
@@ -85,11 +84,12 @@ impl Track {
     }
 }
 
-/// Operations known to be in the log.
+/// Tracks which operations are in the log, so that a retried operation is not appended twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Window {
     origins: BTreeMap<Origin, Track>,
-    /// Origins with more than [`limits::WINDOW_RUNS`] runs, to be pruned once those are applied.
+    /// The origins (proposers) that have more than [`limits::WINDOW_RUNS`] runs of consecutive
+    /// operations. Their excess runs are pruned once they have been applied.
     crowded: BTreeSet<Origin>,
 }
 
@@ -154,7 +154,7 @@ impl Window {
             return;
         }
         if run.first <= track.last() {
-            // A correct leader never appends an operation twice. Keep the first occurrence.
+            // Ignore a repeated sequence number, which only a faulty leader would append.
             return;
         }
         track.runs.push_back(Run {
@@ -167,7 +167,8 @@ impl Window {
         }
     }
 
-    /// Prunes old runs among the first `applied` commands.
+    /// Drops each origin's oldest runs of operations beyond the limit. Only runs that start within
+    /// the first `applied` commands are considered.
     pub(crate) fn forget(&mut self, applied: Index) {
         let origins = &mut self.origins;
         self.crowded.retain(|origin| {
@@ -181,7 +182,7 @@ impl Window {
         match self.seen(origin, seq) {
             Seen::At(index) if index > committed => Seen::New,
             Seen::Skipped => {
-                // The skip is final only once the later operation is committed.
+                // A later operation overtook `seq`, which is final only once that one is committed.
                 let track = &self.origins[origin];
                 let at = track.runs.partition_point(|run| run.seq <= seq);
                 match track.runs.get(at) {
@@ -214,7 +215,8 @@ impl Window {
         self.origins.retain(|_, track| track.last() > 0);
     }
 
-    /// Returns the window as of command `last`, which must not precede the last applied command.
+    /// Returns a copy of the window as it was when the log ended at command `last`, which must not
+    /// precede the last applied command.
     pub(crate) fn as_of(&self, last: Index) -> Self {
         let mut window = self.clone();
         window.truncate(last);

@@ -13,8 +13,8 @@ use crate::consensus::{
 };
 
 impl Core {
-    /// As leader: takes or gives up the tie-breaker role. Must run between appending a membership
-    /// and sending it.
+    /// Decides whether this leader is the tie-breaker, the one of two voters that may continue
+    /// alone. Must be called after a membership change is appended and before it is sent.
     pub(crate) fn update_tie_breaker(&mut self) {
         let Role::Leader(leader) = &self.role else {
             return;
@@ -33,7 +33,8 @@ impl Core {
             progress.matched >= self.commit
                 && self.now.since(progress.heard) < self.retry_interval()
         });
-        // Require the partner's profile. Older versions send none, and cannot join a continuation.
+        // Proceed only if the other voter has sent a profile of its state. Older mosaik versions
+        // send none, and could not rejoin after this member has continued the group alone.
         let report = self
             .survey
             .reports
@@ -52,13 +53,14 @@ impl Core {
             && caught_up
             && !matches!(report.hello.preference, Preference::Reluctant { .. })
         {
-            // Let the durable voter lead, so that writes never end up only in memory.
+            // This leader has no disk but the other voter does, so hand over leadership. Otherwise,
+            // continuing alone would leave writes only in memory.
             self.on_transfer(Some(partner));
         }
     }
 
-    /// Returns the other of two voters, if both the latest and the committed membership need this
-    /// member for a quorum.
+    /// Returns the other voter of a two-voter group. Returns `None` unless both the latest and the
+    /// committed membership have at most two voters, including this member.
     fn partner(&self) -> Option<Member> {
         let me = self.me();
         let needs_me =

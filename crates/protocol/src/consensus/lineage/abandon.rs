@@ -19,7 +19,8 @@ use crate::consensus::{
 };
 
 impl Core {
-    /// Records that a voter of the genesis has returned in a new incarnation.
+    /// If `newer` is one of the initial voters, restarted without its state, records that its vote
+    /// in the first election will never come.
     pub(crate) fn note_replaced(&mut self, newer: Member, out: &mut Outputs) {
         if !self.has_only_genesis() {
             return;
@@ -36,8 +37,8 @@ impl Core {
         }
     }
 
-    /// Returns the minimum number of votes for the first leader: `min_voters`, less the voters that
-    /// lost their state. Returns 0 once the lineage has had a leader.
+    /// Returns how many votes the lineage's first leader needs: `min_voters`, minus the number of
+    /// voters that restarted without their state. Returns 0 once the lineage has had a leader.
     pub(crate) fn founders_needed(&self) -> usize {
         if !self.has_only_genesis() || mutant!("founded-by-few") {
             return 0;
@@ -50,15 +51,15 @@ impl Core {
         voters.min(self.config.min_voters as usize)
     }
 
-    /// Counts the voters known to have left for a lineage that matches the predicate. A new
-    /// incarnation without a lineage is matched as [`Lineage::NONE`].
+    /// Counts the voters known to have left for a lineage that the predicate `lineage` accepts. For
+    /// a voter that restarted without its state, the predicate is given [`Lineage::NONE`].
     fn lost_to(&self, lineage: impl Fn(&Lineage) -> bool) -> usize {
         let voters = self.log.membership().voters().iter();
         let lost = voters.filter(|voter| {
             let Some(known) = self.foreign.get(&voter.peer) else {
                 return false;
             };
-            // Also match a later incarnation, because the voter may have restarted unnoticed.
+            // A voter that has restarted has a higher incarnation than the membership lists for it.
             let is_later = known.member.incarnation > voter.incarnation
                 && !mutant!("founder-waits-for-the-gone");
             (is_later || known.member == **voter) && lineage(&known.lineage)

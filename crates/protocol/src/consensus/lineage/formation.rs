@@ -36,7 +36,7 @@ struct Other {
 pub(crate) struct Fresh {
     others: BTreeMap<PeerKey, Other>,
     hello_at: Instant,
-    /// Since when all discovered peers have heard each other.
+    /// The time since which every discovered peer has been hearing from every other, if they are.
     settled: Option<Instant>,
     /// The lineage being joined, and the member to send the request to.
     joining: Option<(Lineage, Member)>,
@@ -45,7 +45,8 @@ pub(crate) struct Fresh {
     bootstrap_at: Instant,
     /// When this member started, or left its previous lineage.
     pub(crate) since: Instant,
-    /// Whether an operator has allowed a bootstrap although peers hold state that cannot be copied.
+    /// Whether an operator has allowed this member to start a new, empty group, even though peers
+    /// still hold state that it cannot copy from them.
     pub(crate) recovering: bool,
 }
 
@@ -96,8 +97,8 @@ impl Fresh {
         self.hello_at.min(founding).min(joining)
     }
 
-    /// Returns a set of members, including `me`, that all hear each other. Two observers need not
-    /// hear each other.
+    /// Returns a set of members, including `me`, in which each receives messages from every other.
+    /// Pairs of observers are exempt from this requirement.
     fn circle(&self, me: Member) -> BTreeSet<Member> {
         let hears = |one: &Member, other: &Member| {
             let one = self.others.get(&one.peer);
@@ -141,7 +142,7 @@ impl Core {
             .map(|(member, _)| member)
             .find(|member| member.peer == peer)
             .copied();
-        // Greet known members too, because they may have a new incarnation.
+        // Send a hello even to a known member, because it may have restarted as a new incarnation.
         self.say_hello(known.unwrap_or(Member::new(peer, 0)), true, out);
         if let Role::Leader(leader) = &mut self.role {
             leader.heartbeat_at = leader.heartbeat_at.min(self.now);
@@ -157,7 +158,7 @@ impl Core {
             fresh.others.remove(&peer);
             fresh.joining.take_if(|(_, contact)| contact.peer == peer);
         }
-        // Losing the link to the leader triggers an early pre-vote.
+        // If the lost link was to the leader, suspect it now rather than at the election timeout.
         if self
             .following
             .leader
@@ -205,7 +206,7 @@ impl Core {
         let Role::Fresh(fresh) = &mut self.role else {
             return;
         };
-        // Drop a stale join attempt. If the lineage is alive, its next hello starts another.
+        // Give up on a join that takes too long. Another hello from that group starts a new one.
         let death_timeout = self.config.death_timeout();
         fresh
             .joining
@@ -222,7 +223,8 @@ impl Core {
         }
     }
 
-    /// Records whether peers refuse this node. Admission restarts the bootstrap delay.
+    /// Records whether peers refuse to admit this node. Time spent being refused does not count
+    /// towards the delay before this node bootstraps a group of its own.
     pub(crate) fn on_refused(&mut self, refused: bool) {
         if let Role::Fresh(fresh) = &mut self.role
             && self.refused
@@ -232,7 +234,8 @@ impl Core {
         self.refused = refused;
     }
 
-    /// Sends a join request that carries the target lineage instead of this member's own.
+    /// Asks `contact` to admit this member to `lineage`. Unlike other messages, the request is
+    /// labelled with the recipient's lineage rather than the sender's.
     fn ask_to_join(&mut self, lineage: Lineage, contact: Member, out: &mut Outputs) {
         let member = self.me();
         let body = Body::Join {
@@ -328,7 +331,7 @@ impl Core {
         self.tally(out);
     }
 
-    /// Enters the lineage of `genesis` by voting for its founder in term 1.
+    /// Accepts `genesis` as the first log entry, and votes for the node that proposed it in term 1.
     fn take_genesis(&mut self, genesis: &Genesis, body: Bytes, out: &mut Outputs) {
         let hard = self.storing.change();
         hard.lineage = genesis.lineage();
@@ -362,7 +365,7 @@ impl Core {
         }
     }
 
-    /// Enters a lineage with an empty log, to be filled by its leader or from a copy.
+    /// Enters `lineage` with an empty log. Entries come later, from its leader or another member.
     pub(crate) fn adopt_lineage(&mut self, lineage: Lineage, out: &mut Outputs) {
         let hard = self.storing.change();
         hard.lineage = lineage;
@@ -400,7 +403,7 @@ impl Core {
         if granted && genesis.founder == from {
             self.send(from, Body::GenesisAnswer { granted }, out);
         } else if hard.lineage != lineage {
-            // Tell the sender which lineage this member is in instead.
+            // This member is not in the proposed lineage, so tell the sender which one it is in.
             self.say_hello(from, false, out);
         }
     }
@@ -471,7 +474,7 @@ impl Core {
                         || now.since(fresh.joining_since) > self.config.election_timeout)
             });
             if stale {
-                // The contact has changed lineage, or the join has timed out.
+                // Abandon the pending join: it timed out, or the peer we asked changed lineage.
                 fresh.joining = None;
             }
             self.on_hello_of_lineage(from, lineage, hello, out);
@@ -496,7 +499,7 @@ impl Core {
         let known = fresh.others.insert(from.peer, other);
         let is_new = known.is_none_or(|old| old.member != from);
         if is_new {
-            // Announce the newly heard member to all peers right away.
+            // Send the next hello now, to tell all peers that we can hear this new member.
             fresh.hello_at = now;
         } else if unseen && !hello.answer {
             self.say_hello(from, false, out);
@@ -533,21 +536,22 @@ impl Core {
         }
     }
 
-    /// Handles a hello from the same lineage. If only the sender knows a leader, this member may
-    /// have been removed unnoticed, so it asks to join. Joining is idempotent.
+    /// Handles a hello from the same lineage. If the sender knows a leader and this member does
+    /// not, it may have been removed, so it asks to rejoin. That is harmless if it was not.
     fn on_hello_of_own(&mut self, from: Member, hello: &Hello, out: &mut Outputs) {
         let unsealed = self
             .seal_in_log()
             .is_none_or(|(index, _)| index > self.commit);
         if matches!(self.role, Role::Retired(_)) && unsealed && hello.leader == Some(from) {
-            // Cancel the merge, which began only because this lineage seemed to have no leader.
+            // This member began merging into another lineage because its own seemed to have no
+            // leader. The sender is that leader, so cancel the merge.
             let term = self.storing.hard().term;
             self.become_follower(term, None, out);
         }
         let leads = [self.following.leader, hello.leader].contains(&Some(from));
         if self.following.quiet && leads {
-            // A hello from the leader may mean that this member was removed. Restart the election
-            // timer to find out: the leader sends heartbeats only to members.
+            // A hello from the leader may mean that this member was removed. Start expecting
+            // heartbeats again: only members get them, so a removed member will time out.
             self.following.quiet = false;
             self.following.heard = self.now;
             self.reset_election_timer();
@@ -567,8 +571,8 @@ impl Core {
         self.send(contact, Body::Join { member, preference }, out);
     }
 
-    /// Looks for a leader in any lineage. While nothing is committed, also resends the genesis,
-    /// which an interrupted founder may not have delivered to every voter.
+    /// Looks for a leader in any lineage. While nothing is committed, also resends the first log
+    /// entry (the genesis), as its proposer may have stopped before every voter received it.
     pub(crate) fn seek(&mut self, out: &mut Outputs) {
         let genesis = self.log.entry(LogIndex(1)).map(|entry| entry.body);
         if let Some(genesis) = genesis.filter(|_| self.commit.is_zero() && self.is_voter()) {

@@ -11,20 +11,20 @@ use {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// The match point is unknown, so appends are sent one at a time.
+    /// It is unknown how much of the follower's log matches, so appends are sent one at a time.
     Probe {
         /// Whether a response is outstanding.
         waiting: bool,
     },
-    /// Appends are pipelined.
+    /// The follower's log matches, so appends are sent without waiting for each response.
     Replicate,
     /// Entries are being read from the store.
     Fetch {
         /// The first index being read.
         from: LogIndex,
-        /// The preceding entry, if it has already been read.
+        /// The position of the entry just before `from`, if it has already been read.
         prev: Option<Position>,
-        /// Whether to resume probing after the entries are sent.
+        /// Whether to return to the `Probe` mode once the entries have been read and sent.
         probing: bool,
     },
     /// A snapshot up to `last` was offered.
@@ -59,8 +59,8 @@ pub(crate) struct Progress {
     /// The commit index that the follower has confirmed receiving.
     pub(crate) knows_commit: LogIndex,
     pub(crate) quiesced: bool,
-    /// Set if the follower has lost entries, to the index that it had acknowledged. Such a follower
-    /// no longer counts towards quorums.
+    /// If the follower has lost entries, the highest index that it acknowledged before the loss.
+    /// Such a follower no longer counts towards quorums.
     pub(crate) forgot: Option<LogIndex>,
 }
 

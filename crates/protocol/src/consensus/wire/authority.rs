@@ -13,9 +13,9 @@ use crate::consensus::{
 pub enum Authority {
     /// Any member may send the message.
     Member,
-    /// Requires write permission. A correct read-only member may send the message, but is ignored.
+    /// Requires write permission. From a read-only member it is ignored, but is not misbehaviour.
     Writer,
-    /// Requires write permission. A correct read-only member never sends the message.
+    /// Requires write permission. A read-only member that sends the message is misbehaving.
     OnlyWriter,
 }
 
@@ -44,12 +44,14 @@ impl Message {
             | Body::Vote { .. }
             | Body::TimeoutNow
             | Body::Removed => Authority::OnlyWriter,
-            // Not a violation: the sender may have gained write permission only recently.
+            // Asking to be a voter requires write permission, but asking without it is not treated
+            // as misbehaviour: this node may not yet know that the sender has gained it.
             Body::Hello(hello) if !reads_only(&hello.preference) => Authority::Writer,
             Body::Hello(hello) if hello.leader == Some(self.from) => Authority::OnlyWriter,
             Body::Join { preference, .. } if !reads_only(preference) => Authority::Writer,
             Body::Leave { member } if *member != self.from => Authority::Writer,
-            // Writers resubmit the same commands, so readers may only query the progress.
+            // After a merge, read-only members may send only an empty `Resubmit`, which asks for
+            // the progress. The members that can write resubmit the commands themselves.
             Body::Resubmit(resubmit) if !resubmit.commands.is_empty() => Authority::Writer,
             Body::Foreign { .. }
             | Body::Farewell { .. }

@@ -19,7 +19,8 @@ use {
 
 /// The network size above which these tests use partial views.
 const LIMIT: usize = 32;
-/// The maximum number of unrelated peers in a partial view: landmarks plus the random sample.
+/// Maximum number of peers that a node in a large network knows without sharing a topic with them:
+/// those that all nodes keep, plus a random sample.
 const OTHERS: usize = 8 + 4;
 const SERVICES: usize = 12;
 /// The time after which an unannounced entry expires.
@@ -33,7 +34,6 @@ fn service(number: usize) -> Topic {
     Topic((number as u32).to_le_bytes())
 }
 
-/// Creates `size` nodes, spread evenly over [`SERVICES`] topics.
 fn crowd(seed: u64, size: usize) -> World {
     let mut world = empty(seed);
     let spread = secs(2);
@@ -105,7 +105,6 @@ fn two_nodes_of_a_service_find_each_other_whoever_comes_first() {
     eprintln!("alone after {alone:?}, found after {took:?}");
     assert!(took <= secs(2));
 
-    // An existing node adds the new topic.
     world.nodes[7].topics.push(service(1_000));
     world.publish(7, 300);
     let took = world.run_until_met(7, secs(2));
@@ -120,7 +119,6 @@ fn entries_too_large_to_broadcast_are_found_too() {
     world.entry_bytes = 100 << 10;
     let (index, took) = join(&mut world, 3);
     eprintln!("100 KiB after {took:?}");
-    // Updates to a large entry propagate too.
     world.publish(index, 120 << 10);
     world.run_until_met(index, secs(6));
 }
@@ -177,8 +175,8 @@ fn up_to_the_limit_everybody_knows_everybody() {
     assert!(world.alive().all(|(_, node)| !node.catalog.is_in_crowd()));
 }
 
-/// Some nodes switch to partial views while others still see a small network, and early broadcasts
-/// are lost because the senders have no gossip neighbours yet.
+/// Near the size limit, some nodes already track only a subset of peers while others track all.
+/// Early broadcasts are also lost, because their senders have no gossip neighbours yet.
 #[test]
 fn nodes_that_start_at_once_find_their_service_in_networks_about_as_large_as_the_limit() {
     let mut slowest = Duration::ZERO;
@@ -206,11 +204,11 @@ fn nodes_of_an_older_version_are_found_and_find_their_service() {
     world.adds_old = false;
     let (new, later) = join(&mut world, 4);
     eprintln!("an old node after {took:?}, one that comes after it {later:?}");
-    // Announcements must keep both entries from expiring.
+    // Run past the expiry time. Announcements must keep the entries of `old` and `new` alive.
     world.run_for(PURGE_AFTER * 5 / 4);
     assert!(world.kin(old).contains(&new));
     assert!(world.have_each_other(old, &world.kin(old)));
-    // Unrelated peers may expire from the old node's catalog, but topic peers must not.
+    // Peers that share a topic must never be reported as departed, although other peers may be.
     for other in world.kin(old).into_iter().chain([old]) {
         let kin: Vec<_> = world.kin(other).into_iter().map(key).collect();
         let mut events = world.nodes[other].events.iter();
@@ -259,7 +257,6 @@ fn whoever_floods_a_node_with_peers_gets_no_more_than_its_share_of_the_strangers
     };
     let before = honest(&catalog);
     assert!(catalog.len() <= 1 + OTHERS && before >= OTHERS - 1);
-    // Flood the catalog with 400 more entries from one sender, repeating each five times.
     for index in (400..800).flat_map(|index| [index; 5]) {
         tell(&mut catalog, index, 400);
     }

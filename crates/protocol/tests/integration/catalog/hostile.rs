@@ -105,7 +105,7 @@ fn bad_entries_are_refused_by_name_and_change_nothing() {
     check_entry(signed(2, 1, WALL.0, 3_000), &[Refusal::EntryTooLarge]);
     check_entry(signed(2, 1, WALL.0 + 60_000, 200), &[Refusal::FutureDated]);
     check_entry(signed(2, 1, WALL.0 - 301_000, 200), &[Refusal::Stale]);
-    // A replayed entry is ignored without a refusal.
+    // An entry that is no newer than the known one is ignored, and not reported as refused.
     check_entry(signed(1, 4, WALL.0, 200), &[]);
 }
 
@@ -229,7 +229,7 @@ fn a_newer_entry_of_this_node_in_the_network_is_reported() {
     assert_eq!(catalog.get(&key(0)).unwrap().version, version(1));
 }
 
-/// Handles `input` at 1 ms, and returns the `Superseded` versions and the messages sent.
+/// Feeds `input` to the catalog. Returns the versions it reports as superseded and what it sends.
 fn said(catalog: &mut Catalog<Keys>, input: Input) -> (Vec<Version>, Vec<(NodeKey, Message)>) {
     let mut out = Outputs::new();
     let max = catalog.max_message_bytes();
@@ -251,7 +251,7 @@ fn message(message: &Message) -> Input {
     message_from(1, message)
 }
 
-/// Returns a peer's claim to hold the given version of this node's entry.
+/// Builds an unsigned claim that the entry of the node under test exists at `version`.
 fn claim(version: Version, issued: u64) -> Item {
     Item {
         peer: key(0),
@@ -418,7 +418,6 @@ fn an_entry() -> impl Strategy<Value = Bytes> + Clone {
     ]
 }
 
-/// Generates gossip from any peer, with a valid or invalid signature.
 fn a_gossip() -> impl Strategy<Value = Gossip> + Clone {
     let network = Digest::hash(b"n");
     let parts = (

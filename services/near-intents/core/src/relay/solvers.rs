@@ -17,9 +17,9 @@ use {
 /// A kind of event that a solver can subscribe to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
-    /// Requests for quotes: `quote`.
+    /// Requests for quotes. Solvers subscribe to this topic by the name `quote`.
     Requests,
-    /// Settlements of quotes: `quote_status`.
+    /// Settlements of quotes. Solvers subscribe to this topic by the name `quote_status`.
     Settlements,
 }
 
@@ -29,12 +29,12 @@ pub enum Topic {
 /// published sample solver expects the method `event`, with the data in `params.data`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shapes {
-    /// Sends each event in both formats. A solver ignores the method that it does not know.
+    /// Sends each event twice, as `subscribe` and as `event`. Solvers ignore the unknown method.
     #[default]
     Both,
-    /// Uses the method `subscribe`, as the relay's documentation does.
+    /// Sends events with the JSON-RPC method `subscribe`, as the NEAR relay's documentation shows.
     Subscribe,
-    /// Uses the method `event`, as the sample solver expects.
+    /// Sends events with the JSON-RPC method `event`, as NEAR's sample solver expects.
     Event,
 }
 
@@ -202,7 +202,7 @@ impl Session {
     }
 }
 
-/// Parses the parameters of `quote_response`. Amounts outside the signed message are ignored.
+/// Parses the parameters of `quote_response`, keeping only the quote id and the signed message.
 fn quote(method: Method) -> Result<(Hash, Signed), Problem> {
     let Response {
         quote_id,

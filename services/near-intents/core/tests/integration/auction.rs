@@ -11,7 +11,7 @@ use {
     },
 };
 
-/// A test auction with user Alice (1) and solvers Bob (2) and Carol (3), who hold 1,000 per token.
+/// An auction with user Alice (1) and solvers Bob (2) and Carol (3). Each has 1,000 of every token.
 struct Market {
     auction: Auction,
     now_ms: u64,
@@ -287,7 +287,8 @@ fn three_intents_that_complement_each_other_need_no_solver() {
         };
         market.run(Command::Observe { position, news });
     }
-    // A ring never contains an account twice, or an account that another participant excludes.
+    // A ring, which is a cycle of intents that satisfy each other, never contains an account twice,
+    // or an account that another participant excludes.
     market.publish(&swap(1, 2, &ether, &dollars), Terms::default());
     let picky = Terms {
         excluded: [wallet(3).account().clone()].into(),
@@ -555,7 +556,7 @@ fn an_intent_waits_for_its_deadline_or_for_so_many_rounds() {
     assert_eq!(market.winner(&patient), *wallet(2).account());
 }
 
-/// Windows are extended because solvers cannot submit quotes while the group has no leader.
+/// Solvers cannot quote while the group has no leader, so an outage extends the time for quoting.
 #[test]
 fn an_outage_prolongs_windows_once() {
     let mut market = Market::new();
@@ -613,7 +614,7 @@ fn limits_hold_and_are_told() {
     let refused = market.run(Command::Ask(second.clone()));
     let (subject, why) = (second.id(), Refusal::TooMany);
     assert_eq!(refused, [Event::Refused { subject, why }]);
-    // Only the best two of these four quotes are kept, leaving capacity for two more overall.
+    // Only the best two of these four quotes are kept, so the auction has room for two more.
     for (number, extra) in [(1, 4), (2, 1), (3, 3), (4, 2)] {
         market
             .quote(buys[0].hash(), &sell(2, number, extra))

@@ -57,7 +57,7 @@ impl Relay {
         self.auction.settlements(0, 1).next().unwrap().clone()
     }
 
-    /// Publishes as a gateway does, and returns the `result`.
+    /// Handles a JSON-RPC publish call as a gateway would, and returns the response's `result`.
     fn publish(&mut self, method: &str, params: &Value) -> Value {
         let Call::Publish(publish) = call(method, params).unwrap() else {
             panic!("another call");
@@ -152,7 +152,6 @@ fn trade(person: u8, number: u64, changes: &[(&str, i128)]) -> Value {
     serde_json::from_str(&wallet.sign(&payload).to_json()).unwrap()
 }
 
-/// Follows one swap from end to end, through the messages of the wallet and the solver.
 #[test]
 fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     let mut relay = Relay::new();
@@ -187,7 +186,6 @@ fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     assert_shape("quote event, as in the sample solver", event);
     assert_shape("quote event, as documented", documented);
 
-    // The solver signs the input amount from the quote request.
     let wanted = &event["params"]["data"];
     let takes = wanted["exact_amount_in"].as_str().unwrap().parse().unwrap();
     let signed = trade(
@@ -220,7 +218,6 @@ fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     let quotes = ask.answer(&offers, Basis::User, relay.fee());
     assert_shape("quote", &quotes);
 
-    // The wallet signs the amounts of the quote, and nothing else.
     let amount = |name: &str| quotes[0][name].as_str().unwrap().parse::<i128>().unwrap();
     let changes = [
         (usdc(), -amount("amount_in")),
@@ -258,7 +255,7 @@ fn a_wallet_and_a_solver_of_the_relay_trade_with_each_other() {
     assert_shape("quote_status event", &serde_json::from_str(event).unwrap());
 }
 
-/// Clients that calculate the verifier's fee themselves use the amounts that the solver signs.
+/// If the client accounts for the fee itself, solvers are asked for exactly the amount it requests.
 #[test]
 fn a_wallet_may_count_the_fee_itself() {
     let fee = Fee::from_pips(10_000).unwrap();

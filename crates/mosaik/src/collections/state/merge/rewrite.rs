@@ -9,7 +9,8 @@ use {
     bytes::Bytes,
 };
 
-/// Returns whether older mosaik versions, which ignore trailers, apply `command` identically.
+/// Returns whether `command` has the same effect on older mosaik versions, which ignore the
+/// metadata (trailer) that follows the operation.
 pub(crate) fn is_portable<S: State>(command: &[u8]) -> bool {
     match postcard::take_from_bytes::<Command<'_, S::Operation<'_>>>(command) {
         Ok((Command::Guarded(..) | Command::RaiseTokens(_), _)) => false,
@@ -26,7 +27,7 @@ pub(crate) struct Rewriter<S> {
 }
 
 impl<S: State> Rewriter<S> {
-    /// Applies the next command to the copy, to learn its effect.
+    /// Applies the next command to this rewriter's copy of the state and records what it changed.
     pub(crate) fn apply(&mut self, command: &[u8], cx: Cx) {
         let mut notes = Notes::default();
         self.content.apply(command, cx, &mut notes);
@@ -53,7 +54,8 @@ impl<S: State> Rewriter<S> {
                 earlier.last().map(|(_, item)| item.clone())
             };
             room += command.len();
-            // If the replaced items make the command too large, rewrite it without them.
+            // First try to include the items that the write replaced (`found`). If the result does
+            // not fit in `room`, try again without them.
             let mut attempts = [found.as_deref(), None].into_iter().map(|found| {
                 let past = Past {
                     found,
@@ -79,8 +81,8 @@ impl<S: State> Rewriter<S> {
         timeline: &Timeline<'_, S>,
     ) -> Vec<u8> {
         let (schema, operation, trailer) = match postcard::take_from_bytes(command) {
-            // Drop the fencing token, which this side has already checked. The winning side may
-            // have issued different tokens, and this token could block their holders' writes.
+            // Drop the fencing token, which the losing side has already checked. The winning side
+            // issued its own tokens, and a higher one from here could lock out their holders.
             Ok((
                 Command::Operate(schema, operation)
                 | Command::Fenced(_, schema, operation)
@@ -104,7 +106,8 @@ impl<S: State> Rewriter<S> {
                 }
                 carried
             }),
-            // Only report the write: an earlier merge rejected it, or its outcome is unknown.
+            // An earlier merge rejected this write, or its outcome is unknown, so report it as a
+            // conflict instead of applying it.
             (_, trailer) => Some(Carried {
                 trailer: Trailer {
                     ttls: Vec::new(),
@@ -119,7 +122,7 @@ impl<S: State> Rewriter<S> {
         )
     }
 
-    /// Builds a command that makes the winning side's future tokens exceed all tokens issued here.
+    /// Builds a command that raises the winning side's fencing tokens above the losing side's.
     fn raise_tokens(&self, past: Past<'_>) -> Vec<u8> {
         let timers = self.content.state.timers().filter(|_| past.can_guard);
         Self::pack(&timers.map_or(Command::Tick, |timers| {
@@ -127,7 +130,8 @@ impl<S: State> Rewriter<S> {
         }))
     }
 
-    /// Converts `command` so that it is reported as a conflict and not applied. Never adds bytes.
+    /// Converts `command` into one that is only reported as a conflict, and not applied. The result
+    /// is never longer than `command`.
     fn displace(command: &[u8]) -> Vec<u8> {
         Self::pack(&match postcard::from_bytes(command) {
             Ok(

@@ -1,4 +1,4 @@
-//! Merges cells. Every write becomes a compare-exchange.
+//! Merges cells by turning each write of the losing side into a compare-exchange.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},

@@ -18,22 +18,19 @@ use {
     tracing::subscriber::NoSubscriber,
 };
 
-/// Public bootstrap nodes.
 const PUBLIC_NODES: [&str; 4] = [
     "router.bittorrent.com:6881",
     "dht.transmissionbt.com:6881",
     "dht.libtorrent.org:25401",
     "relay.pkarr.org:6881",
 ];
-/// Timeouts for name resolution and DHT operations.
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of distinct values read from a slot.
 const MAX_VALUES: usize = 16;
-/// Maximum number of addresses read per lookup.
 const MAX_ADDRESSES: usize = 4_096;
-/// The highest sequence number, which prevents anyone from overwriting the slot.
+/// The highest possible sequence number. A DHT value stored with it cannot be overwritten.
 const MAX_SEQUENCE: i64 = i64::MAX;
 
 /// A client of the DHT, with a thread of its own.
@@ -121,7 +118,6 @@ impl Table for Mainline {
     }
 }
 
-/// Collects up to `max_items` distinct items, until the stream ends or times out.
 async fn collect<T: Ord>(answers: impl Stream<Item = Vec<T>>, max_items: usize) -> Vec<T> {
     let mut items = Vec::new();
     let mut answers = core::pin::pin!(answers);

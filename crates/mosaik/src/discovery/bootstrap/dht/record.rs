@@ -20,11 +20,9 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Maximum number of IP addresses in a record.
 const MAX_ADDRESSES: usize = 8;
-/// Maximum length of a relay URL.
 const MAX_URL_BYTES: usize = 200;
-/// The nonce gives each record a distinct keystream.
+/// Size of the nonce, which ensures that each record is encrypted with a different keystream.
 const NONCE_BYTES: usize = 16;
 
 /// Where a node can be reached.
@@ -34,7 +32,6 @@ pub(super) struct Record {
     pub(super) issued: UnixMillis,
 }
 
-/// A record and its signature.
 #[derive(Serialize, Deserialize)]
 struct Signed {
     record: Bytes,
@@ -45,7 +42,6 @@ impl Versioned for Signed {
     const VERSION: u16 = 1;
 }
 
-/// Why a slot's content was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RecordError {
     #[error("not a record: {0}")]
@@ -59,7 +55,7 @@ pub(super) enum RecordError {
 }
 
 impl Record {
-    /// The BEP 44 value limit, minus the length prefix.
+    /// Maximum record size: the DHT's limit of 1,000 bytes (BEP 44), minus a 4-byte length prefix.
     pub(super) const MAX_BYTES: usize = 996;
     /// Maximum age of a record, well above the republish interval. Also the tolerance for future
     /// timestamps, so that nodes with skewed clocks still connect and report the skew.
@@ -207,7 +203,7 @@ fn is_public_v4(address: Ipv4Addr) -> bool {
         || address.is_loopback()
         || address.is_link_local()
         || address.is_documentation()
-        // "This network", carrier-grade NAT, protocol assignments and benchmarking.
+        // In order: 0.0.0.0/8, carrier-grade NAT, IETF protocol assignments and benchmarking.
         || a == 0
         || (a == 100 && b & 0xc0 == 64)
         || (a == 192 && b == 0 && c == 0)

@@ -36,10 +36,10 @@ pub enum LogReplaySyncMessage<C: Command> {
         range: IndexRange,
         /// The commands and their terms, in order.
         entries: Vec<(Encoded<C>, Term)>,
-        /// The commands' committed times, run-length encoded. Empty if unknown.
+        /// The commands' timestamps, as `(time, number of consecutive commands)`. Empty if unknown.
         times: Vec<(UnixMillis, u32)>,
     },
-    /// Requests a snapshot that covers at least this command.
+    /// Requests a snapshot that includes all commands up to at least this index.
     StateRequest(Index),
     /// Describes a snapshot that can be fetched from the sender.
     StateResponse {
@@ -50,7 +50,7 @@ pub enum LogReplaySyncMessage<C: Command> {
         /// The hashes of the snapshot's parts, in order.
         parts: Vec<UniqueId>,
     },
-    /// The sender cannot currently provide such a snapshot.
+    /// The sender has no snapshot available that is as recent as the `StateRequest` asked for.
     StateUnavailable,
     /// Requests the snapshot part with this hash.
     PartRequest(UniqueId),

@@ -114,8 +114,8 @@ pub(crate) struct World {
     pub(crate) topics_of: fn(usize) -> Vec<Topic>,
     /// If set, nodes bootstrap from a random peer instead of node 0.
     pub(crate) any_contact: bool,
-    /// The fraction of nodes without a common topic that receive a broadcast. A lower value speeds
-    /// up the simulation without changing the broadcast's counted cost.
+    /// The probability that a broadcast is delivered to a node that shares no topic with its
+    /// sender. Lower values speed up the simulation, and do not affect the traffic counted.
     pub(crate) hearing: f64,
     /// If set, newly added nodes run the older version.
     pub(crate) adds_old: bool,
@@ -190,7 +190,6 @@ impl World {
         delay
     }
 
-    /// Returns a node's wall-clock time.
     pub(crate) fn wall(&self, index: usize) -> UnixMillis {
         let right = WALL_AT_ZERO + self.now.as_millis();
         UnixMillis(right.saturating_add_signed(self.nodes[index].ahead))
@@ -518,7 +517,6 @@ impl World {
         }
     }
 
-    /// Processes all events up to `end`.
     pub(crate) fn run_until(&mut self, end: Instant) {
         while let Some(Reverse((when, id))) = self.queue.peek().copied() {
             if when > end {
