@@ -76,7 +76,6 @@ impl Certificate {
             && is_signed_by(&self.der, issuer.key(), algorithm)
     }
 
-    /// Returns the DER-encoded issuer name.
     pub(crate) fn issuer(&self) -> Option<Vec<u8>> {
         self.parsed.tbs_certificate().issuer().to_der().ok()
     }

@@ -15,11 +15,11 @@ pub(crate) const NETWORK: &str = "mosaik-bench";
 const DISCOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time for background work to finish before memory is measured.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// Nodes started before the baseline reading, to exclude one-time allocations.
+/// Nodes started before the first memory reading, to exclude one-time allocations.
 const FIRST_NODES: usize = 4;
 /// Number of nodes over which memory use is averaged.
 const IDLE_NODES: usize = 64;
-/// Streams opened before the baseline reading.
+/// Streams opened before the first memory reading, to exclude one-time allocations.
 const FIRST_STREAMS: usize = 8;
 /// Number of subscriptions over which memory use is averaged.
 const IDLE_STREAMS: usize = 512;
@@ -27,7 +27,6 @@ const IDLE_STREAMS: usize = 512;
 /// The argument that makes a child process run one measurement and print the result.
 pub(crate) const CHILD: &str = "--memory-of";
 
-/// Starts a node on loopback, optionally bootstrapping from `peer`.
 pub(crate) async fn start(peer: Option<&Network>) -> Network {
     let mut discovery = discovery::Config::builder();
     if let Some(peer) = peer {
@@ -166,7 +165,6 @@ async fn subscribe(
     }
 }
 
-/// Resident memory of this process in kibibytes.
 pub(crate) fn resident_kib() -> f64 {
     let status =
         std::fs::read_to_string("/proc/self/status").expect("measuring memory requires /proc");

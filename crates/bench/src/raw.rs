@@ -15,14 +15,13 @@ use {
 };
 
 const ALPN: &[u8] = b"mosaik-bench/raw";
-/// The raw throughput, in bytes per second, that throughput goals assume. Goals are scaled by the
-/// measured raw throughput to compensate for machine speed and load.
+/// The raw iroh throughput, in bytes per second, for which the benchmarks' target rates were set.
+/// On a slower or faster machine, the targets are scaled in proportion to its raw throughput.
 pub(crate) const RAW_BYTES_AT_GOAL: f64 = 900e6;
 /// Size of each write in the throughput benchmark.
 const WRITE_BYTES: usize = 64 << 10;
 /// Size of each message in the latency benchmarks.
 pub(crate) const PING_BYTES: usize = 64;
-/// Number of round trips before sampling starts.
 const WARM_UP_PINGS: usize = 200;
 
 /// Measures the throughput of a new connection in bytes per second.
@@ -41,7 +40,6 @@ pub(crate) async fn raw_round_trip(window: Duration) -> f64 {
     median
 }
 
-/// Two connected endpoints.
 struct Pair {
     dialled: Connection,
     accepted: Connection,

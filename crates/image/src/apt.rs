@@ -21,7 +21,6 @@ use {
 /// How long the package index of a custom sources list is reused before it is updated.
 const INDEX_MAX_AGE: Duration = Duration::from_hours(24);
 
-/// Runs apt to find and download packages.
 #[derive(Debug)]
 pub(crate) struct Apt {
     /// The cache directory for downloaded packages.
@@ -109,7 +108,7 @@ impl Apt {
         let digest = digest.strip_prefix("SHA256:").ok_or_else(unreadable)?;
         let path = self.directory.join(file);
         if !path.exists() || read_checked(&path, digest).is_err() {
-            // Remove any corrupt file first, because apt keeps a file that has the right length.
+            // Delete any corrupt cached file: apt skips the download if the file's length is right.
             match fs::remove_file(&path) {
                 Err(why) if why.kind() != ErrorKind::NotFound => {
                     return Err(Error::file(&path)(why));

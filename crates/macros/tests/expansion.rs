@@ -378,7 +378,7 @@ stream!(consumer OnlyConsumer = u8, "one-sided");
 // `producer` is an ordinary type name unless another identifier follows it.
 stream!(producer = u8, "called producer");
 
-/// Fallback methods. Calling one compiles only if the macro did not also generate that side.
+/// Proves that the macro did not generate a method: if it had, calling it would be ambiguous.
 trait Absent {
     fn producer() {}
     fn consumer() {}

@@ -61,7 +61,6 @@ impl World {
         world
     }
 
-    /// Processes inputs until the inbox is empty or `enough` returns true.
     fn work(&mut self, mut enough: impl FnMut(&Self) -> bool) {
         while let Some((id, input)) = self.inbox.pop_front() {
             self.cores[id].handle(self.now, input, &mut self.out);

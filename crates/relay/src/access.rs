@@ -20,12 +20,11 @@ pub enum Access {
     Tickets {
         /// The policy that validates tickets.
         policy: Box<Jwt>,
-        /// The allowed networks. If empty, every audience is allowed and forms its own network.
+        /// The allowed networks. If empty, any `aud` is accepted, and each is a separate network.
         networks: Vec<Digest>,
     },
 }
 
-/// The result of admitting a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Admission {
     /// The client's network. A client can reach only clients in the same network.

@@ -77,7 +77,8 @@ impl Image {
             Record::Core(Write::HardState(bytes)) => {
                 let before = core::mem::take(&mut self.hard);
                 self.hard = HardState::decode(bytes.clone()).expect("stored hard state decodes");
-                // A direct switch to another lineage inherits the log, so the snapshot stays valid.
+                // A member that moves straight to another lineage keeps its log, so relabel its
+                // snapshot as belonging to the new lineage.
                 if !self.hard.lineage.is_none()
                     && let Some(snapshot) = &mut self.snapshot
                     && snapshot.lineage == before.lineage
@@ -146,8 +147,9 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates a disk from an old copy. The decoded member id is cleared until the next hard state
-    /// is written, so that invariants do not mistake the copy for that member's current disk.
+    /// Creates a disk from a backup. `hard.member` is cleared until the node next writes its hard
+    /// state, so that the invariant checks do not mistake the backup for that member's current
+    /// disk.
     pub fn put_back(mut copy: Image) -> Self {
         copy.hard.member = Member::default();
         Self {

@@ -16,11 +16,11 @@ use crate::{
 /// Selects the unsynced writes that survive a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced {
-    /// None of them.
+    /// All unsynced writes are lost.
     Lost,
-    /// A random prefix.
+    /// The unsynced writes survive up to a random point, and the later ones are lost.
     Torn,
-    /// All of them.
+    /// All unsynced writes survive.
     Kept,
 }
 
@@ -52,7 +52,7 @@ pub enum Fault {
     Divide(Division),
     /// All paths work again.
     Heal,
-    /// Message loss, duplication and delay change.
+    /// The network switches to the given settings for message loss, duplication and delay.
     Weather(Weather),
     /// A node's process ends at once.
     Crash(usize, Unsynced),
@@ -70,11 +70,11 @@ pub enum Fault {
     /// A second process starts with a node's key and a copy of its disk. The second field selects
     /// the current content or a backup, and wraps around if it is out of range.
     Duplicate(usize, usize),
-    /// A node's link switches between the original process and its duplicate.
+    /// While two processes run with the same key, the given node reconnects from one to the other.
     Mislead(usize),
     /// The duplicate process stops permanently.
     EndDuplicate,
-    /// A node's clock rate changes, in thousandths of the true rate.
+    /// A node's clock starts to run at the given rate, where 1000 is real time.
     Rate(usize, u32),
     /// A node's clock jumps forward.
     Jump(usize, Nanos),
@@ -110,7 +110,6 @@ pub struct View {
     pub duplicate: bool,
 }
 
-/// The fault kinds that a profile can enable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Divide,
@@ -127,7 +126,7 @@ enum Kind {
     Disk,
 }
 
-/// The kinds that share one probability of being enabled. `Duplicate` is drawn separately.
+/// The fault kinds that a run enables at random, except `Duplicate`, which has its own odds.
 const KINDS: [Kind; 11] = [
     Kind::Divide,
     Kind::Weather,
@@ -220,7 +219,7 @@ impl Nemesis {
         self.fault(kind, victim, view)
     }
 
-    /// May choose a fault for `node`, which has just acted as leader.
+    /// Called right after `node` has acted as leader. Occasionally returns a fault aimed at it.
     pub fn provoked(&mut self, now: Nanos, node: usize, view: &View) -> Option<Fault> {
         if !self.hunting || now < self.quiet_until || !self.rng.chance(self.hunt_chance) {
             return None;
@@ -312,7 +311,6 @@ pub fn divide(
     let len = network.len();
     let others = |node: usize| {
         let mut others: Vec<usize> = (0..len).filter(|other| *other != node).collect();
-        // Sort members before non-members.
         others.sort_by_key(|other| !members.contains(other));
         others
     };

@@ -34,7 +34,7 @@ pub(crate) enum Seat {
 pub(crate) enum Notice {
     Open(Verified),
     Asked(Request),
-    /// A request or intent received a quote, or a request's window closed.
+    /// The request or intent with this hash received a quote, or the request stopped taking quotes.
     Quoted(Hash),
     Update(Hash, Status),
     Settled {

@@ -98,8 +98,8 @@ fn progressed(settlement: &Settlement, now_ms: u64) {
     }
 }
 
-/// Returns the counterparty's bonus as a percentage of the amount that the user asked for. Returns
-/// `None` unless the settlement has two parties and the user buys one token.
+/// Returns how much extra the user received, as a percentage of the amount that the user asked for.
+/// Returns `None` unless the settlement has two parties and the user buys one token.
 fn improvement(settlement: &Settlement) -> Option<f64> {
     let [user, other] = &settlement.members[..] else {
         return None;
@@ -126,7 +126,6 @@ pub(crate) fn ineffective() {
     counter!("near_intents_ineffective_total").increment(1);
 }
 
-/// Counts a gateway response by its HTTP status.
 pub(crate) fn answered(status: u16) {
     counter!("near_intents_gateway_answers_total", "status" => status.to_string()).increment(1);
 }

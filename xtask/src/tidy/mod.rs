@@ -14,7 +14,6 @@ use {
     },
 };
 
-/// One broken rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Violation {
     /// The location of the violation: a file and line, or a package name.

@@ -127,7 +127,6 @@ impl Quote {
         &self.bytes[..self.parsed.signed_length()]
     }
 
-    /// Returns the quote's signatures and certificates.
     pub(super) fn signatures(&self) -> AuthDataV3 {
         self.parsed.auth_data.clone().into_v3()
     }

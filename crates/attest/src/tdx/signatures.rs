@@ -17,7 +17,7 @@ use {
     std::{collections::HashSet, sync::LazyLock},
 };
 
-/// Entries per cache generation. The cache holds two generations.
+/// Capacity of each of the signature cache's two sets, `latest` and `before`.
 const GENERATION_SIZE: usize = 512;
 
 /// The default `dcap-qvl` configuration, with a cache of valid signatures added.
@@ -79,7 +79,6 @@ impl SignatureVerificationAlgorithm for EcdsaP256 {
     }
 }
 
-/// Hashes length-prefixed parts.
 fn digest(parts: [&[u8]; 3]) -> [u8; 32] {
     let mut context = Context::new(&SHA256);
     for part in parts {
@@ -95,7 +94,7 @@ fn digest(parts: [&[u8]; 3]) -> [u8; 32] {
 #[derive(Default)]
 struct Cache {
     latest: HashSet<[u8; 32]>,
-    /// The previous generation. A hit moves an entry to `latest`; the rest are evicted next.
+    /// Older entries, dropped when `latest` fills up. A cache hit moves an entry back to `latest`.
     before: HashSet<[u8; 32]>,
 }
 

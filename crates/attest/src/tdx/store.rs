@@ -154,7 +154,7 @@ impl CollateralStore {
         }
         let taken = self.add(Collateral::from_json(json)?, now);
         if let Err(Refusal::CollateralFromTheFuture(_)) = taken {
-            // The local clock may be behind, so allow the same offer again later.
+            // The collateral may become valid soon, so do not ignore its next offer as a repeat.
             self.state.lock().offers.remove(&digest);
         }
         taken

@@ -21,7 +21,7 @@ use {
     },
 };
 
-/// The family that all devices belong to.
+/// The processor family id (FMSPC) of all simulated devices.
 pub(super) const FAMILY: [u8; 6] = [0x50, 0x80, 0x6f, 0, 0, 0];
 /// The signer identity (MRSIGNER) of the quoting enclave.
 pub(super) const ENCLAVE_SIGNER: [u8; 32] = [0xdc; 32];
@@ -50,9 +50,9 @@ pub struct Publication {
     pub number: u32,
     /// The status of processors with firmware version [`Publication::firmware`] or newer.
     pub status: TcbStatus,
-    /// The lowest firmware version listed.
+    /// The lowest processor firmware version for which the collateral gives a status.
     pub firmware: u8,
-    /// The lowest quoting enclave version listed.
+    /// The lowest quoting enclave version for which the collateral gives a status.
     pub enclave: u16,
     /// Serial numbers of processors that are revoked ([`Device::serial`]).
     pub revoked: Vec<u64>,
@@ -204,7 +204,7 @@ fn revocations(
     serials: &[u64],
     issuer: &CertifiedIssuer<'_, impl SigningKey>,
 ) -> Vec<u8> {
-    // Widen the list's validity to whole days, so that it never limits the collateral's validity.
+    // Widen the revocation list's validity, so that it covers that of the other collateral.
     let day =
         |time: DateTime<Utc>| date_time_ymd(time.year(), time.month() as u8, time.day() as u8);
     let starts = day(publication.starts - TimeDelta::days(1));

@@ -69,7 +69,8 @@ async fn rate(maps: &[Numbers], (tasks, each): (usize, u64), window: Duration) -
     rate
 }
 
-/// Measures entries per second on three nodes. The baseline is `goal`, scaled to machine speed.
+/// Measures the entries written per second on three nodes, and compares that with the target rate
+/// `goal`, scaled by this machine's raw iroh throughput.
 async fn against_raw(what: (usize, u64), at_leader: bool, goal: f64, window: Duration) -> Outcome {
     let raw = raw_rate(None, window).await;
     let maps = Maps::open(3, 0, None).await;
@@ -95,7 +96,7 @@ pub(super) async fn extends(window: Duration) -> Outcome {
 /// Measures the write rate with watchers, relative to the rate without.
 pub(super) async fn watched(window: Duration) -> Outcome {
     let maps = Maps::open(3, 0, None).await;
-    // Measure the baseline first: once watched, a map keeps recording changes.
+    // Measure without watchers first, because a map that was ever watched keeps recording changes.
     let alone = rate(&maps.maps, (CONCURRENCY, 1), window).await;
     let told = Counter::default();
     let watchers: Vec<_> = (0..WATCHERS)

@@ -64,8 +64,8 @@ where
     Outcome::against(median(&mut samples), raw)
 }
 
-/// Measures the throughput of concurrent calls with `each` commands per call, in a group of `count`
-/// members. The baseline is `goal`, scaled to machine speed.
+/// Measures the throughput of concurrent calls of `each` commands in a group of `count` members.
+/// The result is compared with the target rate `goal`, scaled to this machine's speed.
 pub(super) async fn waiting<F>(
     (count, at_leader, each): (usize, bool, usize),
     goal: f64,

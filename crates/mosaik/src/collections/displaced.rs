@@ -1,4 +1,4 @@
-//! [`Displaced`]: a write that a merge could not carry over.
+//! [`Displaced`]: a write that was discarded when two diverged copies of a collection merged.
 
 use super::{
     Version,
@@ -19,8 +19,8 @@ pub struct Displaced<T> {
     pub version: Version,
     /// The entries that the write had inserted or updated, with their new values.
     pub written: Vec<T>,
-    /// The entries that the write had removed. Except in a vector, they have the values that the
-    /// winning side kept.
+    /// The entries that the discarded write had removed. For all collections but vectors, each
+    /// entry has the value that it has in the copy that won the merge.
     pub removed: Vec<T>,
 }
 

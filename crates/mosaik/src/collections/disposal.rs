@@ -15,14 +15,14 @@ use {
     std::{io, sync::Arc, time::UNIX_EPOCH},
 };
 
-/// How far ahead of the current token the floor is raised, to save disk writes.
+/// The stored bound on fencing tokens is raised this far ahead, so most tokens need no disk write.
 const RESERVED_TOKENS: u64 = 1 << 10;
 
 /// Keeps a lock's tokens increasing after it is erased, using the node's stored [`TokenFloor`].
 #[derive(Clone)]
 pub(super) struct Disposal {
     floor: Arc<TokenFloor>,
-    /// The floor when the lock was opened. No erased lock has issued a higher token.
+    /// The value of `floor` when the lock was opened. No lock erased earlier issued a higher token.
     inherited: u64,
 }
 
@@ -33,11 +33,11 @@ fn latest_token<S: State>(content: &Content<S>) -> u64 {
 }
 
 impl Disposal {
-    /// Allows the group to be erased if it stops while the lock is free. Returns `None` if the node
-    /// has no token floor.
+    /// Arranges for the lock's data to be erased if its group stops while nobody holds the lock.
+    /// Returns `None` if the node has no `TokenFloor` to keep later tokens from going backwards.
     pub(super) fn new<S: State>(network: &Network, shared: &Replicated<S>) -> Option<Self> {
         let floor = network.groups().token_floor()?;
-        // Never erase a lock with a higher `min_voters`: its stored state prevents a split brain.
+        // Erase only if `min_voters` is 1. Otherwise the stored state must prevent a split brain.
         if shared.group.config().consensus().min_voters == 1 {
             let (store, floor) = (Arc::clone(&shared.store), Arc::clone(&floor));
             shared.group.dispose_if(move |last| {
@@ -51,7 +51,8 @@ impl Disposal {
         Some(Self { floor, inherited })
     }
 
-    /// Ensures that new tokens exceed the floor, even if the clock is slow. Call before acquiring.
+    /// Ensures that new tokens exceed those of erased locks, even if the clock has been set back.
+    /// Call this before acquiring the lock.
     pub(super) async fn lift<S: State>(&self, shared: &Replicated<S>) -> Result<(), Error<()>> {
         let now = UNIX_EPOCH.elapsed().map_or(0, millis);
         if now > self.inherited / TOKENS_PER_MS
@@ -67,7 +68,8 @@ impl Disposal {
             .map_err(|error| Error::of_command(error, ()))
     }
 
-    /// Persists a floor above `token`, with a margin for later commands. Call after acquiring.
+    /// Stores a bound above `token` on disk, so that tokens keep increasing if the lock is erased.
+    /// Call this after acquiring the lock.
     pub(super) async fn cover(&self, token: u64) {
         if self.floor.get() >= token.saturating_add(RESERVED_TOKENS / 2) {
             return;

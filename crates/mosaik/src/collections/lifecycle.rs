@@ -14,11 +14,11 @@ use {
 
 /// What deleting does to a collection's content.
 pub(super) enum Deletion<O> {
-    /// This operation clears the content on every node.
+    /// Deleting executes the given operation, which clears the content on every node.
     Clear(O),
-    /// The content cannot be cleared, so deleting it requires that there are no other members.
+    /// The content cannot be cleared (`Once`), so only the last remaining member may delete it.
     IfAlone,
-    /// Lock holders rely on the content, so deletion requires it to be empty.
+    /// The collection may be deleted only while empty. Used for locks, which must not be held.
     IfEmpty,
 }
 
@@ -50,7 +50,7 @@ deletion! {
 impl<S: Delete> Replicated<S> {
     pub(super) async fn leave(&self) -> Result<(), ManageError> {
         if self.group.is_voter().await? {
-            // Confirm a majority first. Without one, the others would keep counting this voter.
+            // Check for a majority first, because removing this voter requires one.
             self.confirm_majority().await?;
             if self.status().voters().count() == 1 && self.len() > 0 {
                 return Err(ManageError::LastVoter);

@@ -110,7 +110,6 @@ impl Encoded {
         }
     }
 
-    /// Iterates in insertion order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
         starts

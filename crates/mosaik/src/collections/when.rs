@@ -10,10 +10,9 @@ use {
     std::sync::Arc,
 };
 
-/// A read barrier. Yields `true` if this replica has applied all earlier commits.
+/// A future that waits for this replica to apply all writes committed so far. `false` on failure.
 pub(super) type ReadBarrier = Pin<Box<dyn Future<Output = bool> + Send + Sync>>;
 
-/// Retry delay after a read barrier fails.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Futures that resolve when a condition of a collection holds on this node.
@@ -23,7 +22,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 #[derive(Clone)]
 pub struct When {
     group: groups::When,
-    /// For voting writers: how long `online` waits for a ticket once this node is refused.
+    /// How long the group must keep refusing this node's tickets before `online` stops waiting. Set
+    /// only for writers that vote.
     refusal_grace: Option<Duration>,
     read_barrier: Arc<dyn Fn() -> ReadBarrier + Send + Sync>,
 }
@@ -94,7 +94,7 @@ impl When {
         async move {
             loop {
                 this.group.online().await;
-                // Wait for a read barrier, because an online replica may still lag behind.
+                // An online replica may still lag, so wait until it has applied all earlier writes.
                 if (this.read_barrier)().await {
                     return;
                 }

@@ -1,7 +1,8 @@
 //! [`EventQueue`]: buffers catalog events until the snapshot reflects them.
 //!
-//! Applications subscribe first and then read the snapshot. If an event preceded its snapshot, an
-//! application that subscribed in between would miss the change.
+//! Applications subscribe to events and then read the catalog snapshot. If an event were sent
+//! before the snapshot is updated, an application that starts in between would see the change in
+//! neither.
 
 use {
     super::{AnnounceEvent, Event},
@@ -65,7 +66,6 @@ impl EventQueue {
     }
 }
 
-/// Builds and sends an event only if there are receivers.
 fn emit<T>(receivers: &broadcast::Sender<T>, event: impl FnOnce() -> Option<T>) {
     if receivers.receiver_count() > 0
         && let Some(event) = event()

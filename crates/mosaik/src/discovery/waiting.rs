@@ -7,7 +7,7 @@
 //! group      waiting::for_members(&discovery, membership, ..)     when it is joined
 //! ```
 //!
-//! Each spawns a task, which logs nothing if the wait ends or is abandoned within three seconds.
+//! Each function spawns a task, which stays silent if the wait is over within three seconds.
 
 use {
     crate::{
@@ -143,7 +143,8 @@ fn explain<T: Send + Sync + 'static>(
     explain_if(discovery, move || Some(need), delay, state, is_met);
 }
 
-/// Warns unless `state` satisfies `is_met` within `delay`, or `need` then returns `None`.
+/// Waits up to `delay` for `state` to satisfy `is_met`. On timeout, calls `need` to learn what is
+/// missing, and logs a warning if it returns `Some`.
 fn explain_if<T: Send + Sync + 'static>(
     discovery: &Discovery,
     need: impl FnOnce() -> Option<Need> + Send + 'static,
@@ -330,7 +331,6 @@ mod tests {
         PeerEntry::starting_now(NetworkId::from("net"), EndpointAddr::new(peer))
     }
 
-    /// Builds a catalog that contains `others`.
     fn catalog_with(others: impl IntoIterator<Item = PeerEntry>) -> Catalog {
         let local = entry(0).sign(&SecretKey::from_bytes(&[0; 32])).unwrap();
         let mut catalog = Catalog::new(Arc::new(local));

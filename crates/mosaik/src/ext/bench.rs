@@ -13,7 +13,7 @@ use {
     },
 };
 
-/// Times repeated admission checks of this node with a cached verdict.
+/// Measures how long `rounds` admission checks take when the validator's result is already cached.
 #[doc(hidden)]
 pub async fn time_of_known_verdicts(
     network: &Network,

@@ -1,6 +1,6 @@
-//! Features of lower layers that need a [`Network`](crate::Network) or a collection.
+//! Extensions to lower-level modules that depend on a [`Network`](crate::Network) or a collection.
 //!
-//! The module that a feature extends re-exports its public items.
+//! Each extension's public items are re-exported from the module that it extends.
 
 #[cfg(feature = "bench")]
 pub(crate) mod bench;

@@ -24,11 +24,11 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Requests up to this size are inlined in the handshake, which is read before admission.
+/// Requests up to this size are sent as part of the handshake. The limit is small because the
+/// handler reads the handshake before it has admitted the caller.
 const MAX_INLINE_BYTES: usize = 8 << 10;
 /// Buffer capacity for a typical request header.
 const ASK_BYTES: usize = 128;
-/// Size of a frame header.
 const HEAD_BYTES: usize = 5;
 
 /// The request header.
@@ -37,9 +37,9 @@ pub(super) struct Ask {
     /// The remaining timeout, if any. It is relative, so clocks need not agree.
     pub(super) remaining_us: Option<u64>,
     pub(super) request_bytes: u32,
-    /// `Types::fingerprint` of the caller.
+    /// A fingerprint of the function's types as the caller defines them, to detect a mismatch.
     pub(super) types: u64,
-    /// `Types::to_wire` of the caller, if the handler has asked for it.
+    /// An encoded description of the caller's types. Sent only if the handler has asked for it.
     pub(super) described: Option<Bytes>,
     /// The idempotency key.
     pub(super) key: Option<Digest>,
@@ -52,7 +52,6 @@ impl Versioned for Ask {
     const VERSION: u16 = 1;
 }
 
-/// A malformed request header.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AskError {
     #[error("truncated request header")]
@@ -64,7 +63,8 @@ pub(super) enum AskError {
 }
 
 impl Ask {
-    /// Returns the handshake and the rest of the request.
+    /// Encodes the handshake, and returns it with the bytes to send after it. A small `request`
+    /// goes inside the handshake, and a large one follows it.
     pub(super) fn encode(&self, request: &Bytes) -> Result<(Bytes, Bytes), EncodeError> {
         let front = if request.len() <= MAX_INLINE_BYTES {
             request.len()
@@ -117,7 +117,6 @@ impl Reply {
         bytes.freeze()
     }
 
-    /// Returns `None` for malformed input.
     pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
         let load = bytes.try_get_u32_le().ok()?;
         Some(Self {
@@ -178,7 +177,8 @@ impl Head {
 }
 
 impl Frame {
-    /// Appends the frame to `front`. A large value is returned as the second chunk, uncopied.
+    /// Returns two chunks to send: `front` with the frame appended, and an empty one. To avoid a
+    /// copy, a large value is not appended but becomes the second chunk.
     pub(super) fn encode(self, mut front: BytesMut) -> [Bytes; 2] {
         let (kind, value) = match self {
             Self::Answer(value) => (0, value),
@@ -197,7 +197,6 @@ impl Frame {
     }
 }
 
-/// Reads the frames of an answer.
 #[derive(Debug)]
 pub(super) struct Frames {
     reader: Reader,

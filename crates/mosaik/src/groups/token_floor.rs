@@ -1,7 +1,7 @@
 //! [`TokenFloor`]: a durable lower bound for the fencing tokens of new locks.
 //!
-//! A new lock derives its fencing tokens from the clock. The floor keeps them above those of an
-//! erased lock with the same name even if the clock has been set back.
+//! A new lock derives its fencing tokens from the clock. If a lock is erased and created again
+//! after the clock was set back, this bound keeps its new tokens above its old ones.
 
 use {
     core::sync::atomic::{AtomicU64, Ordering},
@@ -13,7 +13,7 @@ use {
     },
 };
 
-/// Holds the floor as a decimal number.
+/// The name of the file that stores the lower bound for fencing tokens, as a decimal number.
 const FILE: &str = "token-floor";
 
 /// A durable number that only grows.
@@ -21,7 +21,7 @@ const FILE: &str = "token-floor";
 pub(crate) struct TokenFloor {
     directory: PathBuf,
     stored: AtomicU64,
-    /// The highest requested floor, so that concurrent callers share one write.
+    /// The highest value passed to `raise`. Writing it serves all concurrent callers at once.
     wanted: AtomicU64,
     writing: Mutex<()>,
 }
@@ -50,7 +50,6 @@ impl TokenFloor {
         })
     }
 
-    /// Returns the value on disk.
     pub(crate) fn get(&self) -> u64 {
         self.stored.load(Ordering::Acquire)
     }

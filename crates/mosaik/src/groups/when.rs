@@ -16,15 +16,14 @@ use {
     tokio::sync::watch,
 };
 
-/// This member's view of the leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Leadership {
     pub(crate) leader: Option<PeerId>,
     pub(crate) term: Term,
-    /// Whether this member can execute commands: there is a leader, the member has reached the
-    /// commit index that it first learned of, and its role is settled.
+    /// Whether this member can execute commands: there is a leader, the member has caught up to the
+    /// first commit index that it heard of, and it has been decided whether the member votes.
     pub(crate) online: bool,
-    /// How many more voters may fail, according to the leader.
+    /// How many more voters can fail without the group losing its majority, as the leader sees it.
     pub(crate) can_lose: Option<u32>,
 }
 
@@ -153,7 +152,7 @@ impl When {
         self.blocked(|blocked| blocked.refused_by)
     }
 
-    /// Resolves once `find` returns a value for the group's current stall or refusal.
+    /// Resolves once `find` returns `Some`. It is given the group's stall and refusal status.
     pub(crate) fn blocked<T, F>(
         &self,
         find: F,

@@ -11,7 +11,7 @@ use {
 
 /// Maximum number of names written to or read from an entry.
 const MAX_NAMES: usize = 16;
-/// Longer names are not published.
+/// Maximum length of a stream name. Longer names are not published.
 const MAX_NAME_BYTES: usize = 64;
 
 /// The names from which stream ids were derived.
@@ -31,7 +31,6 @@ impl Names {
         self.0.len() < MAX_NAMES && self.0.insert(name.to_owned())
     }
 
-    /// Returns the stream's name, if published.
     pub(crate) fn of(&self, stream: &StreamId) -> Option<&str> {
         let mut names = self.0.iter().take(MAX_NAMES).map(String::as_str);
         names.find(|name| is_printable(name) && id(name) == *stream)

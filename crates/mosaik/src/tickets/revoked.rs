@@ -18,7 +18,7 @@ pub struct NotRevoked<V> {
 }
 
 impl<V: TicketValidator> NotRevoked<V> {
-    /// Applies `list` to `validator`.
+    /// Wraps `validator` so that it also rejects the peers and tickets that `list` revokes.
     pub const fn new(validator: V, list: Revocations) -> Self {
         Self { validator, list }
     }
@@ -29,7 +29,8 @@ impl<V: TicketValidator> TicketValidator for NotRevoked<V> {
         self.validator.class()
     }
 
-    /// Leaves the revocation list out, because nodes learn of revocations at different times.
+    /// Returns the inner validator's signature. The revocation list is left out, because nodes must
+    /// agree on the signature but learn of revocations at different times.
     fn signature(&self) -> UniqueId {
         self.validator.signature()
     }

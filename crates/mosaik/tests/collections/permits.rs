@@ -91,7 +91,7 @@ async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heed
     until("it reads", || guest.get(&1) == Some('a')).await;
     assert!(within("an answer", guest.insert(1, 'x')).await.is_err());
 
-    // Make the guest's ticket valid for now. It is invalidated again below.
+    // Make the validator accept the guest's ticket until the guest has written once.
     let hour = chrono::Duration::hours(1);
     *clerks.others.lock().expect("nobody panics with it") =
         Expiration::At(chrono::Utc::now() + hour);

@@ -38,7 +38,7 @@ impl Pair {
         self.start_both(lossy, &[])
     }
 
-    /// Like `start`, but the receiver also dials nonexistent peers with these key seeds.
+    /// Like `start`, but the receiver also dials one nonexistent peer per key seed in `missing`.
     pub(crate) fn start_looking_for(&self, missing: &[u8]) -> [Process; 2] {
         self.start_both(false, missing)
     }

@@ -52,11 +52,9 @@ impl Recorder for Counted {
     }
 }
 
-/// The global recorder, installed on first use.
 static COUNTED: LazyLock<Counted> = LazyLock::new(|| {
     let counted = Counted::default();
     assert!(metrics::set_global_recorder(counted.clone()).is_ok());
-    // Exercise the recorder once, since metrics are silently dropped without one.
     metrics::counter!("test").increment(1);
     counted
 });
@@ -67,7 +65,6 @@ fn counted_network() -> Digest {
     network_id()
 }
 
-/// Returns the number of connections opened in `network`.
 fn opened(network: Digest) -> u64 {
     count(network, "mosaik.network.connections.opened", None)
 }
@@ -126,7 +123,6 @@ fn open(connections: &[Connection]) -> usize {
         .count()
 }
 
-/// Returns the close reason of each closed connection.
 fn reasons(connections: &[Connection]) -> Vec<String> {
     let closed = connections.iter().filter_map(Connection::close_reason);
     closed

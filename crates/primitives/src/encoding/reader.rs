@@ -101,7 +101,6 @@ impl<'de> Input<'de> {
         }
     }
 
-    /// Returns the number of unread bytes.
     pub(super) const fn left(&self) -> usize {
         self.rest.len()
     }
@@ -205,7 +204,7 @@ fn text(bytes: &[u8]) -> Result<&str> {
 pub(super) enum Form<'de> {
     /// The self-describing encoding.
     Named,
-    /// The compact encoding, described by a node of the writer's shape.
+    /// The compact encoding. `Id` selects the value's type within the writer's type description.
     Shaped(&'de Shape, Id),
 }
 
@@ -261,7 +260,6 @@ impl Head<'_> {
     }
 }
 
-/// The remaining elements of a sequence.
 enum Elements<'de> {
     Named,
     Counted(u64, Form<'de>),
@@ -296,7 +294,6 @@ impl<'de> Elements<'de> {
     }
 }
 
-/// The remaining entries of a map.
 enum Entries<'de> {
     Named,
     Counted(u64, Form<'de>, Form<'de>),
@@ -315,7 +312,6 @@ impl<'de> Entries<'de> {
     }
 }
 
-/// The remaining fields of a struct.
 enum Fields<'de> {
     Named,
     Shaped(&'de Shape, slice::Iter<'de, Field>),
@@ -593,7 +589,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         match this.head {
             Head::Bytes(bytes) | Head::Octets(bytes) => match core::str::from_utf8(bytes) {
                 Ok(text) => visitor.visit_borrowed_str(text),
-                // Some visitors accept invalid UTF-8 as bytes; `String` rejects it.
+                // Pass invalid UTF-8 as bytes, which some target types accept (not `String`).
                 Err(_) => visitor
                     .visit_borrowed_bytes(bytes)
                     .map_err(|_: Unreadable| Unreadable::new("a text is not UTF-8")),
@@ -623,7 +619,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         match self.head {
             Head::None | Head::Unit => visitor.visit_none(),
             Head::Some(_) => self.deserialize_any(visitor),
-            // The value is optional for the reader but not for the writer.
+            // The target type is an `Option` but a plain value was encoded, so read it as `Some`.
             _ => visitor.visit_some(self),
         }
     }

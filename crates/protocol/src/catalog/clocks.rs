@@ -70,7 +70,7 @@ impl<A: Authority> Catalog<A> {
         out: &mut Outputs,
     ) {
         let for_its_date = matches!(reason, Refusal::FutureDated | Refusal::Stale);
-        // A forwarded statement may be delayed or replayed, so it is no evidence of skew.
+        // Only a message straight from its author shows clock skew: a forwarded one may be old.
         if !for_its_date || route.from != Some(peer) || self.has_left() {
             return;
         }

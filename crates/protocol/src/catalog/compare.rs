@@ -14,7 +14,7 @@ use {
     std::collections::BTreeMap,
 };
 
-/// A range with at most this many entries is listed item by item.
+/// A key range with at most this many entries is sent as a list instead of being split further.
 const MAX_LEAF_ITEMS: usize = 16;
 /// Number of subranges into which a larger range is split.
 const SUBRANGES: usize = 16;
@@ -162,8 +162,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Queues pulls for the `wanted` entries. `opened` is the comparison's session if this node
-    /// started it; the session then stays open until the entries arrive.
+    /// Queues requests to `from` for the `wanted` entries. If this node started the comparison,
+    /// `opened` is its session id, and that session stays open until the entries arrive.
     fn want(&mut self, now: Instant, from: NodeKey, opened: Option<u32>, wanted: &[Item]) {
         for item in wanted {
             let noted = self.pull(now, item.peer, item.version, from, Claim::Offered);
@@ -238,7 +238,6 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Compares a range item by item.
     fn reconcile(
         &self,
         now: Instant,

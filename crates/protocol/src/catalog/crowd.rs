@@ -36,7 +36,7 @@ use {
 const MAX_SAMPLE: usize = 16;
 /// Number of sampled peers that a node regularly syncs with, to keep the network connected.
 const SAMPLE_PARTNERS: usize = 3;
-/// Number of recently discarded entries that are cached to seed the samples of joining nodes.
+/// Number of recently discarded entries that are cached, to introduce joining nodes to some peers.
 const MAX_RECENT: usize = 64;
 /// Maximum number and total size of the sample entries sent to one joining node.
 const MAX_SEED_ENTRIES: usize = 24;
@@ -48,29 +48,27 @@ const CALL_WINDOW: Duration = Duration::from_mins(4);
 /// gossip neighbours at first; late repeats repair long partitions.
 const CALL_BACKOFF_MIN: Duration = Duration::from_secs(3);
 const CALL_BACKOFF_MAX: Duration = Duration::from_hours(1);
-/// A node whose last broadcast is older than this assumes that the broadcast was delivered.
+/// A broadcast of this node's entry is assumed to have reached the network after this long.
 const DELIVERED_AFTER: Duration = Duration::from_secs(10);
-/// A node's topic broadcast is answered by its monitors on this many hash rings. Using more than
-/// one ring tolerates a dead monitor.
+/// When a node broadcasts its topics, only the peers that monitor it on this many of the failure
+/// detector's hash rings reply. With more than one ring, a reply comes even if one peer is dead.
 const ANSWERING_RINGS: usize = 2;
-/// Maximum number of topics in one `Gossip::Call`.
 const MAX_CALL_TOPICS: usize = 512;
 /// Maximum number of entries offered at once to a peer that runs an older version.
 const MAX_LEGACY_OFFERS: usize = 256;
-/// Maximum number of peers remembered as not supporting `Message::CompareShared`.
 const MAX_LEGACY_PEERS: usize = 1_024;
 
 /// The state with which a node maintains its partial view of a large network.
 #[derive(Debug)]
 pub(super) struct Crowd {
     pub(super) is_on: bool,
-    /// Whether a peer has sent `CompareShared`, implying that the network is large. The claim is
-    /// checked against the size estimated from the landmarks.
+    /// Whether a peer has sent `CompareShared`, which implies that the network is large. This node
+    /// checks that claim against its own size estimate before it switches to a partial view.
     is_claimed: bool,
     secret: Digest,
     max_sample: usize,
     sample: BTreeMap<u64, NodeKey>,
-    /// The rank of the sampled peer whose entry was requested last.
+    /// The key in `sample` of the peer that was refreshed last. The next refresh starts after it.
     asked: u64,
     /// Peers that the program added with `Input::Feed`. They are kept regardless of their topics.
     fed: BTreeSet<NodeKey>,
@@ -79,7 +77,7 @@ pub(super) struct Crowd {
     shared_topics: Vec<Topic>,
     /// This node's topics that have already been broadcast.
     called: BTreeSet<Topic>,
-    /// Whether a topic broadcast is pending, other than a periodic repeat.
+    /// Whether this node must broadcast its topics at `next_call`. Not set for periodic repeats.
     must_call: bool,
     calls: VecDeque<Instant>,
     next_call: Instant,
@@ -134,7 +132,6 @@ impl Crowd {
             || last.is_some_and(|(last, _)| self.rank(peer) <= *last)
     }
 
-    /// Adds `peer` to the sample and returns the peer evicted for it, if any.
     fn add_to_sample(&mut self, peer: NodeKey) -> Option<NodeKey> {
         self.sample.insert(self.rank(&peer), peer);
         if self.sample.len() <= self.max_sample {
@@ -149,7 +146,7 @@ impl Crowd {
         self.legacy.remove(peer);
     }
 
-    /// Records that the program added `peer` by hand. `is_in` is false if the entry was refused.
+    /// Keeps a peer that the application supplied, or releases it if it was refused (`!is_in`).
     pub(super) fn fed(&mut self, peer: NodeKey, is_in: bool) {
         if is_in {
             self.fed.insert(peer);
@@ -158,7 +155,7 @@ impl Crowd {
         }
     }
 
-    /// Returns the next sampled peer to refresh, in round-robin order of rank.
+    /// Returns the next peer whose entry should be refreshed, cycling through `sample` in order.
     fn next_to_ask(&mut self) -> Option<NodeKey> {
         let mut later = self.sample.range((Excluded(self.asked), Unbounded));
         let next = later.next().or_else(|| self.sample.first_key_value());
@@ -167,7 +164,6 @@ impl Crowd {
         Some(*peer)
     }
 
-    /// Records whether `peer` lacks support for `CompareShared`.
     pub(super) fn set_legacy(&mut self, peer: NodeKey, is_legacy: bool) {
         if !is_legacy {
             self.legacy.remove(&peer);
@@ -222,7 +218,6 @@ impl<A: Authority> Catalog<A> {
         !self.crowd.is_on || self.is_topic_peer(self.topics_of(peer))
     }
 
-    /// Returns whether a stored entry still belongs in the partial view.
     fn keeps(&self, peer: &NodeKey, topics: &[Topic]) -> bool {
         *peer == self.config.me
             || self.is_topic_peer(topics)
@@ -231,14 +226,13 @@ impl<A: Authority> Catalog<A> {
             || landmark_position(peer) <= self.store.last_landmark()
     }
 
-    /// Returns whether a received entry should be stored.
     pub(super) fn should_store(&self, record: &Record) -> bool {
         let peer = &record.peer;
         !self.crowd.is_on || self.crowd.would_sample(peer) || self.keeps(peer, &record.topics)
     }
 
-    /// Returns whether to pull an entry listed in a comparison of `topics`. If this node has none
-    /// of the topics, it pulls only the entries of landmarks.
+    /// Returns whether to request an entry that a peer listed while comparing catalogs on `topics`.
+    /// If this node has none of those topics, it requests only the entries that every node keeps.
     pub(super) fn may_keep(&self, topics: Option<&[Topic]>, item: &Item) -> bool {
         topics.is_none_or(|topics| self.is_topic_peer(topics))
             || landmark_position(&item.peer) <= self.store.last_landmark()
@@ -274,8 +268,9 @@ impl<A: Authority> Catalog<A> {
 
     /// Handles a peer's implicit claim that the network is large.
     ///
-    /// If the claim is true, this node may discover too few peers to notice by itself, so it
-    /// broadcasts its topics to find its topic peers. A false claim only wastes a few broadcasts.
+    /// In a large network, this node may never discover enough peers to notice the size by itself.
+    /// It therefore trusts the claim enough to broadcast its topics, which finds the peers that
+    /// share them. A false claim only wastes a few broadcasts.
     pub(super) fn crowd_claimed(&mut self, now: Instant, out: &mut Outputs) {
         if self.is_small() {
             self.crowd.is_claimed = true;
@@ -289,10 +284,10 @@ impl<A: Authority> Catalog<A> {
         !self.crowd.is_on && !self.crowd.is_claimed
     }
 
-    /// Switches between the full and the partial view according to the size of the network.
+    /// Switches between keeping all entries (small network) and only some (large network).
     ///
-    /// A peer's claim that the network is large is ignored if the estimate from the landmarks shows
-    /// that this node already knows most nodes.
+    /// A peer's claim that the network is large is ignored if this node's own size estimate shows
+    /// that it already knows most nodes.
     pub(super) fn update_view_mode(&mut self, now: Instant, out: &mut Outputs) {
         let (limit, known) = (self.config.limits.crowd_above, self.len());
         if self.crowd.is_on {
@@ -353,7 +348,7 @@ impl<A: Authority> Catalog<A> {
         self.config.purge_after / (2 * self.crowd.max_sample as u32)
     }
 
-    /// Adds `peer` to the rings or removes it, after it was discovered or its topics changed.
+    /// Adds a new or changed `peer` to the failure detector's rings, or removes it from them.
     pub(super) fn update_ring_member(&mut self, peer: NodeKey) {
         if self.belongs_on_rings(&peer) {
             self.detector.rings.insert(peer);
@@ -363,7 +358,6 @@ impl<A: Authority> Catalog<A> {
         self.detector.members_changed = true;
     }
 
-    /// Recomputes for every peer whether it belongs on the rings.
     pub(super) fn update_rings(&mut self) {
         let me = self.config.me;
         let peers: Vec<_> = self.store.up().keys().copied().collect();
@@ -373,7 +367,7 @@ impl<A: Authority> Catalog<A> {
         self.detector.rings.insert(me);
     }
 
-    /// Recomputes which of this node's topics a peer shares. They determine the peers to monitor.
+    /// Recomputes which of this node's topics any peer shares, for choosing the peers to monitor.
     pub(super) fn update_shared_topics(&mut self) {
         if !self.crowd.is_on {
             return;
@@ -392,8 +386,8 @@ impl<A: Authority> Catalog<A> {
         self.crowd.shared_topics = shared_topics.into_iter().collect();
     }
 
-    /// Offers `peer` to the sample, unless it is a topic peer or a landmark. Returns the evicted
-    /// peer, whose entry may still be needed for another reason.
+    /// Considers `peer` for the random sample of peers, unless its entry is kept anyway. Returns
+    /// the peer evicted to make room. The caller decides whether to drop that peer's entry.
     fn offer_to_sample(&mut self, peer: NodeKey) -> Option<NodeKey> {
         let is_other = peer == self.config.me
             || self.is_topic_peer(self.topics_of(&peer))
@@ -420,7 +414,6 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Drops all entries that no longer belong in the partial view.
     fn prune_view(&mut self, out: &mut Outputs) {
         let records = self.store.up().values().map(|slot| &slot.record);
         let others = records.filter(|record| !self.keeps(&record.peer, &record.topics));
@@ -438,7 +431,8 @@ impl<A: Authority> Catalog<A> {
         carried: &Carried,
         out: &mut Outputs,
     ) -> Refusal {
-        // The peer may just have dropped the last shared topic: remove its outdated entry.
+        // If an older entry of this peer is stored, remove it too. This happens when the peer has
+        // just dropped the last topic that it shared with this node.
         let known = self.store.up().get(&record.peer);
         if known.is_some_and(|slot| slot.record.version < record.version) {
             self.forget(&record.peer, out);
@@ -512,8 +506,8 @@ impl<A: Authority> Catalog<A> {
         topics.iter().any(|topic| own.binary_search(topic).is_ok())
     }
 
-    /// Starts a comparison with a new topic peer, if this node monitors it on one of the first
-    /// `ANSWERING_RINGS` rings.
+    /// Answers the topic broadcast of `caller` by comparing catalogs with it. To limit replies,
+    /// only nodes that monitor `caller` on one of the first `ANSWERING_RINGS` hash rings do this.
     pub(super) fn answer_call(&mut self, now: Instant, caller: NodeKey, out: &mut Outputs) {
         self.update_shared_topics();
         let of = |peer: &NodeKey| self.topics_of(peer);
@@ -582,7 +576,8 @@ impl<A: Authority> Catalog<A> {
         let chosen = others[self.prng.below(others.len())];
         let session = self.prng.next() as u32;
         if let Some(own) = self.own().filter(|_| chosen != self.config.me) {
-            // Request a full comparison, as a joining node does, to make the peer send a sample.
+            // Ask to compare whole catalogs, as a joining node does. A peer in a large network
+            // responds with some random entries, which refill the sample.
             let content = RangeContent::Items(vec![own.item()]);
             let message = Message::Compare {
                 session,
@@ -609,7 +604,7 @@ impl<A: Authority> Catalog<A> {
             RangeContent::Fingerprint { count, .. } => *count as usize,
             RangeContent::Items(items) => items.len(),
         });
-        // Send a sample only if the peer knows too few entries to tell that the network is large.
+        // Send some random entries, unless the peer already knows a large network's worth of them.
         if known.sum::<usize>() <= self.config.limits.crowd_above {
             self.send_sample(from, out);
         }
@@ -625,7 +620,7 @@ impl<A: Authority> Catalog<A> {
         let kept = self.crowd.sample.values();
         let kept = kept.filter_map(|peer| Some(self.store.up().get(peer)?.carried()));
         let mut entries: Vec<_> = kept.collect();
-        // Mix long-lived sampled peers with recently seen ones, which vary between joining nodes.
+        // Also draw from recently discarded entries, so that joining nodes get different peers.
         let recent = self.crowd.recent.iter().map(|(_, carried)| carried.clone());
         entries.extend(recent);
         let mut given = Vec::new();
@@ -643,8 +638,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// If `peer` runs an older version, offers it the entries of its topic peers and requests its
-    /// announcement, using only messages that it supports. Returns false for any other peer.
+    /// Syncs with a `peer` whose software is too old for `CompareShared`: offers the entries that
+    /// share a topic with it, and requests its announcement. Returns `false` for any other peer.
     pub(super) fn sync_legacy(&mut self, peer: NodeKey, out: &mut Outputs) -> bool {
         if !self.crowd.legacy.contains(&peer) {
             return false;
@@ -682,7 +677,8 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Returns the sampled peers to compare landmarks with. The set is stable, so links are reused.
+    /// Returns the few peers of the random sample that this node regularly syncs with. The same
+    /// peers are chosen each time, so that connections are reused.
     pub(super) fn sample_partners(&self) -> BTreeSet<NodeKey> {
         let sample = self.crowd.sample.values();
         sample.take(SAMPLE_PARTNERS).copied().collect()

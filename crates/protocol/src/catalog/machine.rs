@@ -35,7 +35,7 @@ const BROADCAST_EVERY: Duration = Duration::from_millis(100);
 const REFUTE_EVERY: Duration = Duration::from_millis(200);
 /// A tick may be this late before the node counts as stalled.
 const STALL_THRESHOLD: Duration = Duration::from_millis(50);
-/// Target rate of announcements for the whole network. Large networks lengthen the interval.
+/// Target announcements per second of all nodes together. In large networks, each announces less.
 const ANNOUNCEMENTS_PER_S: f64 = 14.0;
 /// Periodic announcements are broadcast in networks of up to this many nodes.
 const SMALL_NETWORK_NODES: usize = 64;
@@ -44,15 +44,14 @@ const MAX_DIRECT_LEAVES: usize = 16;
 /// Maximum number of peers that get a refutation as a direct reply, besides the broadcast.
 const MAX_DIRECT_REFUTATIONS: usize = 8;
 
-/// A pending refutation of suspicions about this node.
 #[derive(Debug)]
 struct Refutation {
     due: Instant,
-    /// Peers that sent the suspicion directly. The broadcast may not reach them.
+    /// Peers that sent the suspicion directly. They get the refutation directly too, because its
+    /// broadcast may not reach them.
     to: BTreeSet<NodeKey>,
 }
 
-/// The purpose of an announcement by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Confirms that this node is alive.
@@ -242,7 +241,7 @@ impl<A: Authority> Catalog<A> {
         self.left
     }
 
-    /// Returns `now` minus the total time for which this node was stalled.
+    /// Returns `now` on a clock that stops while this process is stalled, e.g. by CPU starvation.
     pub(super) fn running(&self, now: Instant) -> Instant {
         Instant::ZERO + now.since(Instant::ZERO).saturating_sub(self.stalled)
     }
@@ -292,7 +291,7 @@ impl<A: Authority> Catalog<A> {
         out.push_back(Output::Send { peer, bytes });
     }
 
-    /// Broadcasts `gossip`, except in a large network, where it is irrelevant to most nodes.
+    /// Broadcasts `gossip`. Does nothing in a large network, where few nodes would need it.
     fn spread(&self, gossip: &Gossip, out: &mut Outputs) {
         if !self.crowd.is_on {
             Self::broadcast(gossip, out);
@@ -526,7 +525,7 @@ impl<A: Authority> Catalog<A> {
         }));
     }
 
-    /// Signs a report that this peer does not answer.
+    /// Creates a signed report that the peer in `slot` does not respond.
     pub(super) fn suspicion_of(&self, slot: &Slot) -> Suspicion {
         let (peer, version) = (slot.record.peer, slot.record.version);
         let (incarnation, reporter) = (slot.latest.incarnation, self.config.me);
@@ -565,8 +564,8 @@ impl<A: Authority> Catalog<A> {
         }
         while let Some((peer, visible)) = self.store.purge_one(self.wall(now)) {
             if let Some(version) = visible {
-                // With a partial view, this node is not forwarded the announcements of peers
-                // outside its rings. Such a peer may be alive, so do not report it as silent.
+                // In a large network, this node receives announcements only from peers on its
+                // failure detection rings. Any other peer may be alive, so do not call it silent.
                 let departure = if self.crowd.is_on && !self.detector.rings.contains(&peer) {
                     Departure::Stranger
                 } else {
@@ -613,7 +612,7 @@ impl<A: Authority> Catalog<A> {
                 self.send(peer, &Message::Direct(Gossip::Suspicion(suspicion)), out);
             }
         }
-        // Repeat, because removing a peer can lower the number of reports needed for another.
+        // Loop, because with one peer removed, fewer reports may suffice to declare another dead.
         loop {
             let decided = self.detector.decided(running);
             if decided.is_empty() {
@@ -634,7 +633,8 @@ impl<A: Authority> Catalog<A> {
             Instant::FAR_FUTURE
         } else {
             let detection = self.detector.next_deadline();
-            // Detector and pull deadlines exclude stalled time, so add it back.
+            // The clock of `detector` and `pulls` stops while this process is stalled. Adding
+            // `stalled` converts their deadlines to real time.
             let others = self.syncs.next_deadline().min(self.crowd.next_deadline());
             (detection + self.stalled).min(others)
         };

@@ -15,7 +15,8 @@ use {
     mosaik_primitives::{Digest, time::Instant},
 };
 
-/// If a suspect was heard from within this time, it is sent the suspicion so that it can refute it.
+/// A suspected peer that was heard from within this time is probably alive. It is told of the
+/// suspicion, so that it can refute it.
 const ALIVE_WITHIN: Duration = Duration::from_millis(700);
 
 /// How an entry or statement reached this node.
@@ -113,7 +114,8 @@ impl<A: Authority> Catalog<A> {
             // Broadcast on behalf of a joining node, which has no gossip neighbours yet.
             Self::broadcast(&gossip, out);
         } else if outcome.is_ok() {
-            // Changes spread among topic peers along the rings.
+            // Forward the change to this node's ring neighbours, so that it reaches all peers that
+            // share a topic with the entry.
             self.flood(route.from, &peer, &gossip, out);
         }
         outcome.map(drop)
@@ -221,7 +223,8 @@ impl<A: Authority> Catalog<A> {
         Ok((peer, merged))
     }
 
-    /// Follows up on a merge: emits events, forwards the change and resolves related suspicions.
+    /// Runs after an update about a peer was stored: emits events, forwards the update, and clears
+    /// the suspicions that it refutes.
     fn merged(
         &mut self,
         now: Instant,
@@ -230,7 +233,7 @@ impl<A: Authority> Catalog<A> {
         route: Route,
         out: &mut Outputs,
     ) {
-        // Skip a peer that is still marked down, because its announcement predates the failure.
+        // If the peer is still marked down, the update predates its failure and needs no action.
         let Some(slot) = self.store.up().get(peer) else {
             return;
         };
@@ -281,7 +284,6 @@ impl<A: Authority> Catalog<A> {
         }
     }
 
-    /// Queues a pull of an entry. Returns false if there is no capacity.
     pub(super) fn pull(
         &mut self,
         now: Instant,
@@ -301,8 +303,8 @@ impl<A: Authority> Catalog<A> {
         self.send(from, &Message::Pull(vec![Request { peer, version }]), out);
     }
 
-    /// Asks the driver to republish if a statement signed by this node outranks its current entry,
-    /// for example after a restart with the clock set back.
+    /// Asks the driver to republish this node's entry if `rank`, from a message that this node once
+    /// signed, is newer than that entry. This can happen after a restart with the clock set back.
     fn check_superseded(&self, rank: (Version, Digest), out: &mut Outputs) {
         if self.is_newer_than_own(rank) {
             out.push_back(Output::Superseded(rank.0));
@@ -341,7 +343,8 @@ impl<A: Authority> Catalog<A> {
         match status {
             EntryStatus::Missing => {
                 let source = route.from.unwrap_or(peer);
-                // Forward the announcement so that topic peers also learn of large entries.
+                // An entry that is too large for gossip spreads only through its announcement, so
+                // forward the announcement to the peers that share a topic with it.
                 if self.crowd.is_on && !route.broadcast && !self.pulls.is_waiting_for(&peer) {
                     let gossip = Gossip::Announcement(*announcement);
                     self.flood(route.from, &peer, &gossip, out);
@@ -371,7 +374,7 @@ impl<A: Authority> Catalog<A> {
             return Err(Refusal::Signature);
         }
         if peer == self.config.me {
-            // A leave message outranks every entry of its version, so use the highest digest.
+            // Use the highest digest, so that the leave message beats any entry of equal version.
             let rank = (farewell.version, Digest::from_bytes([0xff; 32]));
             self.check_superseded(rank, out);
             return Ok(());
@@ -407,7 +410,8 @@ impl<A: Authority> Catalog<A> {
         let refutation = slot.announcement();
         let named = (suspicion.version, suspicion.incarnation);
         if named < known {
-            // The suspicion is outdated. Reply with the refutation, but only to a direct message.
+            // This node knows of a newer announcement by the suspect. Send that back as a
+            // refutation, unless the suspicion arrived by broadcast.
             if let Some(from) = route.from.filter(|_| !route.broadcast)
                 && let Some(announcement) = refutation
             {
@@ -416,7 +420,8 @@ impl<A: Authority> Catalog<A> {
             }
             return Err(Refusal::Superseded);
         }
-        // Accept reporters that are marked down, or two nodes could keep each other down forever.
+        // Accept a suspicion even if its reporter is marked down. Otherwise two nodes that have
+        // marked each other down would ignore each other's suspicions and never refute them.
         let reporter_known = self.store.up().contains_key(&suspicion.reporter)
             || self.store.down().contains_key(&suspicion.reporter);
         if !reporter_known {
@@ -483,7 +488,7 @@ impl<A: Authority> Catalog<A> {
             };
             self.send(from, &question, out);
         }
-        // The nodes that hold the proof may be down too, so also probe the suspect directly.
+        // The peers that could prove the named version may be down, so also probe the suspect.
         let near = self.detector.is_watched(&peer) || self.links.contains(&peer);
         if kept == Kept::New && (near || !route.broadcast) {
             self.detector.probe_now(self.running(now), peer);

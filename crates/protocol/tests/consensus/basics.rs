@@ -136,8 +136,8 @@ fn a_late_node_joins_as_learner_and_becomes_a_voter_up_to_the_limit() {
     assert_eq!(membership.learners().len(), 2);
 }
 
-/// Regression test: store reads are bounded only by bytes, so an append could exceed the entry
-/// limit. The new member then disconnected the leader on every attempt.
+/// Regression test: the leader read entries from its store with only a byte limit, so one append
+/// could hold too many entries. The new member rejected each such message and disconnected.
 #[test]
 fn a_late_node_is_sent_many_small_entries_in_messages_that_it_can_read() {
     let mut cluster = Cluster::configured([1, 2, 3], |config| config.cache_bytes = 1_000);

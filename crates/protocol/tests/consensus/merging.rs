@@ -131,8 +131,8 @@ fn a_member_that_gave_way_in_vain_goes_back_to_its_lineage() {
     assert_eq!(cluster.execute(5, "on"), committed(11));
 }
 
-/// A requested snapshot arrives while the member is resubmitting its log. The member may later
-/// return to its lineage, and must then resume from the last entry that it applied.
+/// A member must not install a snapshot that arrives while it resubmits its log in a merge. If the
+/// merge is abandoned, the member has to resume from the last entry that it applied.
 #[test]
 fn a_member_that_gives_way_takes_no_snapshot() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -169,7 +169,7 @@ fn a_member_that_gives_way_takes_no_snapshot() {
     assert!(!core.wants_snapshot(position));
 }
 
-/// A sealed lineage normally waits for the winner. `Recover` lets an operator skip the wait.
+/// The loser of a merge normally waits for the winner to respond. `Recover` ends that wait at once.
 #[test]
 fn a_sealed_lineage_goes_on_at_once_when_told_to() {
     let mut cluster = sealed();
@@ -244,8 +244,8 @@ fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
     cluster.all_applied(11);
 }
 
-/// A member with a compacted log must stay in the sealed lineage until other members have
-/// resubmitted the commands, because its snapshot may be their last copy.
+/// After losing a merge, a member cannot resubmit commands that it has compacted. It must keep its
+/// snapshot, which may be their last copy, until other members have resubmitted them.
 // Guarantees: G5
 #[test]
 fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
@@ -274,8 +274,8 @@ fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
     cluster.all_applied(15);
 }
 
-/// If the merge target changes midway, the new target lacks the commands resubmitted so far, and
-/// would treat them as skipped.
+/// If a different lineage becomes the winner midway through a merge, resubmission must restart from
+/// the first command, because the new winner has not received the earlier ones.
 #[test]
 fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
     let mut cluster = Cluster::new([]);
@@ -322,7 +322,8 @@ fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
     assert_eq!(cluster.texts(6), expected);
 }
 
-/// Nothing depends on an unacknowledged genesis, so it is dropped even with `MergePolicy::Refuse`.
+/// A lineage whose only entry was never acknowledged has nothing to lose, so its member joins
+/// another lineage even with `MergePolicy::Refuse`.
 #[test]
 fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
     let mut cluster = Cluster::new([]);
@@ -402,8 +403,8 @@ fn a_snapshot_stored_while_giving_way_is_the_one_offered_afterwards() {
     cluster.all_applied_by(&[1, 2, 6], 9);
 }
 
-/// Regression test: leaderless members with compacted logs took turns retiring and returning, so
-/// they never held an election.
+/// Regression test: leaderless members with compacted logs kept starting and abandoning merges in
+/// turn, so too few of them were ever present to elect a leader.
 #[test]
 fn members_that_have_cut_their_logs_elect_before_they_give_way() {
     let mut cluster = split(MergePolicy::Resubmit);
@@ -433,7 +434,7 @@ fn members_that_have_cut_their_logs_elect_before_they_give_way() {
     assert_eq!(cluster.execute(1, "here"), committed(6));
 }
 
-/// Regression test: each retransmission of a resubmitted command was counted.
+/// Regression test: a command that was resent during a merge was counted once per attempt.
 #[test]
 fn what_is_handed_over_again_is_counted_once() {
     let mut cluster = split(MergePolicy::Resubmit);

@@ -102,7 +102,8 @@ fn a_vote_is_stored_before_it_is_told() {
     assert!(granted(&cluster.recorded.take().unwrap()));
 }
 
-/// While an acknowledgement waits for a vote to be persisted, a later leader replaces the entry.
+/// A follower's acknowledgement of an entry is delayed while its vote is written to disk. If a new
+/// leader replaces the entry meanwhile, the follower must not acknowledge the old entry.
 #[test]
 fn what_is_removed_meanwhile_is_not_confirmed() {
     let mut cluster = Cluster::formed([1, 2, 3]);
@@ -256,7 +257,7 @@ fn a_leader_without_a_majority_does_not_answer_the_one_who_asks() {
     assert!(!cluster.nodes[&asker].reads.contains_key(&77));
 }
 
-/// Covers the bug in single-server membership changes that was found after the Raft dissertation.
+/// A new leader must commit an entry before it changes the membership (Ongaro's fix to Raft).
 #[test]
 fn a_new_leader_changes_no_membership_before_it_has_committed() {
     let mut cluster = Cluster::formed([1, 2, 3]);

@@ -364,7 +364,7 @@ fn the_datum_itself_can_be_compared() {
 
 #[test]
 fn large_selections_stay_shallow_and_within_the_limit() {
-    // A right-nested expression with more tests than fit in inline storage.
+    // A deeply nested expression, with so many comparisons that they must be stored on the heap.
     let wide = |tests: i32| {
         (0..tests).fold(Criteria::field("n").eq(-1), |all, n| {
             Criteria::field("n").eq(n) | all
@@ -410,7 +410,7 @@ fn selections_that_cannot_be_met_are_refused() {
     );
 }
 
-/// Encodes criteria from raw tests and a raw program, with default sampling and history.
+/// Builds wire bytes from encoded field comparisons (`tests`) and the logic that combines them.
 fn wire(tests: &[u8], program: &[u8]) -> Vec<u8> {
     [&[1, 0], tests, program, &[1, 1, 0]].concat()
 }

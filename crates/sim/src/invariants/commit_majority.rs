@@ -75,7 +75,8 @@ impl Invariant for CommitMajority {
             };
             *shown = subject.commit;
             let position = Position::new(term, subject.commit);
-            // A step can commit and then change the membership, so also try the last one written.
+            // The leader may have changed the membership right after committing, in the same step.
+            // So also accept a majority of the last membership that it wrote to disk.
             let written = memberships(subject.written, LogIndex(u64::MAX));
             let known = core::iter::once(subject.membership).chain(written.first().copied());
             return check_quorum(subject, position, known, scene);

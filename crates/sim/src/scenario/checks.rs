@@ -6,7 +6,7 @@ use {
     mosaik_protocol::consensus::{LogIndex, Membership},
 };
 
-/// A sentence pattern and the function that checks it.
+/// An assertion: its wording in a scenario, with placeholders, and the function that checks it.
 pub(super) type Check = (&'static str, fn(&Stage, &Holes) -> Result<(), String>);
 
 fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
@@ -106,7 +106,8 @@ pub(super) const CHECKS: &[Check] = &[
             .iter()
             .any(|node| node.is_up() && node.view.lineage.is_none());
         let wanted = holes.numbers[0];
-        // Without partitions or filters, "one lineage" also requires that every node has joined.
+        // When one lineage is expected, every running node must have joined it, unless a partition
+        // or a message filter could be keeping the node out.
         let settled = wanted != 1 || !fresh || !stage.world.filters.is_empty();
         require(
             lineages.len() as u64 == wanted && (settled || stage.divided),

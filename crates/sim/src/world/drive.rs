@@ -49,7 +49,6 @@ impl World {
         self.after_step(node)
     }
 
-    /// Executes a core's outputs in order.
     pub(crate) fn execute(
         &mut self,
         node: usize,
@@ -252,7 +251,7 @@ impl World {
         let disk = &self.nodes[node].disk;
         let (old, new) = (disk.durable().hard.member, disk.written().hard.member);
         if old != new {
-            // The member id changes. Keep the old member's disk, since its votes still count.
+            // This sync changes the member id. Archive the disk, as the old id's votes still count.
             self.archive_disk(disk.durable().clone());
         }
         self.nodes[node].disk.sync(record);
@@ -271,7 +270,8 @@ impl World {
     }
 
     fn apply(&mut self, node: usize, entries: Vec<CommittedEntry>) -> Result<(), Failure> {
-        // Check the entries under the state machine's lineage, as the core may just have switched.
+        // The core may already have moved to a new lineage, but these entries belong to the state
+        // machine's lineage. Show that one to the invariant checks while the entries are applied.
         let lineage = self.nodes[node].lineage;
         let after = core::mem::replace(&mut self.nodes[node].view.lineage, lineage);
         let mut last = self.nodes[node].applied;
@@ -484,7 +484,7 @@ impl World {
             News::Lineage(lineage) if self.nodes[node].lineage == *lineage => {}
             News::Lineage(lineage) => self.new_machine(node, *lineage)?,
             News::Merged { dropped, .. } => {
-                // Commands that an observer drops are not lost: writers must still resubmit them.
+                // Ignore what an observer drops in a merge, as writers resubmit the same commands.
                 if self.nodes[node].config.preference != Preference::Observer {
                     self.dropped += dropped;
                 }

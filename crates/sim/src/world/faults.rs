@@ -20,7 +20,7 @@ use {
     },
 };
 
-/// Added to the incarnation number when a clock is far ahead. Exceeds every normal number.
+/// Simulates a clock that is far ahead: added to an incarnation number, it exceeds all normal ones.
 const AHEAD: u64 = 1 << 32;
 
 impl World {
@@ -31,8 +31,8 @@ impl World {
         }
         self.starts += 1;
         let starts = self.starts * 100;
-        // Leave gaps between incarnation numbers, as timestamps do: a member that leaves its
-        // lineage takes the next number, and a copy takes one of the next thousand.
+        // Real incarnation numbers are timestamps, so space them widely. The core needs the gaps:
+        // it adds 1 when a member leaves its lineage, and up to 1000 when it starts from a backup.
         let begun = self.starts * 10_000;
         // Simulate a wall clock that is unset or far ahead.
         let slow = self.rng.chance(self.habits.slow_clocks);
@@ -142,8 +142,8 @@ impl World {
         }
     }
 
-    /// Applies a crash to the node's disk. If the member id was about to change, archives the old
-    /// member's image.
+    /// Applies a crash to the node's disk. If an unsynced write changes the member id, the disk's
+    /// content under the old id is archived for the invariant checks.
     pub(crate) fn crash_disk(&mut self, node: usize, unsynced: Unsynced) {
         let disk = &mut self.nodes[node].disk;
         let (old, new) = (disk.durable().hard.member, disk.written().hard.member);
@@ -155,7 +155,7 @@ impl World {
         self.note_vote(node);
     }
 
-    /// Archives a former member's disk image for the invariants.
+    /// Keeps the disk content of a member that no longer exists, for the invariant checks to read.
     pub(crate) fn archive_disk(&mut self, image: Image) {
         let member = image.hard.member;
         if member != Member::default() {
@@ -175,7 +175,7 @@ impl World {
     pub(crate) fn lose_disk(&mut self, node: usize) {
         let state = &mut self.nodes[node];
         let disk = core::mem::take(&mut state.disk);
-        // Record both member ids, because the process may have a new id that is not persisted yet.
+        // Mark both the running and the stored member id as wiped. They differ until a sync.
         let members = [state.member, disk.durable().hard.member];
         state.member = Member::default();
         self.wiped.extend(
@@ -243,7 +243,7 @@ impl World {
     /// Returns whether all acknowledged commands would survive the loss of this node's disk.
     pub fn may_lose(&self, node: usize) -> bool {
         let member = self.nodes[node].member;
-        // A duplicate process is only temporary, so it does not count as a survivor.
+        // A second process with a node's key will be stopped, so its disk cannot be relied on.
         let stays = |other: &Node| {
             other.process != Process::Absent && !other.leaving && !self.is_twin(other.id)
         };
@@ -274,9 +274,9 @@ impl World {
 
     /// Returns whether some member's latest membership can never reach a quorum again.
     ///
-    /// This happens if a voter is wiped and a leader, unaware of that, removes another. It also
-    /// happens if voters leave a lineage in which this member must stay, because it has compacted
-    /// its log or refuses merges.
+    /// This happens if one voter loses its disk and a leader, unaware of that, removes another
+    /// voter. It also happens if the voters merge into another lineage and leave behind a member
+    /// that cannot follow, because it has compacted its log or refuses merges.
     pub fn lost_a_majority(&self) -> bool {
         self.nodes.iter().any(|node| {
             let written = node.disk.written();

@@ -15,9 +15,9 @@ use {
 /// A scenario's rule that drops or holds matching messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter {
-    /// The senders to match.
+    /// The filter applies to messages sent by these nodes.
     pub from: Vec<usize>,
-    /// The receivers to match.
+    /// The filter applies to messages sent to these nodes.
     pub to: Vec<usize>,
     /// The message kind to match (see [`crate::story::kind`]), or `None` for all kinds.
     pub kind: Option<String>,
@@ -37,7 +37,6 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Creates the state for `len` nodes, with all links down.
     pub(crate) fn new(len: usize) -> Self {
         Self {
             there: vec![vec![false; len]; len],
@@ -62,7 +61,6 @@ impl Links {
         }
     }
 
-    /// Returns whether `node` considers its link to `peer` up.
     pub(crate) fn is_up(&self, node: usize, peer: usize) -> bool {
         self.told[node][peer]
     }

@@ -2,18 +2,18 @@
 
 use mosaik_protocol::store::{Change, Entry, GroupState, WriteBatch};
 
-/// Everything needed to validate the next batch of a group without waiting for the tables.
+/// A group's state including journaled writes that the database tables do not have yet. The writer
+/// validates the group's next batch against it.
 #[derive(Clone, Debug)]
 pub(super) struct Ahead {
     pub(super) state: Option<GroupState>,
-    /// The first index at which the tables may be out of date.
+    /// The first log index whose entry may be only in the journal, and not yet in the database.
     recent_start: u64,
-    /// Terms of the recent entries as (first index, term), in ascending order and without gaps.
+    /// The terms of the entries from `recent_start` on, as ascending `(first index, term)` pairs.
     recent: Vec<(u64, u64)>,
 }
 
 impl Ahead {
-    /// Starts tracking a group whose tables are up to date.
     pub(super) fn new(state: Option<GroupState>) -> Self {
         let recent_start = state.as_ref().map_or(1, |state| state.last.index + 1);
         Self {
@@ -30,7 +30,6 @@ impl Ahead {
         (index >= self.recent_start).then_some(*term)
     }
 
-    /// Advances the state by a valid batch.
     pub(super) fn apply(&mut self, batch: &WriteBatch, change: Change) {
         let Some(state) = change.state else {
             *self = Self::new(None);
@@ -52,7 +51,7 @@ impl Ahead {
                 self.recent.push((*index, *term));
             }
         }
-        // Drop the runs of terms that end at or before the base: their entries are compacted.
+        // Forget the terms whose entries have all been compacted, that is, are at or before `base`.
         let gone = self
             .recent
             .partition_point(|&(first, _)| first <= base + 1)

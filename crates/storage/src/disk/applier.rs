@@ -20,7 +20,7 @@ use {
     },
 };
 
-/// Maximum number of unused records deleted in a commit that also applies batches.
+/// Maximum number of obsolete records to delete in a commit that also applies new writes.
 const GARBAGE_WHEN_BUSY: usize = 512;
 /// Maximum number of unused records deleted per commit while the store is idle.
 const GARBAGE_WHEN_IDLE: usize = 16_384;
@@ -28,7 +28,7 @@ const GARBAGE_WHEN_IDLE: usize = 16_384;
 const IDLE_DELAY: Duration = Duration::from_millis(50);
 /// How long to wait before another attempt on a full disk.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Target size of a transaction during replay or on a full disk, in bytes of batches.
+/// Target bytes of write batches per transaction, when replaying the journal or on a full disk.
 const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) struct Applier {
@@ -37,14 +37,13 @@ pub(super) struct Applier {
     /// Records of the groups that have changed since the store was opened.
     groups: BTreeMap<GroupId, GroupRecord>,
     has_garbage: bool,
-    /// Frames that are not applied yet.
     waiting: VecDeque<Frame>,
-    /// Bytes of `waiting` that the pipeline still counts as its backlog.
+    /// Bytes taken from the pipeline that have not yet been reported back to it as applied.
     uncounted_bytes: usize,
-    /// Frames that are applied but not yet durable, kept in case a full disk reverts them.
+    /// Journal frames applied since the last fsync. They are reapplied if a full disk undoes them.
     applied: VecDeque<Frame>,
     must_reopen: bool,
-    /// Whether reopening the file released the reserved disk space, so that it is available now.
+    /// Whether reopening the database has already freed the space set aside for a full disk.
     has_reserve: bool,
 }
 
@@ -54,7 +53,7 @@ impl Applier {
             shared,
             node,
             groups: BTreeMap::new(),
-            // A crash may have left garbage behind, so the first commits check for it.
+            // A crash may have left obsolete records behind, so assume that there are some.
             has_garbage: true,
             waiting: VecDeque::new(),
             uncounted_bytes: 0,
@@ -118,13 +117,13 @@ impl Applier {
         }
         self.apply_in_pieces()?;
         if self.has_garbage {
-            // Deleting records needs free space too, so do it before the reserve is refilled.
+            // Deleting records also needs disk space, so do it while the reserved space is free.
             self.step(GARBAGE_WHEN_IDLE, true)?;
         }
         Ok(())
     }
 
-    /// Refills the reserve as far as free space allows. Returns `true` if it is still incomplete.
+    /// Sets space aside again for handling a full disk. Returns `true` if more is still needed.
     fn refill_reserve(&self) -> Result<bool, StoreError> {
         let reserve = self.shared.home.reserve.as_ref();
         let Some(reserve) = reserve.filter(|reserve| !reserve.is_whole()) else {
@@ -200,7 +199,7 @@ impl Applier {
         self.transact(&database, garbage, durable)
             .inspect_err(|error| {
                 if matches!(error, StoreError::NoSpace { .. }) {
-                    // Reopening the file reverts non-durable commits, so queue them again.
+                    // Reopening the database undoes unsynced commits, so queue them again.
                     self.must_reopen = true;
                     self.shared.pipeline.set_reverted();
                     self.groups.clear();

@@ -23,7 +23,8 @@ use {
 
 /// Maximum time that the writer waits for more batches before it commits.
 const MAX_LINGER: Duration = Duration::from_millis(2);
-/// The writer waits for more batches for the previous commit's duration divided by this value.
+/// Before a commit, the writer waits for more batches for up to `1 / LINGER_DIVISOR` of the time
+/// that the previous commit took.
 const LINGER_DIVISOR: u32 = 8;
 
 type Results = Vec<Result<(), StoreError>>;
@@ -47,8 +48,8 @@ impl Writer {
 
     /// Serves the queue until it is closed and empty.
     ///
-    /// Callers that have just received a result are likely to submit again at once. Waiting briefly
-    /// for them lets one fsync serve all callers instead of half of them.
+    /// Callers that have just received a result are likely to submit again at once. The writer
+    /// waits briefly for them, so that they share the next fsync with the batches already queued.
     pub(super) fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let (mut wanted, mut linger) = (1, Duration::ZERO);
@@ -133,7 +134,8 @@ impl Writer {
             batches,
             bytes,
         });
-        // Request the checkpoint early, so that the other journal file is free when it is needed.
+        // The journal alternates between two files, and can reuse one only after its frames are
+        // durable in the tables. Request that now, so that the next switch need not wait.
         pipeline.want_checkpoint(self.journal.idle_file_last());
         Ok(())
     }
@@ -148,8 +150,8 @@ impl Writer {
         let validated = guard(&shared.file, || {
             let ahead = match self.groups.entry(group) {
                 Entry::Occupied(known) => known.into_mut(),
-                // This group has no unapplied batches, so its record is current even if the tables
-                // lag behind the journal.
+                // The writer is not tracking this group, so none of its batches wait in the journal
+                // and its record in the database is up to date.
                 Entry::Vacant(unknown) => {
                     let record = shared.read(|database| read::record(database, group))?;
                     unknown.insert(Ahead::new(record.map(|record| record.state)))

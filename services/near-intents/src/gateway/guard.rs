@@ -23,7 +23,6 @@ pub(super) struct Guard {
 /// A client's identity: the hash of its API key, or all zeros if no keys are configured.
 pub(super) type Client = [u8; 32];
 
-/// Why a request is not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
     /// The API key is missing or unknown.

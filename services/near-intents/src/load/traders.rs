@@ -31,9 +31,7 @@ const MAX_OPEN: usize = 1000;
 const RESEND_DELAY: Duration = Duration::from_secs(2);
 /// An intent that is still unmatched after this long counts as lost.
 const MATCH_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long intents are valid.
 const VALID_MS: u64 = 1_800_000;
-/// How many settlements to read at once.
 const PAGE_SIZE: usize = 100;
 
 /// An intent that is published and not matched.

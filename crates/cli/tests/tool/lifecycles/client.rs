@@ -11,7 +11,6 @@ use {
     testkit::{Process, seconds},
 };
 
-/// How a program ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
     Close,
@@ -95,7 +94,6 @@ impl<'w> Client<'w> {
         self.reply()
     }
 
-    /// Executes a request that must succeed.
     #[track_caller]
     pub(super) fn get<T: DeserializeOwned>(&mut self, request: &Request) -> T {
         self.ask(request).expect("the request succeeds")

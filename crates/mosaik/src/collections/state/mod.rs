@@ -68,7 +68,7 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
     /// Whether this kind grants leases with fencing tokens.
     const HAS_LEASES: bool = false;
     type Operation<'a>: Serialize + Deserialize<'a>;
-    /// The rules for carrying operations over in a merge.
+    /// How operations of the losing copy are reapplied when two diverged copies merge.
     type Merge: merge::Rules<Self>;
 
     /// Applies an operation atomically and records its changes. Returns `true` if it had an effect.
@@ -101,7 +101,7 @@ pub(crate) trait State: Clone + Send + Sync + 'static {
     /// Handles an expired timer, which has already been removed.
     fn end(&mut self, _key: &[u8], _timer: Timer, _notes: &mut Notes) {}
 
-    /// Restores a timer after all items. Returns `false` if it is invalid.
+    /// Restores a timer from a snapshot, after the items. Returns `false` if the timer is invalid.
     fn resume(&mut self, _key: &[u8], _timer: Timer) -> bool {
         true
     }

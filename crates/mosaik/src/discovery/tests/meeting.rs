@@ -144,7 +144,7 @@ async fn timed_a_departure_is_announced() {
     let started = tokio::time::Instant::now();
     third.close().await;
     for node in &nodes {
-        // The time limit is too short for failure detection, so the leave message must arrive.
+        // Failure detection takes over a second, so only the leave message can remove the peer.
         until(node.discovery(), seconds(1.0), "the departure", |catalog| {
             catalog.get(&leaver).is_none()
         })
@@ -235,7 +235,7 @@ async fn networks_do_not_mix() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_a_silent_peer_comes_back_with_its_next_announcement() {
     let id = fresh();
-    // Entries are purged before the speaker's next announcement.
+    // Purge after 1.5 s but announce every 4 s, so that the speaker is forgotten in between.
     let impatient = Config::builder().with_purge_after(Duration::from_millis(1_500));
     let quiet = impatient
         .clone()

@@ -15,7 +15,7 @@ use {
     mosaik_protocol::catalog::{self, Carried, Gossip, Input, Item, Message, Range, RangeContent},
 };
 
-/// Delivers messages as if `from` had sent them. A final valid entry shows that all were handled.
+/// Delivers `messages` to `node` as if `from` had sent them, and waits until they are handled.
 async fn send_all(node: &Network, from: &Network, messages: Vec<Message>) {
     let secret = SecretKey::generate();
     let address = EndpointAddr::new(secret.public());
@@ -38,7 +38,6 @@ async fn send_all(node: &Network, from: &Network, messages: Vec<Message>) {
     .await;
 }
 
-/// Wraps entries in a catalog sync message.
 fn entries(entries: impl IntoIterator<Item = Bytes>) -> Message {
     let carry = |entry| Carried {
         entry,
@@ -124,7 +123,7 @@ async fn timed_a_lie_about_a_nodes_own_entry_does_not_freeze_it() {
     close([victim, attacker]).await;
 }
 
-/// The new entry must win before the clock catches up with the old one, which is 20 s ahead.
+/// A node that once signed an entry dated 20 s ahead must supersede it without waiting those 20 s.
 // Guarantees: D1
 #[tokio::test]
 async fn timed_a_node_goes_beyond_what_it_signed_before_its_clock_was_set_back() {

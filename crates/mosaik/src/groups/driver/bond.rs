@@ -33,7 +33,7 @@ use {
 
 /// An established bond.
 pub(super) struct Up {
-    /// The peer's slot for the group.
+    /// The number by which the peer's driver identifies this group.
     pub(super) slot: Slot,
     pub(super) lane: Arc<LaneSender>,
     pub(super) state: Arc<BondState>,
@@ -102,7 +102,6 @@ impl BondControl for Control {
     }
 }
 
-/// Converts a close reason to its wire code.
 fn code_of(reason: &ApplicationClose) -> u32 {
     u32::try_from(reason.error_code.into_inner()).unwrap_or(u32::MAX)
 }
@@ -225,8 +224,9 @@ impl Member {
         self.review_refusals(io);
     }
 
-    /// Sends a hello before refusing a peer's tickets, so that our key proof authenticates the
-    /// refusal. Sent once per attempt, so that two nodes that refuse each other do not loop.
+    /// Sends a hello before refusing a peer's tickets. The hello proves that this node has the
+    /// group key, so the peer can trust the refusal. It is sent only once per handshake attempt, or
+    /// two nodes that refuse each other would exchange hellos forever.
     fn authenticate_refusal(&mut self, key: PeerKey, hello: &Hello, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -276,7 +276,7 @@ impl Member {
         }
     }
 
-    /// Checks the hello's key proof against the peer's current lane.
+    /// Returns whether `hello` proves, for the current connection, that the peer has the group key.
     fn has_proven(&self, peer: PeerId, hello: &Hello, io: &Io) -> bool {
         let (link, key) = (io.peers.incoming(&peer), self.config.key());
         link.is_some_and(|link| key.validate_proof(link, hello.proof, hello.group))
@@ -300,11 +300,11 @@ impl Member {
         });
     }
 
-    /// Handles the result of ticket validation.
     pub(super) fn on_validated(&mut self, peer: PeerId, io: &mut Io) {
         let key = peer_key(&peer);
         match self.asked.remove(&key).flatten() {
-            // Recheck the proof, which is invalid if the lane changed. The peer then resends it.
+            // The proof of the group key is tied to a connection, which may have changed during
+            // validation. Check the proof again; if it is stale, the peer will send a new hello.
             Some(hello) if self.has_proven(peer, &hello, io) => self.on_hello(peer, &hello, io),
             _ => self.check_ticket(key, io),
         }
@@ -337,7 +337,8 @@ impl Member {
             return;
         };
         let lane = Arc::clone(lane);
-        // Derive the bond id from the outgoing lane of the node with the lower id, so both agree.
+        // Both nodes must derive the same bond id, so both use the same connection: the one on
+        // which the node with the lower peer id sends.
         let named = if io.local() < peer {
             Some(link)
         } else {
@@ -386,7 +387,6 @@ impl Member {
         self.handle(Input::LinkUp(key), io);
     }
 
-    /// Closes an established bond locally.
     pub(super) fn take_down(&mut self, key: PeerKey, reason: ApplicationClose, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -412,8 +412,9 @@ impl Member {
         }
     }
 
-    /// Resets the handshake after a lane is lost. An established bond reconnects as soon as there
-    /// is a lane, and a handshake in progress counts as failed.
+    /// Resets the handshake after a stream to or from the peer breaks. An established bond is set
+    /// up again as soon as there is a new stream. A handshake in progress counts as a failed
+    /// attempt.
     pub(super) fn on_lanes_lost(&mut self, key: PeerKey, io: &mut Io) {
         let Some(bond) = self.bonds.get_mut(&key) else {
             return;
@@ -434,7 +435,6 @@ impl Member {
         }
     }
 
-    /// Handles the peer's refusal of our hello.
     pub(super) fn on_refused(&mut self, peer: PeerId, nonce: u64, code: u32, io: &mut Io) {
         let key = peer_key(&peer);
         let current = self
@@ -454,7 +454,7 @@ impl Member {
             "bond handshake failed",
         );
         self.shared.metrics.refusals.increment(1);
-        // `UnknownPeer` is not worth reporting: the missing entry is fetched immediately.
+        // Do not report `UnknownPeer`, which resolves itself once the discovery entry is fetched.
         if reason.error_code != close::UnknownPeer::REASON.code.into() {
             self.shared.notify(Event::Refused { peer, reason, by });
         }
@@ -479,14 +479,13 @@ impl Member {
         };
         if let Some(up) = &bond.up {
             let slot = up.slot;
-            // If the queue is full, the peer finds out when the lane closes.
+            // If the send queue is full, `Bye` is lost and the peer notices when the stream closes.
             let _ = up.lane.send(Frame::Bye { slot, code });
         }
         self.take_down(key, reason, io);
         self.schedule_retry(key, io);
     }
 
-    /// Schedules a retry if the bond is still wanted.
     fn schedule_retry(&mut self, key: PeerKey, io: &mut Io) {
         if !self.is_wanted(key) || self.leaving.is_some() {
             self.forget(key, io);

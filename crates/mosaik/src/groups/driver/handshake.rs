@@ -4,7 +4,7 @@
 
 use crate::groups::lanes::Hello;
 
-/// The peer's half of the handshake.
+/// The values from the peer's accepted hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Theirs {
     slot: u32,
@@ -14,7 +14,7 @@ struct Theirs {
 /// One side's view of the handshake with one peer for one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Handshake {
-    /// Our nonce, or 0 if no hello was sent on the current lanes.
+    /// Our nonce for this handshake attempt, or 0 if we have not sent a hello yet.
     nonce: u64,
     theirs: Option<Theirs>,
     /// Whether the peer has accepted our hello.
@@ -36,7 +36,6 @@ impl Handshake {
         self.heard && self.theirs.is_some()
     }
 
-    /// Returns whether a hello was sent on the current lanes.
     pub(super) const fn has_sent_hello(&self) -> bool {
         self.nonce != 0
     }
@@ -49,7 +48,7 @@ impl Handshake {
         self.theirs.map(|theirs| theirs.slot)
     }
 
-    /// Resets the handshake after a failure or a change of lanes.
+    /// Resets the handshake after it has failed or the streams to the peer have been replaced.
     pub(super) const fn reset(&mut self) {
         *self = Self {
             nonce: 0,
@@ -58,7 +57,8 @@ impl Handshake {
         };
     }
 
-    /// Returns our nonce and the peer's (or 0) for the next hello. A new attempt uses `fresh`.
+    /// Returns our nonce and the peer's nonce (0 if unknown) to put in the next hello. If this is
+    /// the first hello of an attempt, `fresh` becomes our nonce.
     pub(super) fn next_hello(&mut self, fresh: u64) -> (u64, u64) {
         if self.nonce == 0 {
             self.nonce = fresh.max(1);
@@ -66,7 +66,6 @@ impl Handshake {
         (self.nonce, self.theirs.map_or(0, |theirs| theirs.nonce))
     }
 
-    /// Processes an accepted hello.
     pub(super) fn receive_hello(&mut self, hello: &Hello) -> HelloActions {
         let theirs = Theirs {
             slot: hello.slot,

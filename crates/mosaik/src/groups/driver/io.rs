@@ -23,7 +23,7 @@ use {
 
 #[derive(Debug)]
 pub(super) struct Io {
-    /// The time at the start of this round.
+    /// The time at which the current iteration of the driver's loop began.
     pub(super) now: Instant,
     origin: tokio::time::Instant,
     pub(super) inbox: Arc<Inbox>,
@@ -69,7 +69,7 @@ impl Io {
 
     /// Returns the id that peers on this machine use to check whether this node is running.
     pub(super) fn process(&mut self) -> ProcessId {
-        /// A node cleans up other nodes' stale presence records with a chance of one in this many.
+        /// One in this many nodes, at random, deletes the presence records left by dead processes.
         const SWEEP_EVERY: u64 = 32;
         if let Some((process, _)) = &self.presence {
             return *process;
@@ -86,7 +86,6 @@ impl Io {
         self.now = Instant::ZERO + self.origin.elapsed();
     }
 
-    /// Returns a function that reads the driver's clock.
     pub(super) fn clock(&self) -> impl Fn() -> Instant + use<> {
         let origin = self.origin;
         move || Instant::ZERO + origin.elapsed()
@@ -97,7 +96,6 @@ impl Io {
         Some(self.origin + self.timers.wake_at(self.now)?.since(Instant::ZERO))
     }
 
-    /// Returns the timeout for leaving a group.
     pub(super) const fn departure_window(&self) -> Duration {
         self.departure_window
     }
@@ -114,7 +112,7 @@ impl Io {
             .update_local(|entry| entry.remove_groups(group).observing(&group, false));
     }
 
-    /// Closes a bond after the current step.
+    /// Queues a command that closes the bond with `peer` once the driver's current work is done.
     pub(super) fn close_bond(&self, slot: Slot, peer: PeerId, code: u32) {
         let action = Action::CloseBond { peer, code };
         self.inbox.notify(Command::Action { slot, action });
@@ -124,7 +122,8 @@ impl Io {
     pub(super) fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
         let running = tokio::task::spawn_blocking(work);
         self.links.tasks().spawn_to_end(async move {
-            // The panic hook has reported any panic, and waiting callers time out.
+            // Ignore a panic in `work`: the panic hook reports it, and callers waiting on the work
+            // time out.
             drop(running.await);
         });
     }

@@ -9,21 +9,21 @@ use {
 
 /// Compaction is considered after this many entries are sent to the applier.
 pub(super) const COMPACT_ENTRIES: u64 = 8_192;
-/// Compaction is also considered after this many bytes.
+/// Compaction is considered once the log has grown by this many bytes since the last attempt.
 pub(super) const COMPACT_BYTES: u64 = 4 << 20;
 /// Entries retained after compaction, for members that lag slightly.
 const TAIL_ENTRIES: u64 = 1_024;
-/// Byte limit of the retained tail. Well below the core's cache size, since the core can only
-/// compact at a cached position.
+/// Limit on the bytes of recent entries kept after compaction. The consensus core can only compact
+/// at an entry that is in its cache, so this must be well below the cache size.
 const TAIL_BYTES: u64 = 256 << 10;
 /// Assumed overhead per entry, in bytes.
 const ENTRY_BYTES: u64 = 64;
 
-/// Maximum number of marks. Beyond it, every second mark is dropped.
+/// Maximum number of sampled log positions. Beyond it, every second sample is dropped.
 const MAX_MARKS: usize = 512;
-/// A mark is added after this many entries.
+/// The log position is sampled after this many entries, or after `STEP_BYTES` if that is sooner.
 const STEP_ENTRIES: u64 = 128;
-/// A mark is also added after this many bytes.
+/// The log position is sampled after this many bytes, or after `STEP_ENTRIES` if that is sooner.
 const STEP_BYTES: u64 = 64 << 10;
 
 /// A log position with cumulative command and byte counts.
@@ -46,7 +46,6 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    /// Starts tracking after the given position.
     pub(super) fn start(index: LogIndex, commands: Index) -> Self {
         let last = Mark {
             index,
@@ -86,13 +85,14 @@ impl Marks {
         }
     }
 
-    /// Returns whether compaction is due. The log should have grown by at least `snapshot_bytes`,
-    /// the size of the snapshot that must be stored.
+    /// Returns whether compaction is due. Compacting writes a snapshot of `snapshot_bytes`, so it
+    /// is not worthwhile until the log has grown by at least that much.
     pub(super) const fn is_due(&self, snapshot_bytes: u64) -> bool {
         let bytes = self.last.bytes - self.asked.bytes;
         let entries = self.last.index.0.saturating_sub(self.asked.index.0);
         let is_due = if self.soon {
-            // Wait for twice the retained tail, so that the log can be cut at the last snapshot.
+            // Compaction always keeps some recent entries. Wait for twice that amount, so that
+            // everything up to the last snapshot is old enough to be removed.
             entries >= 2 * TAIL_ENTRIES || bytes >= 2 * TAIL_BYTES
         } else {
             entries >= COMPACT_ENTRIES || bytes >= COMPACT_BYTES
@@ -106,13 +106,14 @@ impl Marks {
         self.soon = false;
     }
 
-    /// Schedules an early retry after the core could not compact at a position that it had not
-    /// cached. The retry can use the end of the new snapshot, which the core always knows.
+    /// Makes the next compaction due early. Called when compaction failed because the chosen entry
+    /// was not cached. The retry can compact at the snapshot's last entry, which needs no cache.
     pub(super) const fn ask_soon(&mut self) {
         self.soon = true;
     }
 
-    /// Picks a compaction point that leaves a tail and exceeds neither `safe` nor `snapshot`.
+    /// Picks the position up to which the log is compacted. It keeps some recent entries, and lies
+    /// neither after the end of `snapshot` nor after `safe`, the last command that may be removed.
     pub(super) fn cut(&self, snapshot: (LogIndex, Index), safe: Index) -> Option<Mark> {
         let leaves_tail = |mark: &Mark| {
             self.last.index.distance(mark.index) >= TAIL_ENTRIES
@@ -141,7 +142,6 @@ impl Marks {
         mark.map_or(Index::ZERO, |mark| mark.commands)
     }
 
-    /// Drops the marks of compacted entries.
     pub(super) fn forget(&mut self, upto: LogIndex) {
         while self.samples.front().is_some_and(|mark| mark.index < upto) {
             self.samples.pop_front();
@@ -163,7 +163,6 @@ mod tests {
         mosaik_protocol::consensus::{Entry, Term},
     };
 
-    /// Builds entries of three commands each.
     fn entries(range: core::ops::RangeInclusive<u64>, bytes: usize) -> Vec<CommittedEntry> {
         let body = Bytes::from(vec![0; bytes]);
         range

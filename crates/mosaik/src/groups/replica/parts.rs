@@ -1,4 +1,4 @@
-//! [`Parts`]: the replica as the state sync sees it.
+//! [`Parts`]: the parts of a replica that state sync uses to bring a lagging member up to date.
 
 use {
     super::super::{
@@ -37,9 +37,9 @@ pub(super) struct Parts<M: StateMachine> {
     pub(super) source: PeerId,
     /// Whether the machine or log was borrowed mutably since this flag was cleared.
     pub(super) touched: bool,
-    /// The last lineage entered since startup.
+    /// The lineage that this replica last switched to, or `None` if it has not since startup.
     pub(super) lineage: Option<Digest>,
-    /// Why a session failed permanently.
+    /// The reason why catching up from another member failed permanently, if it did.
     pub(super) failed: Option<String>,
     pub(super) outlet: Outlet,
 }
@@ -55,7 +55,6 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Splits a message into its kind and payload.
     pub(super) fn of(message: &[u8]) -> Option<(Self, &[u8])> {
         match message.split_first()? {
             (0, payload) => Some((Self::Program, payload)),

@@ -243,7 +243,7 @@ fn member(node: &Node) -> Member {
     Member::new(PeerKey(*node.id.as_bytes()), 1)
 }
 
-/// Exchanges messages until the joiner's session ends or goes idle.
+/// Exchanges state sync messages until `joiner` has finished catching up or makes no progress.
 async fn talk(joiner: &mut Node, source: &mut Node, deliver: bool) -> Option<CaughtUp> {
     poll_fn(|cx| {
         loop {
@@ -338,7 +338,7 @@ fn a_store_that_outlives_the_process_keeps_what_is_the_same() {
     let all = entries(30, 1_000);
     let mut log = Kept::default();
     for index in 1..=250u32 {
-        // Stored commands from index 205 on were never committed.
+        // From index 205 on, store an outdated term, as if those commands were never committed.
         let term = if index < 205 {
             1 + (index - 1) / 200
         } else {
@@ -486,7 +486,7 @@ impl StateMachine for Sums {
     }
 }
 
-/// Marks the entry's commands as checked for decodability.
+/// Re-encodes the entry with the flag that says that its proposer could decode the commands.
 fn read_back(mut committed: CommittedEntry, commands: &[Bytes]) -> CommittedEntry {
     let Ok(EntryBody::Commands(encoded)) = committed.entry.decode() else {
         panic!("it has commands");
@@ -528,7 +528,8 @@ fn what_an_earlier_version_took_and_nobody_could_read_is_skipped() {
     });
     assert_eq!(places.collect::<Vec<_>>(), [2, 4]);
 
-    // The proposer verified that these commands decode, so a failure halts instead of skipping.
+    // If the proposer could decode a command but this replica cannot, the replica must halt rather
+    // than skip the command.
     let mut node = fresh();
     let commands = [new(1), old(2), new(3)];
     let entry = read_back(committed(1, 1, 0, &commands), &commands);
@@ -560,7 +561,8 @@ fn commands_that_nobody_looks_for_are_not_kept_twice() {
     assert!(node.replica.parts.log.last().is_zero());
 }
 
-/// Returns the indices at which each of two members reports divergence. `fault` affects the second.
+/// Runs two members and returns the indices at which each reports that their states differ. A
+/// nonzero `fault` corrupts the second member's state.
 fn notices(lineages: [u8; 2], fault: u8) -> [Vec<Index>; 2] {
     let mut nodes = [node(1), node(2)];
     nodes[0].bond(2);

@@ -33,12 +33,11 @@ impl ResumeOffsets {
     }
 }
 
-/// Item counts of one subscription.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Received {
     /// Items that entered the consumer's queue.
     pub(super) delivered: u64,
-    /// Items announced as missed.
+    /// The number of items that the producer reported this consumer to have missed.
     pub(super) missed: u64,
 }
 

@@ -1,6 +1,6 @@
-//! Retry delays of a worker.
+//! Delays between a consumer's attempts to subscribe to a producer.
 //!
-//! Workers never give up, because a producer may start accepting without notice.
+//! A consumer never stops retrying, because a producer may start accepting without notice.
 
 use {
     crate::{primitives::BackoffFactory, streams::backoff::Backoff},
@@ -9,7 +9,7 @@ use {
 
 /// Retry interval for a producer at capacity, short so that a free slot is taken quickly.
 const NO_CAPACITY_DELAY: Duration = Duration::from_secs(1);
-/// Minimum delay once the backoff is exhausted.
+/// Minimum retry delay after the backoff policy has stopped returning delays.
 const EXHAUSTED_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct RetryDelays {
@@ -29,7 +29,8 @@ impl RetryDelays {
         self.backoff.reset();
     }
 
-    /// Returns the next delay. An exhausted backoff repeats its longest delay.
+    /// Returns the next retry delay, repeating the longest one once the backoff has run out. If the
+    /// producer is at capacity (`full`), the delay is at most `NO_CAPACITY_DELAY`.
     pub(super) fn next(&mut self, full: bool) -> Duration {
         let wait = self.backoff.next_backoff();
         if let Some(wait) = wait {
@@ -48,7 +49,6 @@ impl RetryDelays {
 mod tests {
     use {super::*, crate::streams::backoff::ExponentialBackoff, std::sync::Arc};
 
-    /// A backoff that is exhausted after two delays.
     #[derive(Clone)]
     struct Two(u32);
 

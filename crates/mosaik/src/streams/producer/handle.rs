@@ -54,14 +54,14 @@ pub struct Producer<D: Datum> {
     when: When,
     /// Set by `close`, after which this clone rejects items.
     closed: bool,
-    /// The pending wait for confirmations in `poll_close`.
+    /// The future with which `poll_close` waits for consumers to confirm all items.
     closing: Option<SyncWrapper<BoxFuture<'static, ()>>>,
-    /// The time of the first writer wake-up since this sender last yielded.
+    /// When this handle first woke a network writer task since it last yielded. See `YIELD_AFTER`.
     woke: Option<Instant>,
 }
 
-/// How long a sender may run after waking a writer before it yields. A sender that never waits
-/// would otherwise starve the writers queued on its Tokio worker.
+/// How long a sending task may keep running after it wakes a task that writes to the network. It
+/// then yields, because the woken task may be queued on the same Tokio worker and would starve.
 const YIELD_AFTER: Duration = Duration::from_micros(30);
 
 /// Shared by a producer's clones. Dropping it closes the producer.
@@ -72,7 +72,7 @@ pub(super) struct Core<D: Datum> {
     max_frame_bytes: usize,
 }
 
-/// Whether a push woke a writer.
+/// Whether queuing an item woke a task that writes items to a consumer.
 struct Woke(bool);
 
 impl<D: Datum> Core<D> {
@@ -90,7 +90,7 @@ impl<D: Datum> Core<D> {
         }
     }
 
-    /// Encodes an item and queues it if `admit` succeeds.
+    /// Encodes an item and queues it, unless `admit` refuses it by returning an error constructor.
     fn push(
         &self,
         item: D,
@@ -169,7 +169,6 @@ impl<D: Datum> Producer<D> {
         }
     }
 
-    /// Returns whether the sender should yield so that woken writers can run.
     fn should_yield(&mut self) -> bool {
         let due = self.woke.is_some_and(|woke| woke.elapsed() >= YIELD_AFTER);
         if due {

@@ -79,7 +79,7 @@ async fn admit(
     let serving: Vec<Registered> = {
         let producers = streams.0.producers.lock();
         let of_stream = producers.get(&incoming.resource).into_iter().flatten();
-        // Keep the oldest producer first: even if closed, it may have items for this consumer.
+        // List producers oldest first: an old, closed one may still hold this consumer's items.
         let serves = |one: &&Registered| one.shared.serves(greeting.resume.as_ref());
         let serving = of_stream.map(|(_, one)| one).filter(serves);
         serving.cloned().collect()
@@ -103,7 +103,8 @@ async fn admit(
     }
     let admitted = shared.policy.admit(&peer).await;
     let expiration = admitted.map_err(|_| refuse(NotAllowed::REASON))?;
-    // Refuse if the connection closed meanwhile, because validators check only open connections.
+    // Ticket validators inspect only a peer's open connections. If this one closed during
+    // validation, it may not have been checked, so refuse it.
     if !incoming.is_connected() {
         return Err(refuse(NotAllowed::REASON));
     }
@@ -156,7 +157,7 @@ async fn reject_mismatch(
 
 async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     let shared = Arc::clone(&admitted.shared);
-    // Network shutdown waits for this token, so it must outlive the subscription.
+    // Hold this token until the subscription has ended, so that network shutdown waits for it.
     let served = streams.0.served.token();
     let resume = admitted.greeting.resume;
     let Some(mut subscription) = shared.subscribe(incoming.peer, &admitted.criteria, resume) else {
@@ -179,7 +180,6 @@ async fn serve(streams: &Streams, incoming: Incoming, admitted: Admitted) {
     }
 }
 
-/// Serves a subscription as long as its connection lasts.
 async fn run_subscription(
     streams: &Streams,
     incoming: Incoming,
@@ -194,7 +194,8 @@ async fn run_subscription(
         expiration,
         ..
     } = admitted;
-    // If the handshake fails, a new consumer simply subscribes again, so count no loss for it.
+    // A failed handshake counts as a lost subscription only if the consumer was resuming one. A
+    // first-time consumer simply subscribes again.
     let if_interrupted = if subscription.continues {
         Ended::Lost
     } else {
@@ -242,7 +243,8 @@ async fn run_subscription(
         stats: Arc::new(Stats::new(streams.labels(&shared.config.stream_id))),
     };
     let channel = Channel::open(subscription, channel, state);
-    // Recheck the peer if its entry changed after admission, while the channel was not yet listed.
+    // Changes to the peer's discovery entry are noticed only once the channel is open. If the entry
+    // changed between admission and now, check again that the peer is allowed.
     let known = streams.0.discovery.entry(&subscription.peer);
     if known.is_some_and(|known| known.update_version() != admitted_by) {
         keeper::recheck(streams, &shared, subscription.id, &consumer);

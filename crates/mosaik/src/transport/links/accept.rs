@@ -107,12 +107,12 @@ impl Incoming {
 /// Idle timeout between requests on a sub-stream. Clients use a shorter one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An incoming sub-stream whose request is processed before the answer is sent.
+/// An incoming sub-stream whose request is being processed and has not been answered yet.
 #[derive(Debug)]
 pub(crate) struct Begun {
     pub(crate) send: SendStream,
     pub(crate) recv: Reader,
-    /// Keeps the link from being closed as idle before the answer arrives.
+    /// Keeps the connection from being closed as idle while the request is being served.
     link: LinkUse,
     max_wait: Duration,
     /// Number of requests started on this sub-stream.
@@ -128,7 +128,6 @@ impl Begun {
     pub(crate) async fn next(mut self, max: usize) -> Option<(Self, Bytes)> {
         let len = match timeout(IDLE_TIMEOUT, self.recv.take(4)).await {
             Ok(Ok(len)) => len.as_ref().get_u32() as usize,
-            // The peer closed the sub-stream.
             Ok(Err(_)) => return None,
             Err(_) => {
                 self.reset_idle();
@@ -148,7 +147,8 @@ impl Begun {
         Some((self, greeting))
     }
 
-    /// Resets the sub-stream with the request count, so the peer knows which requests started.
+    /// Resets an idle sub-stream. The reset code carries the number of requests started, so that
+    /// the peer can tell whether a request that it has just sent was started.
     fn reset_idle(mut self) {
         let unused = Ended::new(Success::REASON, self.requests);
         // Fails only if the stream has already ended.
@@ -162,7 +162,7 @@ impl Begun {
     }
 }
 
-/// Encodes the start of the response for use after [`Incoming::begin`].
+/// Encodes the acceptance with which a response must start if [`Incoming::begin`] was called.
 pub(crate) fn accepted(reply: Bytes) -> Bytes {
     Answer::Accepted(reply).encode()
 }
@@ -233,7 +233,7 @@ impl Links {
             };
             let pending = self.0.limits.pending_handshakes - handshakes.available_permits();
             if pending > self.0.limits.retry_above && !incoming.remote_addr_validated() {
-                // This cannot fail, because the address is not yet validated.
+                // `retry` fails only for an already validated address, which was ruled out above.
                 let _ = incoming.retry();
                 continue;
             }
@@ -282,7 +282,6 @@ impl Links {
         Some(conn)
     }
 
-    /// Serves one connection until it ends.
     async fn run(self, conn: Arc<Conn>) {
         let connection = conn.connection.clone();
         let silence = tokio::time::sleep(self.0.limits.handshake_timeout);
@@ -333,7 +332,7 @@ impl Links {
         let links = self.clone();
         let link = LinkUse::new(Arc::clone(conn));
         if conn.is_retired() {
-            // The connection is closing as idle. Drop the request, so the peer can safely retry.
+            // The idle connection is being closed. Leave the request unread, so a retry is safe.
             return;
         }
         self.0.tasks.spawn(async move {
@@ -373,7 +372,8 @@ impl Links {
         }
     }
 
-    /// Reads a header, acquiring the protocol's permit before reading the greeting.
+    /// Reads a sub-stream's header. Before reading its payload (the greeting), waits until the peer
+    /// is within its limit of unanswered sub-streams for that protocol.
     async fn header(
         &self,
         link: &LinkUse,

@@ -48,7 +48,6 @@ impl LinkError {
         Self::Refused(reason.into())
     }
 
-    /// The reason with which the peer refused, if it did.
     pub(crate) fn refusal(&self) -> Option<Reason> {
         match self {
             Self::Refused(close) => Some(close::known(close.error_code.into_inner())),

@@ -25,9 +25,9 @@ use {
 
 /// Interval between liveness checks.
 const TICK: Duration = Duration::from_millis(250);
-/// Silence after which the peer is pinged.
+/// A peer is pinged after this long without a packet from it.
 const PING_AFTER: Duration = Duration::from_millis(450);
-/// Silence after which the peer is lost.
+/// A connection counts as lost after this long without a packet from the peer.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(1_700);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Consecutive polls without traffic after which [`Links::silence`] resolves.
@@ -43,7 +43,6 @@ struct Watched {
     silent: Duration,
 }
 
-/// Monitors all connections until the network closes.
 pub(super) async fn watch(links: Links) {
     let mut watched: HashMap<usize, Watched> = HashMap::new();
     let mut ticks = tokio::time::interval(TICK);
@@ -53,7 +52,7 @@ pub(super) async fn watch(links: Links) {
     let mut lag = Lag::default();
     loop {
         let now = ticks.tick().await;
-        // Count at most one tick as silence, because a late tick means this process was paused.
+        // Cap the elapsed time at one tick, so that peers are not blamed for this process's pauses.
         let ran = now.saturating_duration_since(last).min(TICK);
         let on_clock = |at: Instant| clock::Instant::ZERO + at.duration_since(start);
         lag.woke(on_clock(last + TICK), on_clock(now));
@@ -69,7 +68,7 @@ pub(super) async fn watch(links: Links) {
                     next.insert(id, state);
                 } else {
                     links.0.meter.lost.increment(1);
-                    // If the peer has already reconnected, close connections left without a path.
+                    // Also close the peer's newer connections if iroh has no path for them.
                     links.close_unroutable(&conn.peer(), |_| false);
                 }
             } else {
@@ -103,8 +102,8 @@ impl Links {
 
     /// Closes all connections to a peer if iroh still routes to it through a dead relay.
     ///
-    /// iroh keeps a peer's last path while any connection to it is open. A new connection that the
-    /// peer makes over another path then has no selected path.
+    /// iroh keeps using a peer's last network path for as long as any connection to the peer is
+    /// open, even for new connections. Closing all of them lets iroh select a working path.
     pub(crate) fn close_unroutable(&self, peer: &PeerId, is_dead: impl Fn(&PeerPath) -> bool) {
         let mut conns = self.connections();
         conns.retain(|conn| conn.peer() == *peer && !conn.is_lost());
@@ -126,7 +125,8 @@ impl Links {
             let before = Instant::now();
             tokio::time::sleep(POLL_INTERVAL).await;
             let Some(conn) = self.best(peer) else {
-                // Never resolve without a link: the caller's own request fails in that case.
+                // There is no connection to watch, so wait forever. The caller's request to the
+                // peer will fail by itself.
                 return std::future::pending().await;
             };
             let received = Some(conn.connection.stats().udp_rx.datagrams);
@@ -168,10 +168,9 @@ fn check(
     Some(Watched { received, silent })
 }
 
-/// Pings the peer.
 pub(super) fn send_ping(conn: &Conn) {
     let ping = Bytes::from_static(&[DatagramKind::Ping as u8]);
-    // Best effort: if the buffer is full, queued packets elicit an acknowledgement too.
+    // If the send buffer is full, no ping is needed: the peer will acknowledge the queued packets.
     let _ = conn.connection.send_datagram(ping);
 }
 

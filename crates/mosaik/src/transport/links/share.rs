@@ -12,9 +12,10 @@ use {
     tokio::sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-/// Maximum unanswered sub-streams per peer and protocol. Others wait with their greetings unread.
+/// Maximum number of unanswered sub-streams per peer and protocol. Further ones wait unread.
 ///
-/// One limit for all protocols could deadlock: nodes query each other to admit subscriptions.
+/// Each protocol has its own limit, because answering a subscription can require a query to the
+/// peer. With a shared limit, waiting subscriptions could block those queries and deadlock.
 const MAX_UNANSWERED: usize = 64;
 
 #[derive(Debug)]
@@ -23,7 +24,6 @@ pub(super) struct Share {
 }
 
 impl Share {
-    /// Waits for a permit for an unanswered sub-stream of `protocol`.
     pub(super) async fn unanswered(&self, protocol: Protocol) -> OwnedSemaphorePermit {
         let permits = Arc::clone(&self.unanswered[protocol.index()]);
         permits.acquire_owned().await.expect("is never closed")
@@ -34,7 +34,7 @@ impl Share {
 pub(super) struct Shares(HashMap<PeerId, Weak<Share>>);
 
 impl Shares {
-    /// Returns a peer's quotas. They persist while referenced, so reconnecting cannot reset them.
+    /// Returns the quotas that all connections of `peer` share, so reconnecting cannot evade them.
     pub(super) fn of(&mut self, peer: PeerId) -> Arc<Share> {
         if let Some(share) = self.0.get(&peer).and_then(Weak::upgrade) {
             return share;

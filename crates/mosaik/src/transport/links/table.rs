@@ -42,7 +42,6 @@ pub(crate) enum DatagramKind {
     Discovery = 1,
 }
 
-/// A peer connected or disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
     /// The first connection with the peer was made.
@@ -76,7 +75,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Returns the total number of connections, including guests.
+    /// Returns the number of connections, including incoming ones with other ALPNs, such as gossip.
     pub(super) fn total(&self) -> usize {
         self.links.values().map(Vec::len).sum::<usize>() + self.guests.total()
     }
@@ -158,12 +157,12 @@ impl Links {
         &self.0.network_id
     }
 
-    /// Returns the iroh endpoint, or `None` after closing. Storing it would keep the socket open.
+    /// Returns the iroh endpoint, or `None` after closing. Callers should not store the endpoint,
+    /// because that would keep the socket open.
     pub(crate) fn endpoint(&self) -> Option<Endpoint> {
         self.0.endpoint.read().clone()
     }
 
-    /// The relays that this node uses itself.
     pub(crate) fn relays(&self) -> &RelayMap {
         &self.0.relays
     }
@@ -270,7 +269,6 @@ impl Links {
         self.0.events.subscribe()
     }
 
-    /// The peers this node has a link with.
     pub(crate) fn connected(&self) -> Vec<PeerId> {
         self.0.table.lock().links.keys().copied().collect()
     }
@@ -327,7 +325,7 @@ impl Links {
         .encode();
         if let Some(link) = self.hold(&addr.id) {
             match self.open_on(link, header.clone()).await {
-                // The link closed before the answer arrived, perhaps as idle. Retry on a new one.
+                // The connection closed before the peer answered, e.g. on idle timeout. Dial again.
                 Err(OpenError::ConnectionEnded(_)) => {}
                 Err(OpenError::Failed(error)) => return Err(error),
                 Ok(opened) => return Ok(opened),
@@ -347,7 +345,7 @@ impl Links {
         let exchange = async {
             let (mut send, mut recv) = link.connection().open_bi().await?;
             match send.write_chunk(header).await {
-                // A peer that refuses stops reading, and sends its reason in the answer.
+                // `Stopped` means that the peer refused. Go on to read the reason from its answer.
                 Ok(()) | Err(WriteError::Stopped(_)) => {}
                 Err(_) => return Err(ended(&link)),
             }
@@ -408,7 +406,8 @@ impl Links {
         let share = table.shares.of(peer);
         let conn = Conn::new(connection, dialled, share, limits.substream_window_bytes);
         let is_back = table.links.is_empty() && std::mem::replace(&mut table.was_connected, true);
-        // Let watchers pause the connection only if the peer already has another connection.
+        // If the peer is already connected, the additional connection starts out paused: it serves
+        // only attestation requests until the `Hold` is dropped.
         let hold = (held > 0).then(|| Hold::new(Arc::clone(&conn)));
         let conns = table.links.entry(conn.peer()).or_default();
         conns.push(Arc::clone(&conn));
@@ -448,7 +447,7 @@ impl Links {
 
     /// Sends an event. Requires the table lock, so that events are in the order of the changes.
     fn announce(&self, event: LinkEvent, _changed: &MutexGuard<'_, Table>) {
-        // Fails only without receivers, and new receivers start by reading the table.
+        // Sending fails only if nobody is subscribed. Later subscribers read the table instead.
         let _ = self.0.events.send(event);
     }
 
@@ -485,7 +484,8 @@ impl From<ConnectionError> for OpenError {
     }
 }
 
-/// Classifies a sub-stream that ended unanswered, by whether its connection has closed too.
+/// Returns the error for a sub-stream that ended without an answer: the connection's close reason,
+/// or `Malformed` if the connection is still open.
 fn ended(link: &LinkUse) -> OpenError {
     match link.connection().close_reason() {
         Some(error) => OpenError::from(error),

@@ -2,7 +2,7 @@
 //!
 //! A node is reached through its home relay, the nearest configured one. iroh reselects it only
 //! every half minute, so this module forces a selection among the live relays when the home relay
-//! dies. Peers cannot be notified without a path, so they try all their relays ([`Everywhere`]).
+//! dies. The node cannot tell peers its new relay, so they try all their relays ([`Everywhere`]).
 //!
 //! `known` holds relay state, `scout` checks health, and `ticket` renews tickets. `gate` is a proxy
 //! that keeps a dead relay from blocking the others, and `request` parses iroh's requests to it.
@@ -43,10 +43,9 @@ const FAILOVER_DELAY: Duration = Duration::from_millis(500);
 /// Initial and maximum interval between failover attempts.
 const FAILOVER_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const FAILOVER_INTERVAL_MAX: Duration = Duration::from_secs(20);
-/// Maximum number of relays at which to look for every peer.
+/// Maximum number of relays that are tried when dialling a peer.
 const MAX_LOOKUP_RELAYS: usize = 8;
 
-/// Why [`Relays::show`] failed.
 pub(crate) enum ShowError {
     NoRelays,
     Refused { relay: RelayUrl, why: String },
@@ -104,11 +103,11 @@ impl Relays {
     }
 }
 
-/// Looks for peers at all of this node's relays, whichever relay they announced.
+/// An address lookup that makes iroh try all of this node's relays when it dials a peer.
 #[derive(Debug)]
 pub(crate) struct Everywhere(RelayMap);
 
-/// Returns the relays at which to look for peers: the custom ones, which have a token.
+/// Returns the relays to try when dialling a peer: the custom ones, recognized by their auth token.
 pub(super) fn everywhere(relays: &RelayMap) -> impl Iterator<Item = RelayUrl> {
     let named = relays.relays::<Vec<Arc<RelayConfig>>>().into_iter();
     let named = named.filter(|relay| relay.auth_token.is_some());
@@ -116,7 +115,7 @@ pub(super) fn everywhere(relays: &RelayMap) -> impl Iterator<Item = RelayUrl> {
 }
 
 impl Everywhere {
-    /// Returns `None` if such lookups would put too much load on the relays.
+    /// Returns `None` unless the relays are custom and few enough to try all of them on every dial.
     pub(crate) fn new(mode: &RelayMode) -> Option<Self> {
         match mode {
             RelayMode::Custom(map) if map.len() <= MAX_LOOKUP_RELAYS => Some(Self(map.clone())),
@@ -190,7 +189,8 @@ pub(crate) async fn watch(links: Links, relays: Relays, gate: Option<Gate>) {
                 }
                 relays.leave_out_dead(&endpoint).await;
             }
-            // Force a relay selection. If the home relay is marked dead, the branch above does so.
+            // The home relay is disconnected, so make iroh choose again. Once the relay is marked
+            // dead, `leave_out_dead` above takes care of that.
             () = tokio::time::sleep(wait), if is_down && !is_dead && has_others => {
                 wait = (wait * 2).clamp(FAILOVER_INTERVAL_MIN, FAILOVER_INTERVAL_MAX);
                 look_again(&links).await;

@@ -9,7 +9,8 @@ use {
     mosaik_primitives::time::{Instant, UnixMillis},
 };
 
-/// While the leader's time is ahead of the wall clock, it runs slower by `1 / SLOWDOWN`.
+/// While command timestamps are ahead of the leader's wall clock, they advance `1 / SLOWDOWN`
+/// slower than real time, so that the wall clock catches up.
 const SLOWDOWN: u64 = 8;
 
 /// A wall-clock time and the monotonic instant at which it was taken.
@@ -36,7 +37,6 @@ impl Core {
         time.max(self.log.end().time)
     }
 
-    /// Records a reading of the wall clock.
     pub(crate) fn set_clock(&mut self, wall: UnixMillis) {
         let passed = self.clock.passed(self.now);
         let time = match self.role {

@@ -19,7 +19,8 @@ use {
     std::collections::VecDeque,
 };
 
-/// Maximum number of a leader's rounds, or a follower's requests, in flight. Further reads queue.
+/// Maximum number of heartbeat rounds (on a leader) or read index requests (on a follower) in
+/// flight. Further reads wait in a queue.
 const MAX_IN_FLIGHT: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +36,7 @@ pub(crate) struct Reads {
     queue: VecDeque<Waiting>,
     /// Requests sent to the leader: sequence number, reads and retry time.
     asked: VecDeque<(u64, Vec<Waiting>, Instant)>,
-    /// Confirmed reads that wait for the log to be emitted up to their index.
+    /// Reads that have their read index, and wait until the driver has the entries up to it.
     ready: VecDeque<(LogIndex, Waiting)>,
     seq: u64,
 }
@@ -61,7 +62,7 @@ impl Rounds {
         self.pending.is_empty() && self.questions.is_empty()
     }
 
-    /// Cancels all rounds and returns the local reads.
+    /// Cancels all heartbeat rounds. Drops followers' requests and returns the leader's own reads.
     pub(crate) fn drain(&mut self) -> Vec<Waiting> {
         self.questions.clear();
         self.pending.drain(..).flat_map(|round| round.own).collect()
@@ -69,8 +70,8 @@ impl Rounds {
 }
 
 impl Reads {
-    /// Creates an empty queue. Request numbers include `starts`, so that a late response to an
-    /// earlier run cannot match a new request.
+    /// Creates an empty queue. `starts` counts this member's restarts and forms the high bits of
+    /// request numbers, so that a late response from before a restart cannot match a new request.
     pub(crate) fn new(starts: u64) -> Self {
         Self {
             seq: starts << SEQUENCES_BITS,
@@ -82,7 +83,7 @@ impl Reads {
         self.queue.is_empty() && self.asked.is_empty() && self.ready.is_empty()
     }
 
-    /// Returns the next timeout. Retries count only if there is a leader to ask.
+    /// Returns when the next read times out or, if `can_ask`, a request to the leader is resent.
     pub(crate) fn deadline(&self, can_ask: bool) -> Option<Instant> {
         let queue = self.queue.front().map(|waiting| waiting.deadline);
         let asked = self.asked.front().and_then(|(_, waiting, retry)| {
@@ -103,7 +104,7 @@ impl Reads {
         }
     }
 
-    /// Requeues even confirmed reads, because a read index is meaningless in another lineage.
+    /// Restarts all pending reads, because their read indices refer to the previous lineage's log.
     pub(crate) fn change_lineage(&mut self) {
         self.requeue();
         if mutant!("read-outlives-lineage") {
@@ -160,7 +161,7 @@ impl Reads {
         }
     }
 
-    /// Completes the reads whose index has been emitted.
+    /// Completes the reads whose index is at most `emitted`, the last entry passed to the driver.
     pub(crate) fn release(&mut self, emitted: LogIndex, out: &mut Outputs) {
         while let Some((index, waiting)) = self.ready.pop_front_if(|(at, _)| *at <= emitted) {
             out.push(Output::Read(waiting.id, ReadOutcome::Ready(index)));
@@ -273,7 +274,7 @@ impl Core {
         }
     }
 
-    /// As leader: starts a round for waiting reads, and completes the confirmed rounds.
+    /// As leader: sends heartbeats to confirm leadership for new reads, and answers confirmed ones.
     pub(crate) fn serve_reads(&mut self, out: &mut Outputs) {
         self.start_round(out);
         self.finish_rounds(out);

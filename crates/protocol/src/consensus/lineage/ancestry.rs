@@ -12,24 +12,24 @@ use {
 /// The beginning of a log, up to and including an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Prefix {
-    /// The last entry.
+    /// The index of the last log entry in the prefix.
     pub index: LogIndex,
-    /// The number of commands up to that entry.
+    /// The number of commands in the prefix.
     pub commands: Index,
 }
 
-/// The part of one lineage's log that a member holds, or that a continuation started from.
+/// A prefix of one lineage's log: what a member holds, or what a descendant lineage inherited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Branch {
-    /// The lineage.
+    /// The lineage whose log this branch describes.
     pub lineage: Lineage,
-    /// The last entry.
+    /// The position of the last log entry in this branch.
     pub last: Position,
     /// The number of commands up to the last entry.
     pub commands: Index,
-    /// The part that was known to be committed.
+    /// The prefix of this branch that was known to be committed.
     pub committed: Prefix,
-    /// Whether the lineage certainly committed nothing after the last entry, and never will.
+    /// Whether it is certain that `lineage` has not committed, and will not commit, beyond `last`.
     pub complete: bool,
 }
 
@@ -61,9 +61,9 @@ impl Branch {
 /// The ancestors of a lineage. Fixed when the lineage begins, and empty for a bootstrapped one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ancestry {
-    /// The bootstrapped lineage at the start of the chain.
+    /// The oldest ancestor: the lineage that was created when the group bootstrapped.
     pub root: Lineage,
-    /// The time of the latest restore from a backup in the chain, or 0.
+    /// When this lineage or an ancestor was last restored from a backup, or 0 if none ever was.
     pub generation: u64,
     /// The latest [`limits::ANCESTORS`] ancestors, the parent first.
     pub branches: Vec<Branch>,
@@ -87,7 +87,7 @@ impl Ancestry {
             if branch.last.index <= tip.last.index {
                 return *branch;
             }
-            // This member holds only part of the ancestor's log, so cut the branch off at `tip`.
+            // The new lineage inherits the log only up to `tip`, so end this ancestor's part there.
             let committed = branch.committed.min(tip.whole());
             Branch {
                 lineage: branch.lineage,
@@ -107,7 +107,7 @@ impl Ancestry {
         }
     }
 
-    /// Returns the branches of the nearest ancestor that two lineages have in common.
+    /// Finds the nearest common ancestor, and returns the part of its log that each side inherited.
     pub(crate) fn meet(&self, other: &Self) -> Option<(Branch, Branch)> {
         let mut own = self.branches.iter();
         own.find_map(|own| Some((*own, *other.branch_of(own.lineage)?)))

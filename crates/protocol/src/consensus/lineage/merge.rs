@@ -10,11 +10,11 @@
 //! any entry may have been committed. The proposer of an entry that was not committed was told that
 //! the outcome is unknown.
 //!
-//! Decisions use only hellos from leaders that have committed in their term. A leader's figures
-//! never decrease, and it advertises its decision to yield, so two leaders never yield to each
-//! other. Its successor has at least as many commands, but may have fewer voters or a less
-//! compacted log. If that changes the ranking while a hello is in flight, both sides can be sealed.
-//! Each then continues alone, as described below.
+//! The winner is chosen only from the hellos of leaders that have committed in their term. The rank
+//! that a leader advertises never decreases until it announces that it yields, so two leaders never
+//! yield to each other. After an election, however, the new leader may rank lower: it has at least
+//! as many commands, but may have fewer voters or a less compacted log. If that happens while a
+//! hello is in flight, both sides can be sealed. Each then continues alone, as described below.
 //!
 //! No member waits forever (see [`Core::give_up_waiting`]). If the winner disappears before the
 //! resubmission completes, a member of an unsealed lineage becomes a follower again. A writer of a
@@ -38,7 +38,6 @@ use {
     core::cmp::Reverse,
 };
 
-/// A member of another lineage, as its latest hello showed it.
 #[derive(Debug)]
 pub(crate) struct Foreign {
     pub(crate) member: Member,
@@ -48,8 +47,8 @@ pub(crate) struct Foreign {
 /// A lineage's rank in a merge. The greater one wins.
 type Weight = (bool, bool, Index, u32, Reverse<Lineage>);
 
-/// Ranks a lineage. A compacted log ranks higher, because its commands cannot be resubmitted.
-/// Compaction of the `inherited` commands does not count, because both lineages have them.
+/// Ranks a lineage for a merge. The loser must resubmit its commands, so a lineage that has
+/// compacted some away ranks higher, unless they are among the `inherited` ones that both have.
 fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
     let profile = hello.profile.as_ref();
     (
@@ -62,28 +61,30 @@ fn weight(lineage: Lineage, hello: &Hello, inherited: Index) -> Weight {
 }
 
 impl Core {
-    /// Returns whether the log is needed for resubmission and must not be compacted.
+    /// Returns whether this lineage is losing a merge. Its log must then not be compacted, because
+    /// the commands will be resubmitted to the winner.
     pub(crate) fn is_giving_way(&self) -> bool {
         self.seal_in_log().is_some() || matches!(self.role, Role::Retired(_))
     }
 
-    /// Returns the index and the winner of this lineage's seal. An ancestor's seal is ignored.
+    /// If the log has the entry that ends this lineage in a merge (its seal), returns that entry's
+    /// index and the winning lineage. A seal inherited from an ancestor is ignored.
     pub(crate) fn seal_in_log(&self) -> Option<(LogIndex, Lineage)> {
         self.log.seal(self.lineage())
     }
 
-    /// Returns whether any commands have been compacted out of the log.
     pub(crate) fn is_compacted(&self) -> bool {
         !self.log.base().commands.is_zero()
     }
 
-    /// Returns whether this member proposes its lineage's commands to the winner. Readers never do.
+    /// Returns whether this member resubmits its commands after losing a merge. Observers never do.
     fn hands_over(&self) -> bool {
         self.config.merge != MergePolicy::Discard
             && (!self.is_observer() || mutant!("reader-resubmits"))
     }
 
-    /// Returns whether yielding would lose acknowledged commands, because they are compacted.
+    /// Returns whether this member has compacted commands beyond the `shared` log prefix. It cannot
+    /// resubmit those to the other lineage, so yielding in a merge would lose them.
     fn must_stay(&self, shared: Prefix) -> bool {
         self.hands_over()
             && self.log.base().commands > shared.commands
@@ -96,7 +97,6 @@ impl Core {
             .is_some_and(|(index, _)| index <= self.commit)
     }
 
-    /// As leader: sends hellos to linked peers that are not members.
     pub(crate) fn greet_non_members(&mut self, out: &mut Outputs) {
         let interval = self.config.election_timeout / 2;
         let now = self.now;
@@ -173,7 +173,7 @@ impl Core {
         self.give_way_if_due(member, lineage, hello, out);
     }
 
-    /// As leader, or without one: decides whether this lineage loses a merge with another.
+    /// Yields to `lineage` if it wins the merge. Runs on leaders and on members without a leader.
     fn give_way_if_due(
         &mut self,
         member: Member,
@@ -197,7 +197,8 @@ impl Core {
         let silence = self.now.since(self.following.heard);
         let heavier = weight(lineage, hello, inherited)
             > weight(self.lineage(), &self.hello(false), inherited);
-        // Older versions send no ancestry, so also check the parent in `hello.continues`.
+        // Check whether the other lineage has taken over from this one. Older software sends no
+        // ancestry and only names its parent lineage in `hello.continues`.
         let goes_on = descends && self.is_cut_off()
             || hello.continues == self.lineage() && self.is_outlived();
         // A non-voter can leave without affecting elections in this lineage.
@@ -206,7 +207,8 @@ impl Core {
             && self
                 .fellows()
                 .all(|report| !report.votes() || self.is_outsider(report.member.peer));
-        // A lineage that has been leaderless for very long yields regardless of its weight.
+        // Without a leader, yield even to a lower-ranked lineage if it continues this one, if this
+        // member is not needed for elections, or if the leader has been silent for very long.
         let hopeless =
             !leads && (goes_on || is_spare || silence >= self.config.death_timeout() * 5);
         if !heavier && !hopeless {
@@ -227,14 +229,14 @@ impl Core {
         } else if leads {
             self.seal(lineage, member, out);
         } else if hopeless || waited_enough && !self.must_stay(shared) {
-            // A member with a compacted log retires only if `hopeless`. It can rarely resubmit its
-            // commands, and its vote may still help to elect a leader.
+            // A member usually cannot resubmit commands that it has compacted (`must_stay`), so it
+            // leaves only if `hopeless`. Until then, its vote may help to elect a leader.
             self.retire(lineage, Some(member), out);
         }
     }
 
-    /// Updates the peer that commands are resubmitted to. If the merge's winner has gone silent,
-    /// switches to any unsealed lineage that has a leader.
+    /// Handles a hello after this member has lost a merge, and updates where it resubmits commands.
+    /// If the winner has gone silent, any unsealed lineage with a leader becomes the new winner.
     fn on_foreign_while_retired(&mut self, member: Member, lineage: Lineage, hello: &Hello) {
         let (now, death_timeout) = (self.now, self.config.death_timeout());
         let kinship = self.kinship(lineage, hello);
@@ -259,12 +261,13 @@ impl Core {
             retired.heard = now;
             retired.start_over(start, lacking);
         } else if retired.next <= start.index || retired.lacks_commands() && lacking.is_none() {
-            // The hello shows that the winner already has more of the log, so skip that part.
+            // Skip ahead: the winner already has the entries that would be resubmitted next.
             retired.start_over(start, lacking);
         }
     }
 
-    /// Returns the log prefix to skip when resubmitting: the shared or compacted entries.
+    /// Returns the log prefix that is not resubmitted to the winner of a merge: the `shared` prefix
+    /// or the compacted prefix, whichever is longer.
     fn hand_over_after(&self, shared: Prefix) -> Prefix {
         let base = self.log.base();
         shared.max(Prefix {
@@ -304,7 +307,8 @@ impl Core {
         leader.wake(cx.now);
     }
 
-    /// As leader: retires once the followers know that the seal is committed, or after a timeout.
+    /// As leader of a lineage that lost a merge: steps down to resubmit its commands, once all
+    /// followers know that the final entry (the seal) is committed, or after a timeout.
     pub(crate) fn retire_when_told(&mut self, out: &mut Outputs) {
         let emitted = self.emitted;
         let Some((leader, mut cx)) = self.leading() else {
@@ -336,7 +340,8 @@ impl Core {
         }
     }
 
-    /// As follower: retires once the seal is committed and emitted.
+    /// As follower in a lineage that lost a merge: stops following to resubmit its commands, once
+    /// the final entry (the seal) is committed and has been passed to the driver.
     pub(crate) fn retire_when_sealed(&mut self, out: &mut Outputs) {
         if !matches!(self.role, Role::Follower | Role::Candidate(_)) {
             return;
@@ -389,7 +394,8 @@ impl Core {
             .unwrap_or_default();
         let start = self.hand_over_after(shared);
         let discard = !self.hands_over();
-        // Do not count a reader's commands as dropped after a seal: the writers resubmit them.
+        // An observer resubmits nothing. If the log is sealed, however, the writers resubmit the
+        // same commands, so they do not count as dropped.
         let is_kept = !discard || sealed && self.config.merge != MergePolicy::Discard;
         let retired = Retired {
             winner,

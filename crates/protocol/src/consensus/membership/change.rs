@@ -64,7 +64,8 @@ impl Leader {
                 Preference::Observer => Standing::Observer,
                 _ => Standing::Learner,
             };
-            // Refuse outdated incarnations. Allow the listed one, so an observer can ask to vote.
+            // Refuse a joiner if the membership has a newer incarnation of the same node. The same
+            // incarnation may join again, which is how an observer asks to become a voter.
             let newest = next.members().all(|(old, _)| {
                 old.peer != member.peer || old.incarnation < member.incarnation || old == member
             });
@@ -88,8 +89,8 @@ impl Leader {
         (!counted || self.could_commit(&next, cx)).then_some(next)
     }
 
-    /// Returns whether majorities of both the current voters and those of `next` have responded
-    /// recently. A silent voter may never return, and an uncommittable change would then block
+    /// Returns whether majorities of both the current voters and the voters of `next` have
+    /// responded recently. If not, the change to `next` might never commit and would block
     /// elections.
     fn could_commit(&self, next: &Membership, cx: &Cx<'_>) -> bool {
         let recently = cx.config.answers_within();
@@ -113,7 +114,7 @@ impl Leader {
         self.could_commit(&next, cx).then_some(next)
     }
 
-    /// Removes a dead member, unless keeping its vote is better for availability.
+    /// Returns the membership without one dead member, or `None` if none should be removed.
     fn without_dead(&self, now: &Membership, cx: &Cx<'_>) -> Option<Membership> {
         let limit = cx.config.death_timeout();
         let silent = |progress: &Progress| cx.now.since(progress.heard) > limit;
@@ -125,9 +126,9 @@ impl Leader {
             .collect();
         let voters = now.voters();
         let dead_voters = dead.iter().filter(|member| voters.contains(member)).count();
-        // Remove dead voters only if that shrinks the quorum; removing one of an odd number does
-        // not. A voter that is kept counts again as soon as it returns, whereas a removed voter
-        // must first catch up.
+        // Remove dead voters only if that shrinks the quorum. For example, going from five voters
+        // to four does not. Keeping a voter is otherwise better, because it can vote as soon as it
+        // returns, whereas a removed voter must first catch up.
         let gains = voters.len().is_multiple_of(2) || dead_voters > 1;
         // Also remove an in-memory voter whose process has exited, because it cannot return.
         let volatile = &cx.storing.hard().history.volatile;
@@ -145,7 +146,6 @@ impl Leader {
         now.voters().len() >= cx.config.max_voters as usize
     }
 
-    /// Returns a learner that is ready for promotion.
     pub(crate) fn caught_up(&self, now: &Membership, cx: &Cx<'_>) -> Option<Member> {
         let last = cx.log.last_index();
         let caught_up = |member: &&Member| {
@@ -164,7 +164,8 @@ impl Leader {
             return None;
         }
         let learner = self.caught_up(now, cx)?;
-        // Wait until the voters have responded, in case the learner must replace a dead voter.
+        // Promote only if every voter has responded since the learner joined. A silent voter may be
+        // dead, and the learner should then replace it instead of being added.
         let first = self.peers.get(&learner)?.first_round;
         let answers = |voter: &Member| {
             let progress = self.peers.get(voter);
@@ -186,7 +187,8 @@ impl Leader {
             .peers
             .get(&transfer.to)
             .is_some_and(|p| p.matched == last);
-        // Wait for the hard state, or the message could be held back until the log has grown again.
+        // Send `TimeoutNow` only once the hard state is stored. Until then the message would be
+        // held back, and the target might have fallen behind again by the time it goes out.
         if !transfer.told
             && cx.storing.hard_stored()
             && (ready || mutant!("transfer-without-catch-up"))
@@ -209,7 +211,8 @@ impl Leader {
     }
 }
 
-/// Returns whether `member` already has the standing that it asks for, or is a learner.
+/// Returns whether a join request from `member` is redundant: it is already a voter or learner, or
+/// it is an observer and wants to remain one.
 fn has_place(membership: &Membership, member: &Member, preference: Preference) -> bool {
     match membership.standing(member) {
         None => false,
@@ -271,8 +274,8 @@ impl Core {
             return;
         }
         if self.is_taken(&member) {
-            // Resume heartbeats to learn whether the other incarnation still responds. The joiner
-            // will retry.
+            // Another incarnation of the joining node is still a member. Resume heartbeats to find
+            // out whether that one is alive. The joining node will ask again.
             self.wake();
         } else if let Role::Leader(leader) = &mut self.role {
             let known = leader.joins.iter().any(|(other, _)| *other == member)
@@ -352,13 +355,13 @@ impl Core {
         self.config.preference = preference;
         self.ask_at = self.now;
         if let Role::Fresh(fresh) = &mut self.role {
-            // Peers can now count this member when they bootstrap.
+            // Tell peers now that this member can vote, so that they count it when bootstrapping.
             fresh.say_hello_at(self.now);
         }
     }
 
-    /// Returns whether this member wants to vote, is still logged as an observer, and has a leader
-    /// to ask.
+    /// Returns whether this member can ask to become a voter: it wants to vote, the membership
+    /// still lists it as an observer, and there is a leader.
     pub(crate) fn could_ask_to_vote(&self) -> bool {
         !self.is_observer()
             && !self.is_leaving()
@@ -393,7 +396,7 @@ impl Core {
         }
     }
 
-    /// Returns whether the committed membership, as this leader knows it, lacks `member`.
+    /// Returns `true` only if this node leads and its latest, committed membership omits `member`.
     pub(crate) fn surely_no_member(&self, member: &Member) -> bool {
         match &self.role {
             Role::Leader(leader) => {
@@ -405,7 +408,6 @@ impl Core {
         }
     }
 
-    /// Steps down once this leader's own removal is committed.
     pub(crate) fn step_down_when_removed(&mut self, out: &mut Outputs) {
         let index: LogIndex = self.log.membership_index();
         if index > self.commit || self.log.membership().standing(&self.me()).is_some() {

@@ -181,7 +181,7 @@ fn what_this_node_never_announced_is_not_refuted() {
     }
     let counters = catalog.counters();
     assert_eq!((counters.refused_invalid, counters.refutations), (4, 0));
-    // A suspicion of an announced version is refuted with exactly the next incarnation.
+    // A suspicion about this node's real version makes it raise its incarnation by exactly one.
     let truth = message_from(1, &suspected(version(1), 0, 0, 1));
     let outputs = handle(&mut catalog, Instant::from_millis(5), truth);
     let incarnations = outputs.iter().filter_map(|output| match output {
@@ -245,7 +245,8 @@ fn announced(peer: usize, of: Version, bytes: &Bytes, incarnation: u64) -> Annou
     }
 }
 
-/// A suspicion that names an unknown version or incarnation counts once that value is confirmed.
+/// A suspicion that names an unknown version or incarnation of a peer takes effect once a message
+/// signed by that peer proves that the version or incarnation exists.
 // Guarantees: D1
 #[test]
 fn a_report_by_one_who_knows_more_counts_once_it_is_proven() {

@@ -30,7 +30,8 @@ pub enum Command {
     Publish {
         /// The intent.
         signed: Verified,
-        /// Conditions on the match. They are not signed, so the first publisher's terms apply.
+        /// Conditions on the match. The signature does not cover them, so if the intent is
+        /// published more than once, the terms of the first publication apply.
         terms: Terms,
     },
     /// Records an on-chain event.
@@ -66,9 +67,9 @@ pub struct Request {
     pub asset_in: TokenId,
     /// The token that the user buys.
     pub asset_out: TokenId,
-    /// The fixed amount of one of the two tokens.
+    /// The exact amount that the user sells or buys. Solvers quote the other amount.
     pub amount: Exact,
-    /// How long quotes have to be valid.
+    /// The minimum time for which a quote must remain valid, in milliseconds.
     pub min_deadline_ms: u64,
     /// How long to wait for quotes, at most [`Config::window_ms`](super::Config::window_ms).
     pub wait_ms: u64,
@@ -87,8 +88,9 @@ impl Request {
         ))
     }
 
-    /// Returns the fixed amount that the solver must sign, adjusted for the verifier's fee, or
-    /// `None` if no such amount exists.
+    /// Converts the request's exact amount to the amount that the solver receives or pays once the
+    /// verifier's fee is accounted for. Returns `None` if no amount gives exactly the requested
+    /// one.
     pub fn solver_amount(&self, fee: Fee) -> Option<Exact> {
         match self.amount {
             Exact::In(amount) => Some(Exact::In(fee.net(&self.asset_in, amount))),
@@ -121,16 +123,16 @@ pub struct Terms {
     pub excluded: BTreeSet<AccountId>,
     /// The earliest time to match the intent, in milliseconds since the Unix epoch.
     pub not_before_ms: u64,
-    /// The number of windows after which the intent is abandoned. `Some(0)` requires an immediate
-    /// match, and `None` keeps trying until the deadline.
+    /// How many rounds of collecting quotes may pass before the intent is abandoned. `Some(0)`
+    /// requires an immediate match, and `None` keeps trying until the deadline.
     pub rounds: Option<u32>,
-    /// The token in which the bonuses of quotes are compared. Defaults to the first token that the
-    /// account buys.
+    /// Quotes are ranked by how much of this token they give the user beyond what was asked for.
+    /// Defaults to the first token that the account buys.
     pub prefer: Option<TokenId>,
 }
 
 impl Terms {
-    /// The maximum number of entries in each collection of the terms.
+    /// The maximum number of entries in each list, set or map of a `Terms`.
     pub const MAX_ENTRIES: usize = 64;
 
     pub(super) fn is_bounded(&self) -> bool {
@@ -168,9 +170,9 @@ pub enum News {
         /// The key.
         key: PublicKey,
     },
-    /// The contract has a new salt. The previous one stays valid.
+    /// The contract has a new salt for nonces to embed. Nonces with the previous salt stay valid.
     SaltChanged(Salt),
-    /// A former salt is no longer valid.
+    /// The contract revoked an earlier salt, which invalidates all nonces that embed it.
     SaltRevoked(Salt),
 }
 
@@ -275,7 +277,7 @@ pub enum Event {
     Closed(Hash),
     /// A quote was accepted.
     Quoted {
-        /// The request or intent.
+        /// The id of the request, or the hash of the intent, that the quote is for.
         subject: Hash,
         /// The quote's hash.
         quote: Hash,
@@ -291,7 +293,7 @@ pub enum Event {
     Unbalanced(Hash),
     /// A request, quote or intent was refused, or a pending intent was abandoned.
     Refused {
-        /// The request's id or the message's hash.
+        /// The id of the refused request, or the hash of the refused quote or intent.
         subject: Hash,
         /// The reason for the refusal.
         why: Refusal,

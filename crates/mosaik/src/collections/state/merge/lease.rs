@@ -1,4 +1,4 @@
-//! Merges locks. A lock that was acquired on the losing side is revoked.
+//! Merges two diverged copies of a lock. An acquisition made on the losing copy is revoked.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -10,7 +10,8 @@ impl Rules<Self> for Lease {
         matches!(operation, LeaseOperation::Acquire { .. })
     }
 
-    /// Forwards renewals and releases unchanged. They can only match a holder from before the fork.
+    /// Passes the losing side's renewals and releases to the winning side unchanged. There, they
+    /// affect only a holder that acquired the lock before the two sides diverged.
     fn carry<'a>(
         operation: LeaseOperation<'a>,
         _: Past<'a>,

@@ -19,7 +19,7 @@ fn compact(behaviors: &[Behavior]) -> World {
     compact_after(20, behaviors)
 }
 
-/// Like `compact`, with a given number of commands. Four commands fill one part.
+/// Creates members whose snapshots hold `commands` commands, each a quarter of `PART_BYTES` long.
 fn compact_after(commands: u8, behaviors: &[Behavior]) -> World {
     let mut world = World::new(0, behaviors);
     for other in &mut world.others {
@@ -33,7 +33,6 @@ fn compact_after(commands: u8, behaviors: &[Behavior]) -> World {
     world
 }
 
-/// Asserts that the joiner has reached the other members' state.
 fn check(world: &World) {
     assert_eq!(world.joiner.failed, None);
     assert!(world.joiner.machine == world.others[0].machine);
@@ -91,7 +90,7 @@ async fn members_of_equal_position_share_the_work_and_nobody_waits_for_one_that_
 
 /// Fetches half of a snapshot and returns the member that served it.
 async fn half(world: &mut World, session: &mut LogReplaySession<Notes>) -> usize {
-    // Two availability responses, one snapshot offer, and half of the parts.
+    // Deliver only 2 availability responses, 1 snapshot offer and 3 of the snapshot's 6 parts.
     world.arriving = 2 + 1 + 3;
     let waits = poll_fn(|cx| Poll::Ready(world.step(session, cx).is_pending())).await;
     let from = usize::from(world.others[0].parts == 0);
@@ -121,7 +120,7 @@ async fn a_session_goes_on_with_what_the_one_before_has_left() {
     let sync = batches_of(100);
     let mut session = world.session(&sync);
     half(&mut world, &mut session).await;
-    // The group replaces a session like this when a newer snapshot is offered.
+    // Replace the session midway, as the group does when a newer snapshot is offered.
     drop(session);
     let mut session = world.session(&sync);
     world.run(&mut session).await;
