@@ -42,12 +42,11 @@ pub(crate) struct Trade {
     pub(crate) seller: String,
 }
 
-/// The summary of the book that a query returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct View {
     pub(crate) best_bid: Option<u64>,
     pub(crate) best_ask: Option<u64>,
-    /// The number of resting orders.
+    /// The number of orders that are still in the book, waiting for a match.
     pub(crate) open: usize,
     pub(crate) trades: Vec<Trade>,
 }

@@ -403,7 +403,6 @@ fn consensus_entry_seeds() -> Vec<Vec<u8>> {
     bodies.iter().map(|body| body.encode().to_vec()).collect()
 }
 
-/// Decodes persisted consensus state.
 fn consensus_state(bytes: &[u8]) -> bool {
     let hard = |bytes: &[u8]| HardState::decode(bytes.to_vec().into());
     let meta = |bytes: &[u8]| SnapshotMeta::decode(bytes.to_vec().into());

@@ -8,7 +8,7 @@ use {
 
 /// How far the clock of a peer may be ahead of ours.
 const MAX_CLOCK_SKEW: TimeDelta = TimeDelta::minutes(5);
-/// Default maximum lifetime of a ticket, which matches that of collateral.
+/// Default maximum lifetime of a ticket. Intel's verification data (collateral) lasts equally long.
 pub const MAX_LIFETIME: TimeDelta = TimeDelta::days(30);
 
 /// A policy's limits on the age and lifetime of tickets.

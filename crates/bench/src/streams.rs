@@ -25,14 +25,13 @@ const COUNTED_AT_ONCE: usize = 64;
 
 /// An item that can carry a sequence number, to detect loss and reordering.
 pub(crate) trait Numbered: Datum + Clone + Debug + Sync {
-    /// Returns an item with this sequence number, if the type stores one.
+    /// Returns an item that carries `number`. Types that cannot hold a number ignore it.
     fn number(&self, number: u64) -> Self;
 
-    /// Returns whether the item matches this sequence number.
     fn is_number(&self, number: u64) -> bool;
 }
 
-/// Always encodes to 8 bytes.
+/// The 8-byte benchmark item. Unlike an integer, a float has a fixed encoded size.
 impl Numbered for f64 {
     fn number(&self, number: u64) -> Self {
         number as Self
@@ -43,7 +42,7 @@ impl Numbered for f64 {
     }
 }
 
-/// Always encodes to 64 bytes.
+/// The 64-byte benchmark item: eight floats that each hold the sequence number.
 impl Numbered for [f64; 8] {
     fn number(&self, number: u64) -> Self {
         [number as f64; 8]

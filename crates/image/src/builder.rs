@@ -237,8 +237,8 @@ impl<R: Root> ImageBuilder<R> {
         self
     }
 
-    /// Sets the order in which the host loads firmware pages, which affects MRTD. The default is
-    /// [`PageOrder::OnePass`].
+    /// Sets the order in which the host loads firmware pages. It affects MRTD, the TDX measurement
+    /// of the guest's initial memory. The default is [`PageOrder::OnePass`].
     pub const fn with_page_order(mut self, order: PageOrder) -> Self {
         self.order = order;
         self
@@ -398,7 +398,7 @@ impl<R: Root> ImageBuilder<R> {
         } else {
             let apt = packages.apt()?;
             let mut files = Files::default();
-            // Unpack these dependencies too, because a kernel can span several packages.
+            // A kernel can span several packages, so also unpack dependencies with these prefixes.
             let with = &[
                 "linux-image-",
                 "linux-modules-",
@@ -509,7 +509,7 @@ impl<R: Root> ImageBuilder<R> {
     }
 }
 
-/// Initializes apt on first use, so that a build from local files works without apt.
+/// Access to distribution packages. Sets up apt on first use, so builds from local files need none.
 struct Packages {
     directory: PathBuf,
     sources: Option<PathBuf>,

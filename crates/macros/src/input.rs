@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// Parses the leading `$crate;`. The token returned names the `mosaik` crate in the expansion.
+/// Parses the leading `$crate;` and returns the token by which generated code refers to `mosaik`.
 pub(crate) fn facade(input: ParseStream<'_>) -> syn::Result<TokenTree> {
     let facade = input.parse()?;
     input.parse::<Token![;]>()?;

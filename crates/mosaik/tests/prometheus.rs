@@ -153,7 +153,7 @@ async fn each_network_serves_the_metrics_of_the_process_until_it_is_closed() {
     second.close().await;
 }
 
-/// The scope of a metric, which determines its labels.
+/// Whether a metric is labelled by network, stream or group.
 #[derive(Clone, Copy)]
 enum Of {
     Network,
@@ -386,7 +386,7 @@ async fn networks_that_started_before_the_first_exporter_are_counted_from_their_
     let serving = start_node(isolated(network_id()).with_prometheus_addr(address)).await;
     shows(&scrape(address).await, id, &expected);
 
-    // Histogram samples accumulate until drained, so the upkeep thread must outlive the network.
+    // The thread that drains histogram samples must outlive the network, or they would pile up.
     serving.close().await;
     let threads = std::fs::read_dir("/proc/self/task").unwrap();
     let mut names =

@@ -20,7 +20,6 @@ const MAX_CONNECTIONS_PER_CLIENT: usize = 4;
 /// A client's routing address: its network and its public key.
 pub(crate) type Name = (Digest, [u8; 32]);
 
-/// All clients of a relay.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     /// Each client's connections, oldest first. Only the newest receives messages.
@@ -36,7 +35,6 @@ struct Mailbox {
     bytes: Arc<AtomicUsize>,
 }
 
-/// An item in a connection's outgoing queue.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     /// An encoded message, ready to be written.
@@ -73,7 +71,7 @@ impl Registry {
             let _ = last.sender.try_send(Outgoing::Active(false));
         }
         if same.len() >= MAX_CONNECTIONS_PER_CLIENT {
-            // Dropping the oldest mailbox ends its session.
+            // Evict the client's oldest connection. Dropping its queue's sender makes it close.
             same.remove(0);
         }
         same.push(mailbox);
@@ -87,7 +85,6 @@ impl Registry {
         }
     }
 
-    /// Returns whether the client is connected.
     pub(crate) fn has(&self, name: &Name) -> bool {
         self.clients.read().contains_key(name)
     }
@@ -120,9 +117,8 @@ impl Registration {
         item
     }
 
-    /// Returns the next item if one is already queued.
     pub(crate) fn try_next(&mut self) -> Option<Outgoing> {
-        // A closed queue is detected by the following call to `next`.
+        // Treat a closed queue as empty here. The caller detects the closure when it calls `next`.
         let item = self.receiver.try_recv().ok();
         self.taken(item.as_ref());
         item

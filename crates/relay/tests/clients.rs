@@ -28,7 +28,6 @@ async fn start(access: Access) -> Relay {
     Relay::start(config).await.expect("it starts on loopback")
 }
 
-/// An admitted client.
 struct Client {
     socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
     id: [u8; 32],
@@ -317,7 +316,7 @@ async fn one_network_does_not_take_what_others_need() {
         started.elapsed() < Duration::from_secs(1),
         "other networks are not throttled"
     );
-    // Together, the two clients have exceeded the network's one-second burst.
+    // `one` and `two` together exceeded their network's rate limit, so their traffic is delayed.
     one.flush_past_others().await;
     two.flush_past_others().await;
     assert!(
@@ -342,7 +341,7 @@ async fn a_client_that_sends_too_much_is_read_more_slowly() {
     for _ in 0..30 {
         assert_eq!(two.next().await.unwrap().len(), 10_034);
     }
-    // Three seconds' worth of data takes two seconds, because the initial burst covers one.
+    // The data is three times the per-second limit. A third passes at once; the rest takes 2 s.
     assert!(
         started.elapsed() > Duration::from_millis(1_900),
         "{:?}",

@@ -16,7 +16,7 @@ pub struct Line {
     pub entries: Vec<CommittedEntry>,
     /// For each entry, the term in which it was first applied: an upper bound on its commit term.
     pub known_in: Vec<Term>,
-    /// Every committed command with its operation, in order.
+    /// Every committed command in order, with its proposer and that proposer's sequence number.
     pub commands: Vec<(Origin, u64, Command)>,
 }
 
@@ -27,7 +27,7 @@ impl Line {
             .get(usize::try_from(index.0.checked_sub(1)?).ok()?)
     }
 
-    /// The term in which the entry at `index` was known to be committed.
+    /// Returns the term in which a member first applied the entry at `index`.
     pub fn known_in(&self, index: LogIndex) -> Option<Term> {
         let at = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.known_in.get(at).copied()
@@ -55,7 +55,7 @@ impl Line {
 pub struct Chronicle {
     /// Every lineage in which anything was committed.
     pub lineages: BTreeMap<Lineage, Line>,
-    /// Maps each continued lineage to the lineage whose log it inherited.
+    /// For each lineage that began with the log of an earlier one, that earlier lineage.
     pub parents: BTreeMap<Lineage, Lineage>,
     /// The last disk content of former members, whose votes and acknowledgements still count.
     pub graves: BTreeMap<Member, Image>,
@@ -83,7 +83,8 @@ impl Chronicle {
         self.parents.insert(into, from);
     }
 
-    /// Records that `into` shares the log of `from` up to `applied`. Returns `false` on a conflict.
+    /// Copies the committed entries of `from`, up to the index `applied`, to the record of `into`.
+    /// Returns `false` if the log of `into` does not then begin with those entries.
     pub fn inherit(&mut self, from: Lineage, into: Lineage, applied: LogIndex) -> bool {
         let entries = self.line(from).into_iter().flat_map(|line| &line.entries);
         let entries: Vec<_> = entries.take(applied.0 as usize).cloned().collect();
@@ -100,7 +101,8 @@ impl Chronicle {
             .any(|at| at == past)
     }
 
-    /// Records an entry that a member applied in `term`, if it extends the lineage's log.
+    /// Appends `applied` to the log recorded for `lineage` if it is the next entry. `term` is the
+    /// term in which a member applied it.
     pub fn note(&mut self, lineage: Lineage, applied: &CommittedEntry, term: Term) {
         let line = self.lineages.entry(lineage).or_default();
         if applied.entry.index == line.commit().next() {
@@ -121,8 +123,8 @@ pub fn membership_of(entry: &Entry) -> Option<Membership> {
     }
 }
 
-/// Returns the latest membership on a disk. If a snapshot covers that membership, it is committed,
-/// so any voter replacement in it is treated as complete.
+/// Returns the latest membership stored on the disk `image`. A membership at or before the
+/// snapshot's index is committed, so any voter replacement in it is returned as finished.
 pub fn latest_membership(image: &Image) -> Option<Cow<'_, Membership>> {
     let snapshot = image.snapshot.as_ref().map(|snapshot| &snapshot.meta);
     match image.memberships.iter().next_back() {

@@ -1,6 +1,7 @@
 //! Minimal boot files of a confidential guest, for tests of measurements and images.
 
-/// Returns firmware with every kind of section: measured, half empty, empty, and added later.
+/// Returns TDX firmware with four kinds of section: one whose content is measured, one whose data
+/// fills half of its memory, one without data, and one whose memory is added after launch.
 pub fn firmware() -> Vec<u8> {
     const META: usize = 0x3000;
     let mut image: Vec<u8> = (0..0x4000)

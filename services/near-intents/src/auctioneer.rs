@@ -61,7 +61,6 @@ impl core::fmt::Display for State {
     }
 }
 
-/// The handles shared by an auctioneer's tasks.
 #[derive(Clone)]
 struct Auctioneer {
     group: Group<Machine>,
@@ -170,7 +169,7 @@ impl Auctioneer {
         }
     }
 
-    /// Commits clock ticks when they are due, while this node is the leader.
+    /// While this node leads, submits the tick commands that advance the auction's clock when due.
     async fn commit_ticks(self) {
         let mut ticks = tokio::time::interval(TICK_INTERVAL);
         loop {
@@ -241,8 +240,9 @@ impl Auctioneer {
         Ok(())
     }
 
-    /// Verifies the signature on behalf of all members and proposes the message. A follower first
-    /// gives the leader `FOLLOWER_DELAY` to do so.
+    /// Verifies a message's signature, so that other members need not, and proposes it to the
+    /// group. A follower waits `FOLLOWER_DELAY` first, and skips a message that the group has by
+    /// then.
     async fn propose(&self, hash: Hash, signed: Signed, purpose: Purpose) -> Result<(), Failure> {
         if !self.group.is_leader() {
             tokio::time::sleep(FOLLOWER_DELAY).await;

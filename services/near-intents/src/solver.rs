@@ -79,7 +79,7 @@ pub(crate) async fn run(node: &Node, who: &str) -> Result<(), Failure> {
     }
 }
 
-/// Recent bids by subject, with the time when each was last sent.
+/// Recent bids, each with the hash of the intent or request that it answers and its last send time.
 #[derive(Default)]
 struct BidCache(VecDeque<(Hash, Instant, Option<Bid>)>);
 

@@ -24,7 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["lib"],
 ];
 
-/// Modules whose files are in `peer/`, but which keep their released paths. See `peer/mod.rs`.
+/// Modules that belong to `peer/` but are declared elsewhere for compatibility. See `peer/mod.rs`.
 const PART_OF_PEER: &[[&str; 2]] = &[
     ["discovery", "entry"],
     ["discovery", "signed"],
@@ -35,7 +35,7 @@ const PART_OF_PEER: &[[&str; 2]] = &[
 /// A path in the code that starts with `crate` or `super`.
 struct Reference {
     line: usize,
-    /// Relative to the crate root.
+    /// The segments of the referenced path, relative to the crate root.
     path: Vec<String>,
     is_pub_use: bool,
 }
@@ -80,7 +80,8 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<Violation> {
             folder_of(&path)
         };
         let problem = match layer(to) {
-            // Let `declare` import from the crate root, the only path to exported macros.
+            // Exempt the `declare` module: exported macros can only be imported from the crate
+            // root.
             None if from == "declare" => continue,
             None => "import it from its own module, not from the crate root".to_owned(),
             target if to == from || target < layer(&from) => continue,
@@ -133,7 +134,7 @@ fn tokens(code: &str) -> Vec<Token<'_>> {
     tokens
 }
 
-/// Finds the references of a file, except those in an inline `mod tests`.
+/// Finds the paths that a source file refers to, except those in an inline `mod tests`.
 fn references(module: &[String], text: &str) -> Vec<Reference> {
     let code = lexer::split(text).code;
     let tokens = tokens(&code);

@@ -74,7 +74,8 @@ impl RevocationLists {
         Ok(true)
     }
 
-    /// Checks that the product's authority is not revoked, and returns when the list expires.
+    /// Checks that AMD has not revoked the certificate authority for `product`. Returns the expiry
+    /// time of the revocation list that was used.
     pub(super) fn validate(
         &self,
         product: Product,
@@ -173,7 +174,8 @@ mod tests {
 
     #[test]
     fn changed_lists_and_those_of_others_are_refused() {
-        // The signed part follows the 4-byte outer header and holds its length in its third byte.
+        // Locate the signed DER element. It starts at byte 4 with a 3-byte header, whose last byte
+        // (byte 6 of the file) is the length of its content.
         let signed = 4..4 + 3 + usize::from(REVOKED[6]);
         for bit in 8 * signed.start..8 * signed.end {
             let mut changed = REVOKED.to_vec();

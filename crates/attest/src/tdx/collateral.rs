@@ -33,7 +33,7 @@ pub struct Collateral {
     numbers: Numbers,
 }
 
-/// Version numbers of the parts of collateral, used to detect rollback.
+/// The version of each document in a `Collateral`, used to detect replacement by an older one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Numbers {
     pub(super) levels: u64,
@@ -129,7 +129,7 @@ impl Collateral {
         self.starts
     }
 
-    /// Returns the earliest expiry time of any part. Refresh the collateral before then.
+    /// Returns when the first of the collateral's documents expires. Refresh it before then.
     pub const fn ends(&self) -> DateTime<Utc> {
         self.ends
     }

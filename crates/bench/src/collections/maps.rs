@@ -32,7 +32,6 @@ pub(super) const fn key(nth: u64) -> u64 {
     nth.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Returns the configuration for `writers` nodes that start together.
 fn config(writers: usize) -> CollectionConfig {
     let consensus = ConsensusConfig::builder()
         .with_min_voters(u32::try_from(writers).expect("the writer count fits in u32"))
@@ -74,7 +73,6 @@ impl Maps {
         this
     }
 
-    /// Returns the writer handle on the leader.
     pub(super) fn leader(&self) -> &Numbers {
         let leads = |map: &&Numbers| {
             let at = self.maps.iter().position(|one| core::ptr::eq(one, *map));
@@ -87,7 +85,6 @@ impl Maps {
             .expect("one of the writers leads")
     }
 
-    /// Opens the map as a reader on the last node.
     pub(super) fn reader(&self) -> MapReader<u64, Bytes> {
         let node = self.nodes.last().expect("there are nodes");
         Numbers::reader_with_config(node, "bench", config(self.maps.len()))
@@ -106,7 +103,6 @@ impl Maps {
         }
     }
 
-    /// Waits until all writers have reached `version`.
     pub(super) async fn reach(&self, version: Version) {
         for map in &self.maps {
             within(map.when().reaches(version)).await;

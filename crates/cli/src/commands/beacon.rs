@@ -48,7 +48,6 @@ pub(crate) struct BeaconArgs {
     pub(crate) no_relay: bool,
 }
 
-/// Runs the beacon until interrupted.
 pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
     session::warn_odd_names(args.tags.iter().map(String::as_str));
     let tags = args.tags.iter().map(|tag| Tag::from(tag.as_str()));

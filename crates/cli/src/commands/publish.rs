@@ -29,8 +29,9 @@ use {
     tokio::sync::mpsc,
 };
 
-/// The maximum number of unacknowledged items, subject to the library's byte limit. While a
-/// subscriber reconnects, the others can get ahead of it by this many items.
+/// The maximum number of items that a subscriber may leave unacknowledged, and so how far the
+/// others can get ahead while it reconnects. The producer also limits the total size of these
+/// items.
 const BUFFER: usize = 100_000;
 
 pub(crate) const HELP: &str = "\

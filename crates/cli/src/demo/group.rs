@@ -70,7 +70,7 @@ impl StateMachine for Counts {
 #[derive(Clone, Copy, Debug)]
 struct Killed {
     node: usize,
-    /// The new leader, and the time until the next commit.
+    /// The new leader's node index, and the time from the kill to the first commit after it.
     takeover: Option<(usize, Duration)>,
 }
 
@@ -83,7 +83,6 @@ struct Member {
     acknowledged: Arc<AtomicU64>,
 }
 
-/// The handles of all group members.
 pub(crate) struct Counting {
     members: Vec<Member>,
     /// The highest total that any member has read from the group.
@@ -91,15 +90,12 @@ pub(crate) struct Counting {
     killed: Mutex<Option<Killed>>,
 }
 
-/// The group's final result.
 pub(crate) struct GroupReport {
     /// The readings counted, summed over all members.
     pub(crate) counted: u64,
-    /// The node that was killed.
     pub(crate) killed: Option<usize>,
     /// The new leader and the failover time.
     pub(crate) takeover: Option<(usize, Duration)>,
-    /// A description of the error, if the counts are wrong.
     pub(crate) fault: Option<String>,
 }
 
@@ -110,8 +106,8 @@ impl Counting {
     ) -> Result<Self, Failure> {
         let key = GroupKey::random();
         let nodes: Vec<_> = nodes.collect();
-        // Require all members for bootstrap. On a slow host they could otherwise form separate
-        // groups, and this state machine cannot be reset for a merge.
+        // Form the group only once all members are present. On a slow host they could otherwise
+        // form separate groups, and merging those needs a reset, which `Counts` does not support.
         let consensus = ConsensusConfig::builder()
             .with_min_voters(nodes.len().max(1) as u32)
             .build()
@@ -181,7 +177,7 @@ impl Counting {
                 member: member.node,
                 readings: member.acknowledged.load(Ordering::Relaxed),
             };
-            // The old leader may have sent the reply, so also check that there is a new leader.
+            // The old leader may have replied just before it died, so also check for a new leader.
             if member.group.execute(again).await.is_ok()
                 && let Some(next) = self.leader()
             {
@@ -199,7 +195,7 @@ impl Counting {
         self.kill().map(|killed| killed.node)
     }
 
-    /// Returns the current state for the board, or `None` without a group.
+    /// Returns the group's state for the demo's display, or `None` if the demo has no group.
     pub(crate) fn sample(&self) -> Option<GroupSample> {
         self.members.first()?;
         let killed = self.kill();

@@ -25,10 +25,9 @@ use {
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Readings sent by the end of each second.
+/// Maps each second of the demo to the total number of readings sent by the end of that second.
 type Sent = BTreeMap<u64, u64>;
 
-/// The map handles of all nodes.
 pub(crate) struct Sharing {
     writer: MapWriter<u64, u64>,
     /// The readers, each with its node index.
@@ -36,7 +35,6 @@ pub(crate) struct Sharing {
     writes: AtomicU64,
 }
 
-/// The map's final result.
 pub(crate) struct MapReport {
     entries: usize,
     writes: u64,
@@ -65,12 +63,10 @@ impl Sharing {
         }
     }
 
-    /// Resolves when the map can be written.
     pub(crate) async fn online(&self) {
         self.writer.when().online().await;
     }
 
-    /// Periodically writes the number of readings sent.
     pub(crate) async fn write(&self, tally: &Tally) -> Result<Infallible, Failure> {
         let begun = Instant::now();
         loop {
@@ -87,7 +83,7 @@ impl Sharing {
         readers.filter_map(move |(node, reader)| (Some(*node) != killed).then_some(reader))
     }
 
-    /// Returns the current state for the board.
+    /// Returns the map's current state for the demo's display.
     pub(crate) fn sample(&self, killed: Option<usize>) -> MapSample {
         let version = self.writer.version();
         let behind = |reader: &MapReader<u64, u64>| version.distance(&reader.version());
@@ -123,7 +119,6 @@ impl Sharing {
 }
 
 impl MapReport {
-    /// Returns a one-line summary.
     pub(crate) fn line(&self) -> String {
         let verdict = match &self.fault {
             None => format!("the same on all {} nodes that read it", self.readers),

@@ -34,11 +34,9 @@ impl Reading {
 /// Checks one consumer's readings against the expected sequence.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Audit {
-    /// Readings received.
     pub(crate) received: u64,
     /// The sequence number that must come next.
     next: u64,
-    /// The first fault detected.
     fault: Option<Fault>,
 }
 
@@ -54,7 +52,6 @@ pub(crate) enum Fault {
 }
 
 impl Audit {
-    /// Checks the next reading.
     pub(crate) fn observe(&mut self, reading: &Reading) {
         let (due, came) = (self.next, reading.sequence);
         self.received += 1;
@@ -66,7 +63,6 @@ impl Audit {
         }
     }
 
-    /// Returns whether all readings so far were intact and in order.
     pub(crate) const fn is_clean(&self) -> bool {
         self.fault.is_none()
     }

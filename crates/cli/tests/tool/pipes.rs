@@ -61,7 +61,6 @@ fn who_subscribed_first_gets_all_that_any_publisher_sends_in_whole_lines() {
     let names = ["one", "two"];
     let texts = names.map(|name| {
         let lines: Vec<String> = (0..LINES).map(|n| format!("{name} {n}")).collect();
-        // Neither input ends with a newline.
         lines.join("\n")
     });
     let mut publishers = names.map(|name| {

@@ -95,7 +95,7 @@ fn a_revoked_token_admits_nobody_and_one_that_was_issued_later_does() {
         assert!(!is_good(Some(0)) && !is_good(Some(50)) && !is_good(None));
         assert!(list.add(revocation.clone().issued_before(at(50))));
         assert!(!is_good(Some(49)) && is_good(Some(50)) && !is_good(None));
-        // Of two entries with the same target, the broader one wins.
+        // If two revocations have the same target, the one that revokes more tickets applies.
         let earlier = revocation.clone().issued_before(at(10));
         let later = revocation.clone().issued_before(at(50));
         list.replace([earlier.clone(), later]).expect("two");

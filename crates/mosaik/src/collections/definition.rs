@@ -41,9 +41,9 @@ pub type WriterOf<C> = <C as CollectionWriter>::Writer;
 
 /// A type of collection that can be opened by its id.
 pub trait CollectionFromDef {
-    /// The type of its readers.
+    /// The type of a read-only handle to the collection.
     type Reader;
-    /// The type of its writers.
+    /// The type of a handle that can write to the collection.
     type Writer;
 
     /// Opens the collection as a reader.

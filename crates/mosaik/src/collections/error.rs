@@ -41,7 +41,7 @@ pub enum Error<T> {
         item: T,
         /// The encoded size in bytes.
         bytes: usize,
-        /// The limit.
+        /// The maximum encoded size in bytes.
         max: usize,
     },
     /// Too many writes are waiting already.

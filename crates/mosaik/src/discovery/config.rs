@@ -22,8 +22,8 @@ pub struct Config {
     pub bootstrap_peers: Vec<EndpointAddr>,
     /// Tags of the local peer. Default: none.
     pub tags: Vec<Tag>,
-    /// How long a silent peer stays in the catalog. A peer with a longer announce interval is
-    /// repeatedly removed and rediscovered. Default: 5 min.
+    /// How long a peer stays in the catalog without announcing itself. A peer whose
+    /// `announce_interval` exceeds this is repeatedly removed and rediscovered. Default: 5 min.
     pub purge_after: Duration,
     /// How far an entry's timestamp may be ahead of the local clock. Default: 50 s.
     pub max_time_drift: Duration,
@@ -113,7 +113,6 @@ const MAX_EVENTS_BACKLOG: usize = 1 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct ConfigBuilder(Config, Validators, dht::Settings);
 
-/// Validators for the tickets that discovery requires of peers.
 #[derive(Clone, Default)]
 struct Validators(Vec<Arc<dyn TicketValidator>>);
 

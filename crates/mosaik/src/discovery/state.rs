@@ -1,5 +1,5 @@
-//! [`State`]: the catalog machine, the local entry and the snapshot, kept consistent under one
-//! lock.
+//! [`State`]: keeps the catalog state machine, this node's own entry and the catalog snapshot that
+//! readers see consistent under one lock.
 //!
 //! Calls such as `feed`, `insert` and `me` are synchronous, so the driver task cannot own the
 //! machine. The caller that feeds an input updates the snapshot and emits events immediately, and
@@ -46,8 +46,8 @@ use {
 
 /// Changes of the local entry that come within this time are published together.
 const PUBLISH_DELAY: Duration = Duration::from_millis(5);
-/// A wall clock jump of this many milliseconds republishes the local entry with a new timestamp.
-/// Well below the drift at which peers reject an entry.
+/// If the wall clock jumps by more than this, the node republishes its catalog entry with a new
+/// timestamp. The value is well below the clock drift at which peers would reject the entry.
 const CLOCK_JUMP_MS: i64 = 5_000;
 /// Delay before publishing that a consumer closed, since a new consumer may soon take its place.
 const CONSUMER_LINGER: Duration = Duration::from_millis(250);
@@ -64,17 +64,17 @@ pub(super) enum Action {
         peer: PeerId,
         nonce: u64,
     },
-    /// The local entry changed; publish it after this time.
+    /// Publish this node's changed catalog entry after this delay.
     Publish(Duration),
-    /// Publish the reduced consumer counts after this delay.
+    /// After this delay, remove closed consumers from the counts in this node's catalog entry.
     ForgetConsumers(Duration),
-    /// Publishing is paused in favour of a duplicate; resume after this delay.
+    /// After this delay, resume publishing, which was paused because another process has our key.
     Return(Duration),
-    /// Call another process that may use this node's key.
+    /// Contact the process at this address to find out whether it uses this node's key.
     Call(EndpointAddr),
     /// A peer entered the catalog.
     Discovered,
-    /// Ask a peer to become a gossip neighbour, soon.
+    /// Ask this peer to become a direct neighbour in the gossip overlay.
     Join(PeerId),
     /// Signal once all previously queued actions have been dispatched.
     Acknowledge(oneshot::Sender<()>),
@@ -97,26 +97,26 @@ impl Drop for SeekGuard {
 
 struct Core {
     machine: catalog::Catalog<Keys>,
-    /// Unix time in milliseconds at the machine's `Instant::ZERO`; negative if before 1970.
-    /// `dated_epoch_ms` is the value that this field had when the local entry was last timestamped.
+    /// The Unix time in milliseconds that corresponds to `Instant::ZERO`. Negative if before 1970.
     epoch_ms: i64,
+    /// The value of `epoch_ms` when this node's catalog entry was last timestamped.
     dated_epoch_ms: i64,
     outputs: Outputs,
     verified: Verified,
     local: LocalEntry,
     view: Catalog,
     view_changed: bool,
-    /// Events to emit after the next snapshot is published.
+    /// Events held back until the updated catalog is visible to readers.
     event_queue: EventQueue,
     publishing: bool,
     consumers: Consumers,
     forgetting: bool,
-    /// Whether the network is so large that this node keeps only a partial view.
+    /// Whether the network is so large that this node's catalog holds only some of the peers.
     has_partial_view: bool,
     incarnations: Incarnations,
     /// Whether this node resumes from stored state, which another process may have a copy of.
     resumes: bool,
-    /// Suspends catalog traffic in both directions.
+    /// Whether catalog traffic is paused because an older process may be using this node's key.
     suspended: bool,
     /// Set once the node has left. Nothing is published afterwards.
     left: bool,
@@ -140,14 +140,13 @@ pub(super) struct State {
     announces: broadcast::Sender<AnnounceEvent>,
     shared_key: watch::Sender<Option<SharedKey>>,
     start_order: watch::Sender<StartOrder>,
-    /// Wakes the driver.
     pub(super) wake: Notify,
     pub(super) metrics: Metrics,
     pub(super) gate: Gate,
     pub(super) attempts: Attempts,
 }
 
-/// The machine's monotonic clock, based on Tokio's.
+/// The monotonic clock that drives the catalog state machine. It follows Tokio's clock.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     origin: tokio::time::Instant,
@@ -189,7 +188,8 @@ impl State {
         machine_config.limits = limits.clone();
         machine_config.secret = Digest::random();
         if !gate.is_open() {
-            // Disable partial views: admitting a peer requires its entry, which holds its tickets.
+            // Keep all peers in the catalog, even in a large network, because the tickets that
+            // admit a peer are in its catalog entry.
             machine_config.limits.crowd_above = limits.catalog_entries;
         }
         machine_config.announce_interval = config.announce_interval;
@@ -256,7 +256,7 @@ impl State {
         self.finish(core);
     }
 
-    /// Feeds the machine several inputs, publishing one snapshot.
+    /// Passes all `inputs` to the catalog state machine, then publishes the resulting catalog once.
     pub(super) fn handle_all(&self, inputs: impl IntoIterator<Item = Input>) {
         let mut core = self.core.lock();
         for input in inputs {
@@ -265,7 +265,6 @@ impl State {
         self.finish(core);
     }
 
-    /// Returns when the next tick is due.
     pub(super) fn next_deadline(&self) -> tokio::time::Instant {
         let core = self.core.lock();
         let deadline = if core.suspended {
@@ -323,7 +322,8 @@ impl State {
         }
     }
 
-    /// Republishes the local entry after pausing for an earlier duplicate, which may have exited.
+    /// Resumes publishing this node's catalog entry. Publishing was paused in favour of an older
+    /// process with the same key, which may have exited since.
     pub(super) fn return_after_yielding(&self) {
         let mut core = self.core.lock();
         if !core.left {
@@ -340,7 +340,7 @@ impl State {
             if known.as_ref() == Some(&shared) {
                 return false;
             }
-            // Skip the warning if it was already logged when this duplicate suspended the node.
+            // If this node is suspended in favour of that process, the warning was already logged.
             if *self.start_order.borrow() != StartOrder::After(shared.clone()) {
                 shared.warn();
             }
@@ -357,12 +357,13 @@ impl State {
         self.start_order.subscribe()
     }
 
-    /// Returns whether this node is suspended because a duplicate may have started first.
+    /// Returns whether this node is inactive because an older process may be using the same key.
     pub(super) fn is_suspended(&self) -> bool {
         self.core.lock().suspended
     }
 
-    /// Waits for the duplicate identity check. Fails with the duplicate if it started first.
+    /// Waits until it is known whether another process with this node's key started earlier. If one
+    /// did, returns its description as the error.
     pub(super) async fn takes_part(&self) -> Result<(), SharedKey> {
         let mut start_order = self.start_order.subscribe();
         // The channel cannot close, because `self` owns the sender.
@@ -397,7 +398,7 @@ impl State {
         self.comes_first();
     }
 
-    /// Assumes that this node started first if no peer answered the duplicate check in time.
+    /// Assumes that no older process uses this node's key, if no peer has answered that in time.
     pub(super) fn duplicate_check_timed_out(&self) {
         if *self.start_order.borrow() == StartOrder::Unknown {
             self.comes_first();
@@ -425,7 +426,7 @@ impl State {
         });
     }
 
-    /// Describes this process to a duplicate. Returns `None` during shutdown.
+    /// Returns this process's uptime and address for the duplicate key check, or `None` if closing.
     pub(super) fn process_info(&self) -> Option<ProcessInfo> {
         let mut core = self.core.lock();
         let uptime = core.local.uptime();
@@ -434,14 +435,14 @@ impl State {
         (!core.left).then_some(twin)
     }
 
-    /// Asks the driver to contact a suspected duplicate.
+    /// Asks the driver task to contact `address`, where a process may be using this node's key.
     pub(super) fn call(&self, address: EndpointAddr) {
         let mut core = self.core.lock();
         core.actions.push_back(Action::Call(address));
         self.finish(core);
     }
 
-    /// Handles contact with a duplicate, and returns whether the duplicate started first.
+    /// Handles contact with another process that has this node's key. Returns whether it is older.
     pub(super) fn met_duplicate(&self, mine: &ProcessInfo, theirs: &ProcessInfo) -> bool {
         let shared = SharedKey {
             address: theirs.address.clone(),
@@ -467,16 +468,18 @@ impl State {
         was_first
     }
 
-    /// Sends the leave message and freezes the entry, since peers treat a newer one as a rejoin.
+    /// Announces that this node leaves, and stops updating its catalog entry, because peers would
+    /// take a later update to mean that the node has rejoined.
     pub(super) fn leave(&self) {
         let mut core = self.core.lock();
-        // Publish pending changes first, so that the leave message carries the newest entry version
-        // that a peer may have fetched.
+        // Publish pending changes to this node's entry first. A peer may already have fetched the
+        // changed entry, and the leave message must not carry an older version than that.
         if core.publishing {
             self.publish_now(&mut core);
         }
         core.left = true;
-        // Send nothing while suspended, or peers would remove the other process with this key.
+        // A suspended node may share its key with a running process. Do not announce a departure
+        // then, or peers would remove that process from their catalogs.
         if !core.suspended {
             self.feed_machine(&mut core, Input::Leave);
         }
@@ -511,7 +514,7 @@ impl State {
         self.finish(core);
     }
 
-    /// Writes the current consumer counts to the local entry.
+    /// Updates the consumer counts in this node's catalog entry to leave out closed consumers.
     pub(super) fn forget_consumers(&self) {
         let mut core = self.core.lock();
         core.forgetting = false;
@@ -520,7 +523,8 @@ impl State {
         self.finish(core);
     }
 
-    /// Starts looking for a function's handlers, even with a partial view.
+    /// Registers interest in a function, so that its handlers are discovered even in a large
+    /// network, where the catalog holds only some of the peers.
     pub(super) fn seek(&self, function: Digest) {
         let mut core = self.core.lock();
         if core.consumers.seek(function) && core.has_partial_view {
@@ -547,7 +551,7 @@ impl State {
         Arc::clone(self.core.lock().local.signed())
     }
 
-    /// Feeds a signed entry, and returns whether it changed the catalog.
+    /// Offers a peer's signed entry to the catalog, and returns whether the catalog changed.
     pub(super) fn feed(&self, entry: SignedPeerEntry) -> bool {
         let mut core = self.core.lock();
         let key = node_key(entry.id());
@@ -585,7 +589,7 @@ impl State {
         true
     }
 
-    /// Removes a peer, signed or not.
+    /// Removes a peer's signed or unsigned entry from the catalog. Returns whether it was removed.
     pub(super) fn remove(&self, peer: &PeerId) -> bool {
         let mut core = self.core.lock();
         let removed = if core.view.remove_unsigned(peer) {
@@ -604,7 +608,6 @@ impl State {
         removed
     }
 
-    /// Removes all unsigned entries.
     pub(super) fn clear_unsigned(&self) -> bool {
         let mut core = self.core.lock();
         let removed = core.view.clear_unsigned();
@@ -637,7 +640,7 @@ impl State {
         self.watch.borrow().get_signed(peer).is_some()
     }
 
-    /// Returns whether a peer may receive updates: it is in the catalog, or the gate is open.
+    /// Returns whether `peer` may receive updates: it is in the catalog, or no ticket is required.
     pub(super) fn talks_to(&self, peer: &PeerId) -> bool {
         self.gate.is_open() || self.knows(peer)
     }
@@ -662,7 +665,7 @@ impl State {
         rtt(&self.core.lock().machine, peer)
     }
 
-    /// Has the driver ask a peer to become a gossip neighbour.
+    /// Queues a request that `peer` become a gossip neighbour. The driver task sends it.
     pub(super) fn want_neighbor(&self, peer: PeerId) {
         let mut core = self.core.lock();
         core.actions.push_back(Action::Join(peer));
@@ -735,8 +738,8 @@ impl State {
         }
     }
 
-    /// Reports a wall clock jump to the machine and refreshes the local entry's timestamp. Must run
-    /// before the machine checks any timestamps.
+    /// Reports a wall clock jump to the catalog state machine, and timestamps the local entry again
+    /// if the jump is large. Call this before the state machine checks any timestamps.
     fn check_clock(&self, core: &mut Core) {
         let epoch_ms = self.clock.epoch_ms();
         if epoch_ms.abs_diff(core.epoch_ms) <= 1_000 {
@@ -922,7 +925,7 @@ fn warn_of_clock(peer: &PeerId, theirs: UnixMillis, ours: UnixMillis) {
     );
 }
 
-/// Formats a duration, rounded to the largest unit that gives a value of about 2 or more.
+/// Formats `ms` in the largest unit that fits at least twice, such as "90 minutes" or "3 hours".
 fn rough_duration(ms: u64) -> String {
     let seconds = (ms + 500) / 1_000;
     let units = [
@@ -953,14 +956,13 @@ fn rtt(machine: &catalog::Catalog<Keys>, peer: &PeerId) -> Option<Duration> {
     machine.rtt(&node_key(peer)).and_then(|rtt| rtt.smoothed())
 }
 
-/// Calls `then` if `key` is a valid public key, as all keys from the machine should be.
+/// Converts `key` to a `PeerId` and passes it to `then`. Does nothing if the key is invalid.
 fn with_peer(key: &NodeKey, then: impl FnOnce(PeerId)) {
     if let Some(peer) = peer_id(key) {
         then(peer);
     }
 }
 
-/// Returns a random seed for the catalog machine.
 fn seed() -> u64 {
     let random = Digest::random();
     let (seed, _) = random

@@ -1,4 +1,4 @@
-//! Builds the admission [`Policy`] and the ticket-dependent id of a function.
+//! Builds a function's admission [`Policy`], and mixes its ticket requirements into its id.
 
 use {
     super::Functions,

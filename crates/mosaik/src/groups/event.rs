@@ -11,7 +11,7 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// Which side refused a bond.
+/// Which node refused a bond, the authenticated connection between two members of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// This node refused the peer.
@@ -26,11 +26,11 @@ pub enum Side {
 pub enum Mismatch {
     /// The settings of [`ConsensusConfig`](super::ConsensusConfig) that all members must share.
     Consensus,
-    /// The state machine's signature.
+    /// The two nodes' state machines have different signatures.
     StateMachine,
-    /// The state synchronisation's signature.
+    /// The two nodes' `StateSync` implementations have different signatures.
     StateSync,
-    /// The ticket validators.
+    /// The two nodes require different ticket validators.
     TicketValidators,
 }
 
@@ -40,18 +40,18 @@ pub enum Mismatch {
 pub enum Event {
     /// This node and a peer have proven to each other that they belong to the group.
     Bonded(PeerId),
-    /// A bond has ended.
+    /// A bond (a connection to another member of the group) has ended.
     Unbonded {
         /// The peer at the other end.
         peer: PeerId,
-        /// Why it ended.
+        /// Why the connection to the peer ended.
         reason: ApplicationClose,
     },
-    /// A bond could not be established. The node keeps trying, at growing intervals.
+    /// A bond (a connection to another member) was refused. The node retries at growing intervals.
     Refused {
-        /// The peer.
+        /// The peer that this node refused or was refused by.
         peer: PeerId,
-        /// Why it was refused.
+        /// The reason that the refusing node gave.
         reason: ApplicationClose,
         /// Which side refused.
         by: Side,
@@ -59,7 +59,7 @@ pub enum Event {
     /// A peer has the group's key but other settings. It is therefore in another group, and will
     /// never be a member of this one.
     Mismatch {
-        /// The peer.
+        /// The peer whose settings differ from this node's.
         peer: PeerId,
         /// The settings that differ.
         differs: Vec<Mismatch>,
@@ -78,22 +78,22 @@ pub enum Event {
     Lineage(Digest),
     /// Two forks of the group merged and this side lost. Its state is rebuilt from the winner's.
     Merged {
-        /// The lineage that this member left.
+        /// The lineage (history of the group) that lost the merge, and that this member left.
         from: Digest,
-        /// The lineage that it joined.
+        /// The lineage (history of the group) that this member joined.
         into: Digest,
-        /// Number of commands that had been committed in the lineage it left.
+        /// The number of commands that were committed in the lineage that this member left.
         commands: Index,
-        /// Number of those commands that were proposed to the winner.
+        /// How many of `commands` were proposed again to the side that won the merge.
         resubmitted: u64,
-        /// Number of those commands that were lost. Conflicts in a collection are reported later,
-        /// as [`Event::Displaced`].
+        /// How many of `commands` were lost in the merge. Conflicting writes to a collection are
+        /// reported later, as [`Event::Displaced`].
         dropped: u64,
     },
     /// A merge could not carry over some writes to a collection, because they conflict with the
     /// winning side. Members of both sides report this. See [`Displaced`](crate::collections::Displaced).
     Displaced {
-        /// The number of writes since the last such event.
+        /// The number of writes that were not carried over since the previous `Displaced` event.
         writes: u64,
     },
     /// The group continues in a new lineage, and this member keeps its state. This happens when
@@ -118,11 +118,11 @@ pub enum Event {
     /// The other members have removed this one. It asks to be admitted again.
     Removed,
     /// A member without a writer ticket tried to write, vote or lead, and was ignored. Reported
-    /// once per bond.
+    /// once per connection to that member.
     NotAllowed(PeerId),
     /// A peer violated the protocol and was disconnected.
     Violation {
-        /// The peer.
+        /// The peer that violated the protocol.
         peer: PeerId,
         /// A description of the violation.
         what: String,
@@ -132,7 +132,7 @@ pub enum Event {
     ///
     /// [`ConsensusConfig::digest_interval`]: super::ConsensusConfig::digest_interval
     Diverged {
-        /// The peer.
+        /// The peer whose state differs from this member's.
         peer: PeerId,
         /// The index of the command.
         index: Index,

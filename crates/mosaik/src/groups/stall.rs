@@ -10,7 +10,7 @@ use {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stall {
-    /// The group.
+    /// The id of the stalled group.
     pub group: GroupId,
     /// The network of the group.
     pub network: NetworkId,
@@ -19,8 +19,8 @@ pub struct Stall {
     pub missing: Vec<PeerId>,
     /// The number of voters, including the missing ones.
     pub voters: usize,
-    /// How many more voting writers must start for the group to continue by itself. Zero if new
-    /// writers do not help.
+    /// How many more writer nodes that can vote must start for the group to resume without an
+    /// operator. Zero if starting new writers would not end the stall.
     pub writers_needed: usize,
     /// How many of the missing voters are running, but lost their vote because they started from a
     /// backup or without their data.

@@ -1,6 +1,6 @@
 //! Reads group status from the store of a stopped node.
 //!
-//! Starts a core from the stored data and discards its outputs, so the store is not modified.
+//! Runs the consensus core on the stored data but discards its outputs, so the store is unchanged.
 
 use {
     super::{
@@ -14,7 +14,6 @@ use {
 };
 
 pub(crate) struct Stored {
-    /// The id of the member's node.
     pub(crate) node: Option<PeerId>,
     /// The status when the node stopped.
     pub(crate) status: GroupStatus,

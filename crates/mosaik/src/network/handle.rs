@@ -65,7 +65,7 @@ pub struct Network {
     functions: Functions,
     groups: Groups,
     set_aside: Option<PathBuf>,
-    /// Taken by `close` or `drop`.
+    /// The running subsystems, or `None` once `close` or `drop` has begun to shut them down.
     running: Option<Arc<Running>>,
 }
 
@@ -263,7 +263,7 @@ impl Network {
         &self.groups
     }
 
-    /// Where the damaged store was moved, if starting this network has set one aside. See
+    /// Returns the directory to which a damaged store was moved at startup, if that happened. See
     /// [`DamagedData::SetAside`](super::DamagedData::SetAside).
     pub fn set_aside(&self) -> Option<&Path> {
         self.set_aside.as_deref()
@@ -292,8 +292,9 @@ impl Network {
 impl Running {
     /// Shuts everything down and returns the addresses that iroh is about to release.
     async fn close(&self) -> Vec<SocketAddr> {
-        // Drain the streams while leaving the network, since leaving does not end subscriptions.
-        // Before leaving, wait for the consumers that producers expect, so that they can find us.
+        // Deliver remaining stream items while announcing our departure, which keeps subscriptions
+        // open. Delay that announcement until expected consumers have found this node and
+        // subscribed.
         self.functions.close();
         let drain = self.streams.close();
         let leave = async {
@@ -363,7 +364,7 @@ impl Drop for Network {
             running.close().await;
             drop(done);
         });
-        // If the runtime has shut down, it drops the task and `done`, which also ends this wait.
+        // Dropping `done` ends this wait, so it also ends if runtime shutdown cancels the task.
         let late = waits && closed.recv_timeout(DROP_TIMEOUT) == Err(RecvTimeoutError::Timeout);
         let (consumers, items) = streams.backlog();
         if (late || one_thread) && items > 0 {

@@ -106,9 +106,10 @@ mod system {
             for (stream, redirect) in streams {
                 let now = discard_if_closed(stream, redirect, Some(&Timespec::default()));
                 if matches!(now, Ok(false)) {
-                    // Keep watching the stream, since the same signal may yet kill its reader.
+                    // Watch for the stream closing later: the signal may also kill the pipe's
+                    // reader.
                     let later = move || discard_if_closed(stream, redirect, None);
-                    // Ignore a failure, because logging it to a closed stream could panic.
+                    // Ignore a failure to spawn: logging it could panic if the output is closed.
                     let _ = thread::Builder::new()
                         .name("mosaik-output".into())
                         .spawn(later);

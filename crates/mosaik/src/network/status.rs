@@ -28,7 +28,7 @@ pub struct NetworkStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RelayHealth {
-    /// The relay.
+    /// The URL of the relay server.
     pub url: RelayUrl,
     /// Whether the node is connected to the relay.
     pub is_connected: bool,
@@ -40,7 +40,7 @@ pub struct RelayHealth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerStatus {
-    /// The peer.
+    /// The id of the connected peer.
     pub id: PeerId,
     /// The current path to the peer.
     pub path: PeerPath,

@@ -1,6 +1,6 @@
-//! Domain-separated signatures, other than those of the catalog protocol.
+//! Signatures that a node makes with its key. The catalog protocol signs its messages separately.
 //!
-//! Each covers a domain string, the network and the peer, to prevent replay in another context.
+//! Each signature includes its purpose and the network and peer ids, to prevent replay elsewhere.
 
 use {
     super::PeerEntryVersion,
@@ -9,16 +9,16 @@ use {
     mosaik_primitives::Digest,
 };
 
-/// What a signature covers.
+/// The kind of data that a signature is made for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Statement {
-    /// The digest of the signer's entry at one version.
+    /// The digest of one version of the signer's catalog entry.
     Entry,
-    /// The digest of the signer's note in the rendezvous directory.
+    /// The digest of the file through which the signer announces itself to nodes on its machine.
     Note,
     /// The digest of the signer's DHT record.
     Record,
-    /// Proof of key possession for another process with the same key, bound to one connection.
+    /// Proves to a process with the same key that the signer has it too. Valid for one connection.
     Duplicate,
 }
 

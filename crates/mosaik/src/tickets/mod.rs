@@ -20,13 +20,14 @@ mod pool;
 mod revoked;
 mod validator;
 
-// The file belongs to `peer`, but declaring it there would change the released type names.
+// The file is in `peer/`, but moving the module there would change its types' full names, from
+// which default stream and function ids are derived.
 #[path = "../peer/ticket.rs"]
 pub(crate) mod ticket;
 
 #[cfg(feature = "bench")]
 pub use crate::ext::bench::{admitted_of, time_of_known_verdicts};
-/// The signed duration of the `chrono` crate.
+/// A duration that can be negative, re-exported from the `chrono` crate.
 pub use chrono::Duration;
 /// An alias of `chrono::Duration` that does not clash with `std::time::Duration`.
 pub use chrono::Duration as ChronoDuration;

@@ -8,8 +8,8 @@ use {
 
 /// Returns the default crypto provider, changed to prefer X25519 for key exchange.
 ///
-/// The default, P-384, costs an eighth of the CPU time of forming a network. It adds no security,
-/// because nodes authenticate with Ed25519, which uses the same curve as X25519.
+/// With the default, P-384, key exchange takes an eighth of the CPU time needed to form a network.
+/// The larger curve adds no security, since nodes authenticate with Ed25519, on X25519's curve.
 pub(crate) fn crypto() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = CryptoProvider::clone(&default_provider());

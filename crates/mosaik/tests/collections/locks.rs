@@ -112,7 +112,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
             .expect("it is written")
             .applied()
     );
-    // A delayed write from the previous holder is fenced off.
+    // A delayed write from the previous holder is rejected, because its fencing token is outdated.
     let written = maps[1].fenced(late).insert(1, 'c');
     assert!(
         !within("a write", written)

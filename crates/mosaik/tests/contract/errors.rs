@@ -26,7 +26,7 @@ fn invalid_address() -> InvalidSocketAddr {
         .expect_err("not an address")
 }
 
-/// Returns the expected message for each stable variant. The enum may gain others.
+/// Returns the expected message for `error`, or `None` for a variant that this test does not pin.
 fn network_error(error: &NetworkError) -> Option<String> {
     Some(match error {
         NetworkError::MissingNetworkId => "Missing network ID".to_owned(),
@@ -82,7 +82,7 @@ fn configurations_say_what_is_missing_or_wrong() {
     assert_eq!(wrong.to_string(), "why");
 }
 
-/// Returns the expected message for each stable variant. The enum may gain others.
+/// Returns the expected message for `error`, or `None` for a variant that this test does not pin.
 fn discovery_error(error: &discovery::Error) -> Option<String> {
     Some(match error {
         discovery::Error::InvalidSecretKey(expected, got) => {

@@ -95,7 +95,8 @@ async fn a_peer_without_a_ticket_is_refused_and_both_sides_say_why() {
     let one = join(&nodes[0]);
     let two = join(&nodes[1]);
     let (mut of_one, mut of_two) = (one.events(), two.events());
-    // Match on the refusing side, because a node is also refused until its ticket has propagated.
+    // Filter refusals by which side refused. Even the node with a valid ticket is refused at first,
+    // until its ticket reaches the other node.
     let refused = |side| {
         move |event| match event {
             Event::Refused { reason, by, .. } if by == side => Some(reason.to_string()),

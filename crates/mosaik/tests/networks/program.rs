@@ -25,9 +25,9 @@ const SEND_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// A relay at 10.90.NUMBER.2.
+    /// A relay server that listens on the IP address `10.90.<number>.2`.
     Relay { number: u8 },
-    /// A node that sends numbers, or checks them.
+    /// A node that sends a stream of numbers, or receives and checks that stream.
     Node(Node),
 }
 
@@ -37,9 +37,9 @@ pub(crate) struct Node {
     /// The seed of the node's secret key.
     pub(crate) seed: u8,
     pub(crate) sends: bool,
-    /// The key seeds of the bootstrap peers, whose addresses the node is not given.
+    /// The seeds of the bootstrap peers' keys. The node gets only their ids, not their addresses.
     pub(crate) knows: Vec<u8>,
-    /// The site numbers of the relays.
+    /// The relays to use, each given by the `N` in its address `10.90.N.2`.
     pub(crate) relays: Vec<u8>,
     /// Whether the producer disconnects lagging consumers, which allows gaps in the numbers.
     pub(crate) lossy: bool,
@@ -157,7 +157,6 @@ async fn run(node: Node, ended: impl Future<Output = ()>) {
     network.close().await;
 }
 
-/// Writes to the map periodically and reports each success.
 async fn write(map: &Map<u64, u64>) {
     map.when().online().await;
     for number in 0.. {
@@ -216,7 +215,8 @@ async fn receive(network: &Network, lossy: bool) {
     let mut consumer = network.streams().consumer_of(stream).build();
     let mut expected = 0;
     loop {
-        // `recv_until_end` would treat a long outage of the producer as the end of the stream.
+        // In lossy mode, use `next`: `recv_until_end` would take a long outage for the stream's
+        // end.
         let next = if lossy {
             consumer.next().await
         } else {

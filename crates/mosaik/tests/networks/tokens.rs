@@ -87,7 +87,7 @@ async fn a_node_that_shows_a_new_ticket_in_time_stays_with_its_relay_and_comes_b
         !relay.is_connected && relay.problem.as_deref() == Some("it accepts no connections")
     })
     .await;
-    // The restarted relay has not seen the new ticket, and iroh still presents the expired one.
+    // The node must resend its new ticket to the restarted relay, as iroh only has the expired one.
     let second = relay(&key, address).await;
     wait(&network, "connected again", |relay| relay.is_connected).await;
     network.close().await;

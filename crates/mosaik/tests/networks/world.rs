@@ -13,7 +13,7 @@ pub(crate) enum Site {
     SymmetricNat,
 }
 
-/// The central router.
+/// A simulated internet. `hub` is the network namespace of the router that connects all sites.
 #[derive(Debug)]
 pub(crate) struct World {
     hub: Namespace,
@@ -30,7 +30,7 @@ pub(crate) struct Machine {
 }
 
 impl World {
-    /// Fails if network namespaces or `nft` are unavailable.
+    /// Creates the simulated internet. Fails if network namespaces or `nft` are unavailable.
     pub(crate) fn new() -> Result<Self, String> {
         let hub = Namespace::hub()?;
         hub.run(&["nft", "add", "table", "ip", "filter"], "")?;
@@ -106,7 +106,6 @@ iifname eth0 ct state new drop
         done.expect("rules can be added");
     }
 
-    /// Removes all drop rules.
     pub(crate) fn allow_all(&self) {
         let flush = "flush chain ip filter forward\n";
         self.hub

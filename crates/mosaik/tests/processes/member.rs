@@ -50,9 +50,8 @@ pub(crate) struct Identity {
     pub(crate) members: u32,
     /// The number of earlier starts of this member.
     pub(crate) incarnation: u64,
-    /// The data directory of a durable member.
     pub(crate) data: Option<PathBuf>,
-    /// Whether the test corrupted the data on purpose. Unexpected corruption fails the start.
+    /// Whether the test corrupted the data on purpose. If not, corrupt data makes startup fail.
     pub(crate) damaged: bool,
     /// Whether members run in separate namespaces, and bootstrap from each other's addresses.
     pub(crate) routed: bool,
@@ -94,7 +93,7 @@ pub(crate) enum Order {
     Show,
     /// Transfer leadership to the member with this number.
     Transfer(u8),
-    /// Continue without the majority.
+    /// Force the group to continue from this member although a majority of its voters is gone.
     Recover,
     /// Shut down gracefully.
     Quit,
@@ -115,7 +114,7 @@ fn consensus(members: u32) -> ConsensusConfig {
         .with_bootstrap_delay(Duration::from_secs(1))
         .with_forward_timeout(Duration::from_secs(2))
         .with_query_timeout(Duration::from_secs(2))
-        // Prevents the group from forming twice on a slow machine.
+        // Require a majority, so that members on a slow machine cannot form two separate groups.
         .with_min_voters(members / 2 + 1)
         .build()
         .expect("a configuration that works")
@@ -133,7 +132,7 @@ fn member() {
         .enable_all()
         .build()
         .expect("a runtime");
-    // Die with the test, even while paused.
+    // Have the kernel kill this process when the test exits. SIGKILL works even if it is paused.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .expect("it is asked for");
     log(&identity);
@@ -144,7 +143,6 @@ fn member() {
     }
 }
 
-/// Logs to a file if [`LOG`] is set.
 fn log(identity: &Identity) {
     let Ok(directory) = std::env::var(LOG) else {
         return;
@@ -214,8 +212,8 @@ async fn live<M: RegisterMachine>(identity: Identity) {
     network.close().await;
 }
 
-/// Starts the clients once the group is online, and executes orders until `Quit`. An order can
-/// arrive before the clients start, because another task reports the online state.
+/// Starts the clients once the group is online, and executes the test's orders until `Quit`. A
+/// separate task tells the test that the group is online, so orders may precede the clients' start.
 async fn work<M: RegisterMachine>(
     identity: &Identity,
     group: &Group<M>,
@@ -264,7 +262,6 @@ fn orders() -> mpsc::Receiver<Order> {
     orders
 }
 
-/// Reports changes in the group's status.
 async fn watch<M: RegisterMachine>(group: Group<M>, id: mosaik::PeerId) {
     let (mut leads, mut votes, mut cut, mut halted) = (false, false, false, false);
     loop {
@@ -403,7 +400,7 @@ async fn operate<M: RegisterMachine>(group: &Group<M>, id: Id, random: &mut Prng
         // Back off while the group is offline.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Throttle the client to limit the size of the history.
+    // Throttle the client, so that the test has fewer recorded operations to check.
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 

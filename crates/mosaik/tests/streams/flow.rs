@@ -177,7 +177,7 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
     let cut = producer.when().offline();
     let send = async {
         loop {
-            // This blocks forever once the only consumer is disconnected.
+            // Once the only consumer is disconnected, `send` stays pending, which ends the sending.
             producer.send(item(sent)).await.unwrap();
             sent += 1;
         }
@@ -217,7 +217,7 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
         assert_eq!(next, got, "in order, without a hole before the cut");
         got += 1;
     }
-    // Gaps are reported in band, so the count is updated before the next item arrives.
+    // The notice of missed items precedes the next item on the stream, so the count is up to date.
     assert_eq!(consumer.stats().missed() as u64 + got, sent);
 }
 

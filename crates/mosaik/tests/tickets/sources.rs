@@ -96,7 +96,6 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
 async fn a_ticket_is_renewed_before_it_ends_though_some_attempts_fail() {
     let network = node(network_id()).await;
     let lifetime = seconds(4);
-    // The time of each renewal attempt.
     let asked = Arc::new(Mutex::new(Vec::new()));
     let renewal = Renewal::start(&network, {
         let asked = Arc::clone(&asked);

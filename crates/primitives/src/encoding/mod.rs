@@ -40,18 +40,18 @@ use {
     },
 };
 
-/// The prefix of every value in the named encoding. Part of the on-disk format.
+/// The prefix that marks a value as encoded with its field names. Part of the on-disk format.
 pub(crate) const MARKER: [u8; 8] = [0xd3, 0x9a, 0x5e, 0xc7, 0x1b, 0xf4, 0x82, 0x6d];
 
-/// How many compact values of a type must pass the round-trip check before the check is skipped.
+/// How many values of a type are test-decoded before its compact encoding is trusted unchecked.
 const READ_BACK: u32 = 64;
-/// The value of `Plan::read_back` for types whose values must always be checked.
+/// Stored in `Plan::read_back` to mean that the type's round-trip check is never skipped.
 const NEVER_TRUSTED: u32 = u32::MAX;
 
 /// Cached information about how to encode a type.
 struct Plan {
     probed: Probed,
-    /// Whether to try the compact encoding first.
+    /// Whether to first try the compact encoding, which omits field names.
     is_compact: bool,
     read_back: AtomicU32,
 }
@@ -74,7 +74,7 @@ impl Plan {
 
     #[cold]
     fn find<T: DeserializeOwned>(id: TypeId) -> &'static Self {
-        /// The cache of plans. Leaking them is harmless, because there is only one per type.
+        /// Caches how each type is encoded. Each `Plan` is leaked, but there is only one per type.
         static PLANS: RwLock<Option<HashMap<TypeId, &'static Plan>>> = RwLock::new(None);
         // Poisoning can be ignored: a panic cannot leave the map half updated.
         let plans = PLANS.read().unwrap_or_else(PoisonError::into_inner);
@@ -91,7 +91,7 @@ impl Plan {
             read_back: AtomicU32::new(match &probed {
                 Probed::Shape(_) => 0,
                 Probed::TooLarge => NEVER_TRUSTED,
-                // The type cannot be deserialized, so skip the round-trip check.
+                // The type cannot be deserialized, so count its round-trip checks as already done.
                 Probed::Nothing => READ_BACK,
             }),
             probed,
@@ -103,7 +103,7 @@ impl Plan {
             .or_insert_with(|| Box::leak(Box::new(plan)))
     }
 
-    /// Checks that the compact `bytes` round-trip, unless enough values of `T` already have.
+    /// Checks that `bytes` survive decoding and re-encoding. Skipped once `READ_BACK` values have.
     #[inline]
     fn is_readable<T: Serialize + DeserializeOwned + 'static>(&self, bytes: &[u8]) -> bool {
         self.read_back.load(Ordering::Relaxed) == READ_BACK || self.reads_back::<T>(bytes)
@@ -126,8 +126,8 @@ impl Plan {
     }
 }
 
-/// Returns `true` if decoding and re-encoding reproduces `bytes`. Only the length and byte sum are
-/// compared, because map entries may be reordered.
+/// Returns whether decoding `bytes` as `T` and encoding the result gives the same length and the
+/// same sum of bytes. An exact comparison would fail for maps, whose entries may be reordered.
 fn is_written_back<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> bool {
     // User serde code may panic. Unwinding is safe because partial results are discarded.
     let again = catch_unwind(AssertUnwindSafe(|| {
@@ -140,7 +140,7 @@ fn is_written_back<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> b
     matches!(again, Ok(Some(again)) if again.len() == bytes.len() && sum(&again) == sum(bytes))
 }
 
-/// Returns the shape of `T`, or `None` if it cannot be determined.
+/// Returns a description of the serde structure of `T`, or `None` if it cannot be determined.
 pub(crate) fn shape<T: DeserializeOwned + 'static>() -> Option<Arc<Shape>> {
     match &Plan::of::<T>().probed {
         Probed::Shape(shape) => Some(Arc::clone(shape)),
@@ -169,7 +169,7 @@ where
         return Ok(());
     };
     buffer.truncate(before);
-    // The named encoding failed. Try the compact one, which may still work for this value.
+    // Encoding with field names failed, so fall back to the compact encoding, which omits them.
     let is_whole = compact::write(value, buffer) == Ok(true);
     let bytes = &buffer[before..];
     if is_whole && !bytes.starts_with(&MARKER) && is_written_back::<T>(bytes) {
@@ -182,9 +182,8 @@ where
     })
 }
 
-/// Why the named encoding failed for a value.
+/// Why a value could not be encoded with its field names.
 enum Refused {
-    /// Serializing the value failed.
     Written(EncodeError),
     /// The type cannot decode its own encoding.
     Read(Unreadable),
@@ -243,7 +242,7 @@ pub(crate) fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, D
 /// Checks that `T` can decode `bytes`, which [`encode_into`] has just produced.
 pub(crate) fn reads_back<T: DeserializeOwned>(bytes: &[u8]) -> Result<(), Unreadable> {
     if bytes.starts_with(&MARKER) {
-        // Named values were already checked during encoding.
+        // Values encoded with field names were already test-decoded by `encode_into`.
         return Ok(());
     }
     codec::deserialize::<T>(bytes)
@@ -257,8 +256,8 @@ pub(crate) fn lacks_names<T: DeserializeOwned>(bytes: &[u8]) -> bool {
         && codec::deserialize::<T>(bytes).is_err_and(|error| error == DecodeError::WontImplement)
 }
 
-/// Decodes a value that was encoded by a type with the shape `writer`. If `writer` is `None`, that
-/// type is assumed to be `T`.
+/// Decodes bytes that another type may have encoded. `writer` describes the structure of that type,
+/// or is `None` if the bytes were encoded from a `T`.
 pub(crate) fn decode_from<T: DeserializeOwned + 'static>(
     writer: Option<&Shape>,
     bytes: &[u8],

@@ -20,8 +20,8 @@ use {
     serde::{Deserialize, Deserializer, Serialize, Serializer, de},
 };
 
-/// The maximum depth of the evaluation stack, which is held in the bits of a `u64`. Built or parsed
-/// selections stay below 33, whatever their size.
+/// The maximum depth of the stack of booleans that evaluates criteria, which is stored in a `u64`.
+/// Criteria that are built in code or parsed from text need a depth of at most 32.
 pub const MAX_DEPTH: usize = 64;
 /// The longest path to a field, in segments.
 pub const MAX_PATH_SEGMENTS: usize = 32;
@@ -118,7 +118,7 @@ pub enum CriteriaError {
     TooManyNodes {
         /// The number of operators, tests and set members.
         nodes: usize,
-        /// The limit.
+        /// The maximum number of operators, tests and set members.
         max: usize,
     },
     /// A path is longer than [`MAX_PATH_SEGMENTS`].
@@ -126,10 +126,10 @@ pub enum CriteriaError {
     PathTooLong {
         /// The number of segments in the path.
         segments: usize,
-        /// The limit.
+        /// The maximum number of segments in a path.
         max: usize,
     },
-    /// A sample must keep at most `of` items, and `of` must not be zero.
+    /// The sampling rate is invalid: `keep` is greater than `of`, or `of` is zero.
     #[error("cannot keep {keep} of every {of} items")]
     Sampling {
         /// The number of items to keep.
@@ -140,7 +140,7 @@ pub enum CriteriaError {
     /// The selection nests deeper than [`MAX_DEPTH`].
     #[error("the selection nests deeper than {MAX_DEPTH}")]
     TooDeep,
-    /// The selection is not a valid program. No builder creates such criteria.
+    /// Decoded criteria are not a valid expression. This cannot happen to criteria built in code.
     #[error("malformed selection: {0}")]
     Malformed(&'static str),
     /// The bytes do not encode criteria.
@@ -251,8 +251,8 @@ impl Criteria {
     }
 
     /// Keeps only `keep` of every `of` selected items, evenly spread and starting with the first.
-    /// Each producer counts separately for each subscription, so the same items give the same
-    /// sample.
+    /// Sampling is not random: the producer counts the items of each subscription, so subscriptions
+    /// that select the same items get the same sample.
     ///
     /// `of` must not be zero, and `keep` must not exceed it; otherwise [`Criteria::check`] fails.
     #[must_use]
@@ -370,7 +370,8 @@ impl Criteria {
         Field { path }
     }
 
-    /// Returns criteria that select everything. Unlike the empty program, they can be an operand.
+    /// Returns criteria that select everything through an explicit `Op::Always`. The default
+    /// criteria have no instructions, so an operator such as `Op::Or` cannot be applied to them.
     pub(super) fn always() -> Self {
         Self {
             program: vec![Op::Always],
@@ -378,9 +379,9 @@ impl Criteria {
         }
     }
 
-    /// Combines two selections. Their order does not matter, so the deeper one comes first. The
-    /// depth then grows only with the logarithm of the size, and no selection that fits into memory
-    /// reaches [`MAX_DEPTH`].
+    /// Joins two criteria with `op`. The operators are commutative, so the operand that needs the
+    /// deeper evaluation stack is placed first. The stack depth then grows only logarithmically
+    /// with the size of the expression, and never reaches [`MAX_DEPTH`] in practice.
     fn combine(mut self, mut other: Self, op: Op) -> Self {
         let sampling = if self.sampling == Sampling::default() {
             other.sampling
@@ -417,7 +418,7 @@ impl Criteria {
         let renumber = |side: &Self, op: &Op| match *op {
             Op::Test(index) => {
                 let test = &side.tests[index as usize];
-                // `tests` contains the tests of both sides, so the search finds an exact match.
+                // Find the index of `test` in the merged list `tests`, which always contains it.
                 Op::Test(tests.partition_point(|other| other < test) as u32)
             }
             other => other,
@@ -541,8 +542,8 @@ impl Versioned for Wire {
 }
 
 impl Serialize for Criteria {
-    /// Writes text in human-readable formats, and the bytes of [`Criteria::to_wire`] in others, so
-    /// that a containing message does not depend on the version of the criteria.
+    /// Serializes as text in human-readable formats. Other formats get the opaque, versioned bytes
+    /// of [`Criteria::to_wire`], so the criteria's encoding can change without affecting messages.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
             serializer.collect_str(self)

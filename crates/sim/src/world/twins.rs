@@ -25,7 +25,7 @@ pub(crate) struct Twin {
     process: usize,
     /// The index of the original node.
     of: usize,
-    /// For each node, whether its link leads to the duplicate instead of the original.
+    /// Indexed by node: `true` if its messages to the shared key go to the duplicate process.
     reached_by: Vec<bool>,
 }
 
@@ -43,19 +43,18 @@ impl World {
         }
     }
 
-    /// Returns whether `peer` is an original node whose key differs from that of `node`.
+    /// Returns whether `peer` has a different key than `node` and is not a duplicate of any node.
     pub(crate) fn is_peer(&self, node: usize, peer: usize) -> bool {
         peer != self.key_of(node) && !self.nodes[peer].is_duplicate()
     }
 
-    /// Returns whether `process` is the current duplicate.
     pub(crate) fn is_twin(&self, process: usize) -> bool {
         self.twin
             .as_ref()
             .is_some_and(|twin| twin.process == process)
     }
 
-    /// Returns whether `process` is the current duplicate or its original.
+    /// Returns whether `process` is one of the two processes that currently share a node's key.
     pub(crate) fn runs_twice(&self, process: usize) -> bool {
         let twin = self.twin.as_ref();
         twin.is_some_and(|twin| [twin.process, twin.of].contains(&process))
@@ -66,7 +65,6 @@ impl World {
         self.twin.is_some()
     }
 
-    /// Returns whether a duplicate was ever started in this run.
     pub(crate) fn had_twins(&self) -> bool {
         self.nodes.iter().any(Node::is_duplicate)
     }
@@ -95,7 +93,7 @@ impl World {
         let mut twin = Node::new(process, config, self.rng.below(1 << 40));
         twin.disk = Disk::put_back(copy);
         twin.sync_time = Some(MILLI);
-        // Choose a location that no other disk has ever had.
+        // Give the disk a location id that was never used, so that it is recognized as a copy.
         twin.place = (1 << 32) + (self.starts << 16);
         if known.is_some() {
             twin.life = self.nodes[process].life;
@@ -144,7 +142,8 @@ impl World {
         Ok(true)
     }
 
-    /// Returns whether too few of the image's voters remain in its lineage to form a quorum.
+    /// Returns whether the voters listed on the disk `image` can no longer form a quorum, because
+    /// too many of them have lost their disks or moved to another lineage.
     fn has_lost_majority_of(&self, image: &Image) -> bool {
         let stays = |voter: &Member| {
             let mut held = self.nodes.iter().map(|node| &node.disk.written().hard);
@@ -182,8 +181,8 @@ impl World {
         let image = self.nodes[ends].disk.written().clone();
         self.lose_disk(ends);
         if ends == process && is_needed && self.has_lost_majority_of(&image) {
-            // The duplicate's lineage, typically one that it bootstrapped, has lost its majority.
-            // Stop expecting the writes of that lineage to survive.
+            // Without the duplicate's disk, the lineage that it followed (usually one it founded)
+            // has no majority. Stop requiring the writes acknowledged in that lineage to survive.
             let (chronicle, nodes) = (&self.chronicle, &self.nodes);
             let goes_on = |by: &Lineage| {
                 let mut left = nodes.iter().map(|node| node.disk.written().hard.lineage);

@@ -1,4 +1,4 @@
-//! Compares a store with the model over random batches.
+//! Applies random write batches to a store and to an in-memory model, and compares the results.
 
 use {
     super::{Fixture, model::Model, waiting::wait_for},
@@ -77,7 +77,6 @@ impl<S: LogStore> Run<S> {
         self.store.as_mut().expect("the store is open")
     }
 
-    /// Adds an operation to the batch under construction.
     fn extend(&mut self, kind: u8, a: u64, b: u64) {
         let known = self.model.groups.get(&self.batch.group).cloned();
         let group = known.unwrap_or_default();

@@ -150,7 +150,7 @@ impl Scan<'_> {
         })
     }
 
-    /// Calls `read` with the chunk's data and its stored form.
+    /// Looks up a chunk and calls `read` with its decoded data and the raw record that contains it.
     fn chunk<T>(
         &self,
         space: Space,

@@ -89,7 +89,6 @@ pub struct DiskStore {
     thread: Arc<Thread>,
 }
 
-/// Omits the queued data from the output.
 impl fmt::Debug for DiskStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DiskStore")
@@ -101,7 +100,7 @@ impl fmt::Debug for DiskStore {
 /// The state used to detect copies of the store. See [`DiskStore::place`].
 struct Place {
     directory: Option<PathBuf>,
-    /// Identifies the original store, which is this store unless it is a copy.
+    /// Records which store the data was first written to, and whether this store is a copy of it.
     origin: Origin,
     number: Mutex<Option<u64>>,
     claim: Mutex<Option<Claim>>,
@@ -162,7 +161,7 @@ impl DiskStore {
         })
     }
 
-    /// Like [`Self::open`], with other settings.
+    /// Like [`Self::open`], but uses `options` instead of the default settings.
     pub fn open_with(directory: impl AsRef<Path>, options: DiskOptions) -> Result<Self, OpenError> {
         Self::open_directory(directory.as_ref(), options, |media| media)
     }
@@ -230,7 +229,7 @@ impl DiskStore {
     /// Like [`back_up`](Self::back_up), but also copies the files named in `beside` from the
     /// store's directory.
     ///
-    /// Missing files are skipped. The backup can be opened only after these files are copied.
+    /// Missing files are skipped. The backup counts as complete only once the others are copied.
     pub fn back_up_with(
         &self,
         directory: impl AsRef<Path>,
@@ -315,8 +314,8 @@ impl DiskStore {
         self.shared.directory()
     }
 
-    /// Claims exclusive use of this store and its copies on this machine, until the last handle is
-    /// dropped.
+    /// Prevents any copy of this store, such as a restored backup, from being claimed on this
+    /// machine until the last handle to this store is dropped.
     ///
     /// Fails with [`OpenError::Copied`] if another copy is claimed. Enforced only on Linux, within
     /// one network namespace.
@@ -351,8 +350,9 @@ impl DiskStore {
         if let Some(number) = *number {
             return Ok(number);
         }
-        // Mix in the copy id: a backup written over the original's files keeps their creation times
-        // and would otherwise get the same place id.
+        // The place id depends on file creation times, which stay the same if a backup is written
+        // over the original files. Mix in the backup's random id so that the place id still
+        // changes.
         let settled = place::settle(directory)? ^ self.place.origin.copy;
         Ok(*number.insert(settled.max(1)))
     }
@@ -491,7 +491,7 @@ fn refused(from: &Path, to: &Path, reason: BackUpFailure) -> BackUpError {
 
 fn no_space(directory: &Path, options: DiskOptions) -> OpenError {
     let needed = space_to_open(directory).unwrap_or_else(|_| {
-        // Assume a new store, which needs space for its journal and its reserve.
+        // If measuring fails, estimate for a new store: two journal files plus spare space.
         let journal_bytes = 2 * options.journal_bytes;
         journal_bytes + space_for(journal_bytes)
     });

@@ -17,7 +17,6 @@ use {
 /// can still be read but is lost, as on Linux.
 pub struct SimulatedDisk(Mutex<State>);
 
-/// Does not print the contents of the files, which can be megabytes.
 impl fmt::Debug for SimulatedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.state();
@@ -50,7 +49,7 @@ struct FileState {
     durable: Vec<u8>,
 }
 
-/// The tables and the two journal files.
+/// The number of files in a store: one for all tables and two for the journal.
 const FILES: usize = 3;
 
 #[derive(Debug)]

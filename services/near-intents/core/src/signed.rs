@@ -67,7 +67,7 @@ pub struct Nep413 {
     pub message: String,
     /// The payload's nonce.
     pub nonce: Nonce,
-    /// The payload's verifying contract.
+    /// The account id of the verifier contract for which the message is intended.
     pub recipient: String,
     /// The URL to which a browser wallet redirects after signing.
     #[serde(

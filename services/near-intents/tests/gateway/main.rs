@@ -97,7 +97,6 @@ async fn connect(address: &str) -> WebSocketStream<MaybeTlsStream<TcpStream>> {
     client.connect().await.unwrap().0
 }
 
-/// A trade that a wallet has published.
 struct Trade {
     quote: Value,
     signed: Value,

@@ -41,8 +41,8 @@ pub(crate) fn run(command: &TicketCommand) -> Result<(), Failure> {
 ///
 /// On Unix, only the owner can read the file. Elsewhere it inherits the directory's permissions.
 fn key(args: &KeyArgs) -> Result<(), Failure> {
-    // If the key exists, print its public part again. The user may have rerun the command with a
-    // `>` redirect, which has already emptied the public key file.
+    // If the secret key exists, print its public key instead of failing. A user who reruns the
+    // command with `> public-key-file` has just emptied that file, and would otherwise lose it.
     if args.file.exists() {
         return known_key(args);
     }
@@ -61,7 +61,6 @@ fn key(args: &KeyArgs) -> Result<(), Failure> {
     write(&format!("{{\"keys\": [{public}]}}\n"))
 }
 
-/// Prints the public part of an existing key.
 fn known_key(args: &KeyArgs) -> Result<(), Failure> {
     let failed = |why: &str| {
         let path = args.file.display();

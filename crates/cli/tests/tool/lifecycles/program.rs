@@ -64,7 +64,7 @@ pub(super) enum Request {
     Finish,
     /// Starts inserting `n0 = 0`, `n1 = 1` and so on in the background.
     StartCounting,
-    /// Replies with the numbers whose insertion was acknowledged.
+    /// Stops the inserts that `StartCounting` began, and replies with the acknowledged numbers.
     StopCounting,
     DropHandle,
     Close,

@@ -82,7 +82,6 @@ impl Item {
         (data.len().checked_sub(HEADER_BYTES)? >= key).then(|| Self(data.into()))
     }
 
-    /// Compares by pointer identity.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }

@@ -24,7 +24,7 @@ use {
 /// replicated state never depends on them.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyHasher {
-    /// Guards against hash flooding.
+    /// A secret seed, so that outsiders cannot choose keys whose hashes collide.
     seed: u64,
     of: fn(u64, &[u8]) -> u64,
 }
@@ -33,7 +33,7 @@ impl KeyHasher {
     /// Creates a hasher for `K`, seeded from `secret`.
     pub(crate) fn of<K: Datum + Hash>(secret: &Digest) -> Self {
         fn key_hash<K: Datum + Hash>(seed: u64, key: &[u8]) -> u64 {
-            // User code may panic. Hash the raw bytes of a key that cannot be decoded.
+            // If decoding the key fails or panics in user code, fall back to hashing its raw bytes.
             let read = catch_unwind(AssertUnwindSafe(|| {
                 K::decode(key).ok().map(|key| hash(seed, &key))
             }));
@@ -63,7 +63,7 @@ fn hash<Q: Hash + ?Sized>(seed: u64, key: &Q) -> u64 {
 
 /// Maximum average number of items per bucket. Small enough for a linear scan.
 const MAX_LOAD: usize = 8;
-/// Buckets with more items than this, which result from hash collisions, use binary search.
+/// Buckets larger than this use binary search. Only hash collisions make a bucket that large.
 const MAX_LINEAR_SCAN: usize = 64;
 /// Maximum number of items to preallocate for.
 const MAX_RESERVED: usize = 4 << 20;
@@ -82,13 +82,12 @@ type Bucket = Vec<Slot>;
 /// A hash table of items. Keys are compared by their encoded bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
-    /// There is always at least one bucket.
+    /// The hash buckets that hold the items. Even an empty table has one bucket.
     buckets: Pages<Bucket>,
     len: usize,
     hasher: KeyHasher,
 }
 
-/// A state that stores its items in a [`Table`].
 pub(crate) trait Tabled {
     fn table(&self) -> &Table;
 }
@@ -112,13 +111,12 @@ impl Table {
         *self = self.emptied();
     }
 
-    /// Returns an empty table with the same hasher.
     pub(crate) fn emptied(&self) -> Self {
         Self::new(self.hasher)
     }
 
-    /// Maps a hash to a bucket by its reversed leading bits, using one bit fewer if that bucket
-    /// does not exist yet.
+    /// Returns the bucket index for a hash: its leading bits in reverse order. If the table has not
+    /// grown to that index yet, returns the bucket from which that one will later be split.
     const fn bucket_of(&self, key_hash: u64) -> usize {
         let all = self.buckets.len().next_power_of_two();
         let bucket = key_hash.reverse_bits() as usize & (all - 1);
@@ -145,7 +143,8 @@ impl Table {
         self.buckets.push(moved);
     }
 
-    /// Reserves capacity. Inserting in [`Table::iter`] order gives the best memory locality.
+    /// Adds enough buckets for `items` items, up to `MAX_RESERVED`. Inserting the items in the
+    /// order of [`Table::iter`] then gives the best memory locality.
     pub(crate) fn reserve(&mut self, items: usize) {
         while self.buckets.len() * MAX_LOAD < items.min(MAX_RESERVED) {
             self.grow();
@@ -160,7 +159,8 @@ impl Table {
         }
     }
 
-    /// Returns the `nth` bucket in hash order. Buckets not yet split off appear empty.
+    /// Returns the `nth` bucket in hash order. Positions are numbered as if the table had finished
+    /// doubling, so a bucket that does not exist yet is returned as an empty slice.
     fn nth(&self, nth: usize) -> Option<&[Slot]> {
         let bits = self.buckets.len().ilog2();
         let first = (nth as u64 / 2).reverse_bits().checked_shr(64 - bits);
@@ -188,7 +188,7 @@ impl Table {
         }
     }
 
-    /// Iterates over the items that are not in `other`, skipping shared pages.
+    /// Iterates over the items not in `other`. Skips memory that the tables share through cloning.
     pub(crate) fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Item> {
         let slots = self.buckets.unshared(&other.buckets).flatten();
         let exists = |slot: &&Slot| {
@@ -233,7 +233,7 @@ impl Table {
             .map(|at| &bucket[at].item)
     }
 
-    /// Prefetches the keys' buckets, overlapping the cache misses that dominate in large tables.
+    /// Prefetches the buckets of all `keys` at once, so that the CPU cache misses overlap in time.
     pub(crate) fn touch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
         let buckets: Vec<&Bucket> = keys.map(|key| self.bucket(self.key_hash(key))).collect();
         let slots = buckets.iter().flat_map(|bucket| bucket.iter().step_by(2));
@@ -279,7 +279,7 @@ fn first(bucket: &[Slot], key_hash: u64) -> usize {
     if bucket.len() > MAX_LINEAR_SCAN {
         return bucket.partition_point(|slot| slot.key_hash < key_hash);
     }
-    // A branchless scan avoids pipeline stalls.
+    // Count the smaller hashes instead of stopping at a match, to avoid mispredicted branches.
     let before = bucket
         .iter()
         .map(|slot| usize::from(slot.key_hash < key_hash));

@@ -106,7 +106,7 @@ fn has_route() -> bool {
         (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), GROUP_V4),
         (SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)), GROUP_V6),
     ];
-    // Queries use IPv4 if it is available.
+    // mDNS sends its queries over IPv4 if it can, so check the IPv6 route only without IPv4.
     match UdpSocket::bind(v4.0) {
         Ok(_) => is_routable(v4.0, v4.1),
         Err(_) => is_routable(v6.0, v6.1),
@@ -180,8 +180,8 @@ impl AddressLookup for Service {
     }
 }
 
-/// Keeps initial discovery open until mDNS peers have had time to respond. Ends early if the
-/// catalog contains a peer that has run long enough to know the other local peers.
+/// Delays the end of startup discovery until mDNS peers have had time to respond. The wait ends
+/// early once the catalog has a peer that has run long enough to know the other local peers.
 fn await_responses(introducer: &Introducer) -> impl Future<Output = ()> + Send + 'static {
     let step = introducer.settling.begin();
     let mut catalog = introducer.state.watch();

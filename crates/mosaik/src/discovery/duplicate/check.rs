@@ -36,22 +36,22 @@ use {
 /// Maximum encoded size of a process description.
 const MAX_BYTES: usize = 4 << 10;
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Unanswered calls after which a process that never answered is considered gone.
+/// A process that has never replied is assumed to have exited after this many attempts to reach it.
 const ATTEMPTS: u32 = 2;
-/// Unanswered calls after which a process that answered before is considered gone.
+/// A process that has replied before is assumed to have exited after this many unanswered attempts.
 const ATTEMPTS_AFTER_REPLY: u32 = 3;
-/// Interval for checking that the earlier process is still running.
+/// How often to check whether an earlier process with this node's key is still running.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// TLS exporter label for the secret that binds a proof to its connection (RFC 5705, §4).
 const EXPORTER_LABEL: &[u8] = b"EXPERIMENTAL mosaik discovery";
 
-/// The description that a process sends to its duplicate.
+/// What two processes with the same key tell each other to decide which of them started first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::discovery) struct ProcessInfo {
     pub(in crate::discovery) life: Life,
     pub(in crate::discovery) address: EndpointAddr,
-    /// Measured with a monotonic clock.
+    /// How long the process has been running, measured with a monotonic clock.
     uptime_ms: u64,
 }
 
@@ -71,7 +71,7 @@ impl ProcessInfo {
         }
     }
 
-    /// Returns whether `self` started first. Both sides compare the same values, so they agree.
+    /// Returns whether `self` started before `other`. Both processes compute the same order.
     pub(in crate::discovery) fn was_before(&self, other: &Self) -> bool {
         let rank = |twin: &Self| (u64::MAX - twin.uptime_ms, twin.life);
         rank(self) < rank(other)
@@ -97,7 +97,7 @@ impl Call {
         Self { twin, proof }
     }
 
-    /// Returns the caller's description if it proves possession of the key of `me`.
+    /// Decodes a `Call`, and returns its `ProcessInfo` if the sender proves it has this node's key.
     pub(in crate::discovery) fn verify(
         bytes: &[u8],
         link: &LinkUse,
@@ -112,7 +112,7 @@ impl Call {
     }
 }
 
-/// The task that calls other processes with this node's key.
+/// The task that contacts other processes that seem to be using this node's key.
 pub(in crate::discovery) struct Caller {
     pub(in crate::discovery) links: Links,
     pub(in crate::discovery) state: Arc<State>,
@@ -137,14 +137,15 @@ impl Caller {
                     tracing::debug!(%error, "cannot bind an endpoint to contact a duplicate");
                 }
             }
-            // Declare this node first only after all suspected duplicates have been checked.
+            // Let this node take part only once no other process with its key remains to be
+            // checked.
             if self.wanted.is_empty() {
                 self.state.comes_first();
             }
         }
     }
 
-    /// Waits until no earlier process is running at `address`.
+    /// Waits until the process at `address`, which started earlier with the same key, has exited.
     async fn wait_for_exit(&self, temp: &TempEndpoint, address: &EndpointAddr, secret: &SecretKey) {
         let (mut silent, mut attempts) = (0, ATTEMPTS);
         while silent < attempts {
@@ -166,7 +167,7 @@ impl Caller {
     }
 }
 
-/// A temporary endpoint with its own key, used to contact a duplicate.
+/// A temporary endpoint with its own key, for dialling another process that has this node's key.
 struct TempEndpoint {
     links: Links,
     tasks: Tasks,
@@ -203,7 +204,7 @@ impl TempEndpoint {
             self.links
                 .open(address, Protocol::Discovery, Digest::zero(), greeting)
         };
-        // Connect first, because the proof is bound to the connection.
+        // Connect first: the proof that we have the node's key is valid for one connection only.
         let probe = open(Greeting::Probe).await.ok()?;
         let call = Call::new(mine, &probe.link, secret, self.links.network_id());
         let call = codec::try_serialize(&call).expect("it always encodes");
@@ -226,9 +227,8 @@ impl Drop for TempEndpoint {
     }
 }
 
-/// Binds to the node's IP addresses, on different ports.
+/// Binds a temporary endpoint for dialling `to`. It uses the IP addresses of `main` with new ports.
 async fn bind(main: &Endpoint, to: &EndpointAddr, known: &RelayMap) -> Result<Endpoint, BindError> {
-    // Reuse the node's configuration for relays that it knows.
     let config = |url: &RelayUrl| match known.get(url) {
         Some(config) => RelayConfig::clone(&config),
         None => url.clone().into(),

@@ -45,14 +45,13 @@ const INBOX_CAPACITY: usize = 1_024;
 const LINK_LINGER: Duration = Duration::from_secs(10);
 /// Time limit for a whole sub-stream exchange, including a long message's body.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Attempts to identify a message's unknown sender.
+/// How many times to try to obtain an unknown peer's catalog entry in order to check its tickets.
 const IDENTIFY_ATTEMPTS: usize = 4;
-/// Maximum size of one stream read.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Stream reset code for a long message that was not accepted.
 const REJECTED: VarInt = VarInt::from_u32(1);
 
-/// An input for the driver, with its memory permit.
+/// An input for the discovery task, with the memory quota that it occupies while it is queued.
 #[derive(Debug)]
 pub(in crate::discovery) struct Arrived {
     input: Input,
@@ -69,7 +68,6 @@ impl Arrived {
 #[derive(Clone)]
 pub(in crate::discovery) struct Transport(Arc<Inner>);
 
-/// A weak reference to a [`Transport`].
 #[derive(Clone)]
 pub(in crate::discovery) struct WeakTransport(Weak<Inner>);
 
@@ -85,7 +83,7 @@ struct Inner {
     inbox: mpsc::Sender<Arrived>,
     incoming: Buffer,
     outgoing: Buffer,
-    /// Keeps the links to probed peers open, which would otherwise be closed as idle.
+    /// Handles that stop the connections to recently probed peers from being closed as idle.
     held: Mutex<HashMap<PeerId, (LinkUse, Instant)>>,
 }
 
@@ -186,7 +184,7 @@ impl Transport {
                 // Here and below, replying fails only if the requester is gone.
                 let _ = incoming.accept(Bytes::new()).await;
             }
-            // Withhold the entry after leaving, so that peers do not rediscover this node.
+            // After leaving the network, do not hand out our entry, or peers would add us again.
             Some(Greeting::WhoAreYou) if self.0.state.has_left() => {
                 incoming.refuse(GracefulShutdown).await;
             }
@@ -210,7 +208,7 @@ impl Transport {
         }
     }
 
-    /// Handles a call from a duplicate of this node, which connects with a temporary key.
+    /// Answers another process that claims to have this node's key. It dials with a temporary key.
     async fn serve_duplicate(&self, incoming: Incoming, call: &[u8]) {
         let mine = self.0.state.process_info();
         let reply = mine.as_ref().map(ProcessInfo::encode).unwrap_or_default();
@@ -226,7 +224,7 @@ impl Transport {
             return;
         };
         if self.0.state.met_duplicate(&mine, &theirs) {
-            // Poll the duplicate to notice when it exits.
+            // The other process with our key started first. Poll it to notice when it exits.
             self.0.state.call(theirs.address);
         }
     }
@@ -282,7 +280,7 @@ impl Transport {
         match Datagram::decode(bytes) {
             Some(Datagram::Probe(nonce)) => {
                 let answer = Datagram::Answer(nonce).encode();
-                // The peer probes again if the reply is lost.
+                // Reply with an unreliable datagram. If it is lost, the peer probes again.
                 self.0
                     .links
                     .send_datagram(&peer, DatagramKind::Discovery, &answer);
@@ -314,7 +312,6 @@ impl Transport {
         });
     }
 
-    /// Returns whether a peer is already admitted.
     pub(in crate::discovery) fn talks_to(&self, peer: &PeerId) -> bool {
         self.0.state.talks_to(peer)
     }
@@ -389,7 +386,8 @@ impl Transport {
         let transport = self.clone();
         self.0.links.tasks().spawn(async move {
             let input = match transport.open(peer, Greeting::Probe).await {
-                // No RTT sample, since it would include connection setup.
+                // Report the peer as alive, but without an RTT, which connection setup would
+                // inflate.
                 Ok(_) => {
                     transport.hold(peer);
                     Input::Heard(node_key(&peer))
@@ -424,7 +422,7 @@ impl Transport {
             .retain(|_, (_, last)| now.duration_since(*last) < LINK_LINGER);
     }
 
-    /// Asks a peer for its own entry.
+    /// Asks `peer` for the catalog entry that describes `peer` itself.
     pub(in crate::discovery) async fn who_are_you(
         &self,
         peer: impl Into<EndpointAddr>,
@@ -450,8 +448,8 @@ impl Transport {
         Ok(entry)
     }
 
-    /// Asks a peer, in the background, for its copy of this node's entry. The reply reaches this
-    /// process even if a duplicate receives all other traffic for the key.
+    /// Asks a peer, in the background, for its copy of this node's catalog entry. The reply reaches
+    /// this process even if the peer sends all other traffic to another process with the same key.
     pub(in crate::discovery) fn who_am_i(&self, peer: impl Into<EndpointAddr>) {
         let transport = self.clone();
         let address = peer.into();
@@ -501,7 +499,6 @@ impl Transport {
         self.0.outgoing.emptied().await;
     }
 
-    /// Releases all held links.
     pub(in crate::discovery) fn close(&self) {
         self.0.held.lock().clear();
     }

@@ -1,4 +1,4 @@
-//! [`Latencies`]: recent call latencies, used for hedging.
+//! [`Latencies`]: recent call latencies, which decide when a slow call is also sent elsewhere.
 
 use {core::time::Duration, parking_lot::Mutex};
 

@@ -25,7 +25,7 @@ use {
     tokio::sync::oneshot,
 };
 
-/// The driver is notified after this many bytes are applied.
+/// Progress is reported to the group's driver task each time this many bytes have been applied.
 const REPORT_BYTES: usize = 1 << 20;
 
 pub(super) struct Runner<M: StateMachine> {
@@ -58,7 +58,6 @@ impl<M: StateMachine> Runner<M> {
             .expect("blocking work has returned the replica")
     }
 
-    /// Runs until the group ends.
     pub(super) async fn run(mut self) {
         let kept = self.replica().save_initial();
         self.halt_on_error(kept);
@@ -136,7 +135,7 @@ impl<M: StateMachine> Runner<M> {
                 asked.fail(QueryError::Overloaded);
             }
             Work::Query(asked) if is_torn => asked.fail(QueryError::Offline),
-            // Report other outcomes at once: only `Committed` must wait for the state.
+            // Only a `Committed` outcome must wait until its command is applied. Report others now.
             Work::Resolve(reply, outcome) if !matches!(outcome, Outcome::Committed { .. }) => {
                 return Some(Work::Resolve(reply, outcome));
             }
@@ -175,7 +174,7 @@ impl<M: StateMachine> Runner<M> {
                 ReadOutcome::Overloaded => QueryError::Overloaded(query),
                 _ => QueryError::Offline(query),
             }),
-            // Drop all other work once halted. A dropped save request notifies its requester.
+            // Once halted, drop all other work. Dropping a save request wakes whoever waits for it.
             _ if self.halted.is_some() => {}
             Work::Receive(peer, message) => {
                 let received = self.replica().receive(peer, &message);
@@ -240,7 +239,7 @@ impl<M: StateMachine> Runner<M> {
 
     fn resolve(&self, reply: Reply, outcome: Outcome) {
         match (&self.halted, outcome) {
-            // The command is committed, but will never be applied on this node.
+            // This node has halted and will never apply the command, so do not report success.
             (Some(_), Outcome::Committed { .. }) => reply.send(Outcome::Unknown),
             (_, outcome) => reply.send(outcome),
         }
@@ -313,7 +312,6 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Waits for the background save, if there is one.
     async fn saved(&mut self) {
         if let Some(end) = self.saving.take() {
             // The save signals completion by dropping the sender.
@@ -337,7 +335,6 @@ impl<M: StateMachine> Runner<M> {
         self.publish();
     }
 
-    /// Runs a closure with the replica on a blocking thread.
     async fn with_replica_blocking<T: Send + 'static>(
         &mut self,
         what: impl FnOnce(&mut Replica<M>) -> T + Send + 'static,
@@ -353,7 +350,7 @@ impl<M: StateMachine> Runner<M> {
             drop(done.send((replica, result)));
         });
         let Ok((replica, result)) = end.await else {
-            // The runtime is being shut down.
+            // The blocking task did not finish because the runtime is shutting down, so stop here.
             return std::future::pending().await;
         };
         self.replica = Some(replica);
@@ -364,7 +361,7 @@ impl<M: StateMachine> Runner<M> {
     fn block(&self, what: impl FnOnce() + Send + 'static) {
         let running = tokio::task::spawn_blocking(what);
         self.applier.tasks.spawn_to_end(async move {
-            // Panics in user code are already caught inside the task.
+            // The join result can be ignored, because the task itself catches panics in user code.
             drop(running.await);
         });
     }
@@ -386,7 +383,7 @@ impl<M: StateMachine> Runner<M> {
         });
     }
 
-    /// Publishes the applied position and any writes that a merge displaced.
+    /// Publishes the applied index, and emits `Event::Displaced` if writes conflicted in a merge.
     fn publish(&mut self) {
         let committed = self.replica().committed().index();
         let has_changed = self.applier.shared.progress.send_if_modified(|shown| {
@@ -408,7 +405,8 @@ impl<M: StateMachine> Runner<M> {
         }
     }
 
-    /// Publishes progress to the handles, and to the driver after [`REPORT_BYTES`].
+    /// Tells the group's handles that `entries` were applied. The driver task is notified only once
+    /// [`REPORT_BYTES`] of applied data have accumulated.
     fn report(&mut self, entries: &[CommittedEntry], bytes: usize) {
         let Some(last) = entries.last() else {
             return;
@@ -434,7 +432,7 @@ impl<M: StateMachine> Runner<M> {
     }
 }
 
-/// Notifies waiting callers, even if the task is cancelled or never ran.
+/// Closes the applier's queue on drop, so that callers stop waiting even if the task is cancelled.
 impl<M: StateMachine> Drop for Runner<M> {
     fn drop(&mut self) {
         if std::thread::panicking() {

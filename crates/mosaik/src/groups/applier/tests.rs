@@ -26,7 +26,7 @@ use {
     serde::{Deserialize, Serialize},
 };
 
-/// Stores all numbers. A sync session clears them and adds those that it receives.
+/// A state machine that stores each applied number. State sync replaces the whole list.
 #[derive(Default)]
 struct Numbers(Vec<u32>);
 
@@ -34,7 +34,6 @@ struct Replace;
 
 #[derive(Clone, Serialize, Deserialize)]
 enum SyncMessage {
-    /// A request to the provider.
     Request,
     State(Vec<u32>),
     Unreadable(Unreadable),
@@ -123,7 +122,7 @@ impl StateSyncProvider for SizeProvider {
         let SyncMessage::Request = message else {
             return Err(message);
         };
-        // Record the size of the state that the provider would have served.
+        // Instead of serving the state, propose its length as a command, which the test can see.
         self.0 = cx.state_machine().0.len();
         let payload = u32::try_from(self.0).expect("few");
         cx.feed_command(payload).map_err(|_| SyncMessage::Request)
@@ -213,7 +212,6 @@ fn node() -> Node {
     }
 }
 
-/// Builds entries with one command each.
 fn entries(indices: core::ops::RangeInclusive<u32>) -> Vec<CommittedEntry> {
     indices
         .map(|index| {
@@ -289,21 +287,20 @@ impl Node {
         settled
     }
 
-    /// Takes the commands sent to the driver.
     fn sent(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         self.inbox.take(&mut commands);
         commands
     }
 
-    /// Starts a session up to command 5 and waits until it has partially updated the state.
+    /// Starts syncing to a snapshot at command 5, and waits until the state is partially replaced.
     async fn tear(&self) {
         self.synchronise(5);
         self.deliver(&SyncMessage::State(Vec::new()));
         self.is_torn().await;
     }
 
-    /// Waits until the state is partially updated.
+    /// Waits until a sync session has begun to replace the state, which makes weak queries fail.
     async fn is_torn(&self) {
         within("the session begins", async {
             while !matches!(self.weak().await, Err(QueryError::Offline(()))) {
@@ -414,7 +411,7 @@ async fn a_session_that_replaces_another_has_to_end_what_that_one_has_begun() {
     let node = node();
     node.apply(1..=2);
     node.tear().await;
-    // Start a second session, then commit past its target before it has received any state.
+    // Start a second sync, to command 6, and commit up to command 8 before its snapshot arrives.
     node.synchronise(6);
     node.is_torn().await;
     node.apply(3..=8);
@@ -457,7 +454,7 @@ async fn what_waits_is_not_applied_to_another_lineage() {
     assert_eq!(settled.outcome, Outcome::Unknown);
     let answer = within("an answer", answer).await.expect("a reply");
     assert!(matches!(answer, Err(QueryError::Offline(()))), "{answer:?}");
-    // The state is partially updated, and the machine reports that it cannot reset.
+    // The group halts, because the state is half replaced and this state machine cannot reset it.
     let sent = node.sent();
     assert!(matches!(&sent[..], [Command::Halted { .. }]), "{sent:?}");
 }

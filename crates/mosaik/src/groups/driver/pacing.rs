@@ -16,16 +16,16 @@ use {
 
 /// Minimum catch-up rate, in bytes per second.
 const MIN_RATE: f64 = (12 << 20) as f64;
-/// Extra catch-up bytes allowed per committed byte.
+/// For each byte that the group commits, lagging non-voters may receive this many additional bytes.
 const COMMIT_RATE_FACTOR: f64 = 2.0;
-/// Burst capacity, in seconds at the minimum rate.
+/// The token bucket's burst size, expressed as seconds of traffic at `MIN_RATE`.
 const BURST_S: f64 = 0.05;
 /// The group counts as active for this long after a commit.
 const ACTIVE_WINDOW: Duration = Duration::from_millis(100);
-/// Maximum number of delayed messages per member. The core keeps fewer appends in flight, so a
-/// member that exceeds this is misbehaving and is not paced.
+/// Maximum number of delayed messages per member. The leader has fewer unacknowledged appends than
+/// this, so only a misbehaving member exceeds it. Its messages are then released without delay.
 const MAX_DELAYED: usize = 256;
-/// Maximum delayed bytes per member. Bounds forwarded commands, which can be large and numerous.
+/// Maximum size of one member's delayed messages, which can include many large forwarded commands.
 const MAX_DELAYED_BYTES: usize = 16 << 20;
 /// Maximum number of in-flight appends whose size is tracked.
 const MAX_TRACKED_APPENDS: usize = 256;
@@ -37,15 +37,16 @@ struct Paced {
     /// Delayed messages and their sizes.
     held: VecDeque<(Message, usize)>,
     held_bytes: usize,
-    /// The member became a voter or left, so its messages are released immediately.
+    /// Set once the member has become a voter or left. Its messages are then no longer delayed.
     is_exempt: bool,
 }
 
-/// A token bucket that delays acknowledgements from non-voters.
+/// A token bucket that limits how fast non-voters catch up, by delaying their acknowledgements.
 #[derive(Debug)]
 pub(super) struct Pacing {
     peers: BTreeMap<PeerKey, Paced>,
-    /// Bytes that may be acknowledged now. Negative if overdrawn.
+    /// The token bucket's balance: how many bytes of entries may be acknowledged now. Can be
+    /// negative.
     allowed: f64,
     refilled: Instant,
     last_commit: Option<Instant>,
@@ -64,7 +65,7 @@ impl Pacing {
         }
     }
 
-    /// Sets the non-voters to pace.
+    /// Sets the non-voters whose catch-up is rate-limited. All other members become exempt.
     pub(super) fn pace(&mut self, peers: impl Iterator<Item = PeerKey>) {
         for paced in self.peers.values_mut() {
             paced.is_exempt = true;
@@ -76,14 +77,14 @@ impl Pacing {
             .retain(|_, paced| !paced.is_exempt || !paced.held.is_empty());
     }
 
-    /// Discards a member's delayed messages when its bond closes.
+    /// Discards a member's delayed messages. Called when the connection to that member closes.
     pub(super) fn forget(&mut self, peer: &PeerKey) {
         if let Some(paced) = self.peers.get_mut(peer) {
             *paced = Paced::default();
         }
     }
 
-    /// Records an outgoing append.
+    /// Records the size of an outgoing `Append`, which counts against the limit once acknowledged.
     pub(super) fn note_sent(&mut self, message: &Message) {
         let Body::Append { entries, .. } = &message.body else {
             return;
@@ -108,7 +109,7 @@ impl Pacing {
         }
     }
 
-    /// Returns an incoming message, or `None` if it is delayed until [`Pacing::next`] yields it.
+    /// Rate-limits an incoming message: returns it now, or keeps it for [`Pacing::next`] to return.
     pub(super) fn take(&mut self, message: Message, bytes: usize, now: Instant) -> Option<Message> {
         let Some(paced) = self.peers.get_mut(&message.from.peer) else {
             return Some(message);
@@ -224,8 +225,9 @@ mod tests {
         Instant::from_millis(1_000 + millis)
     }
 
-    /// Returns how many entries are acknowledged in one second, sending one per millisecond with at
-    /// most eight in flight, while `committed` bytes are committed every 10 ms.
+    /// Simulates one second of catch-up by peer `id`, and returns how many entries it acknowledged.
+    /// One entry is sent per millisecond, with at most eight in flight. If `committed` is set, the
+    /// group also commits that many bytes every 10 ms.
     fn second(id: u8, committed: Option<usize>) -> u64 {
         let mut pacing = Pacing::new(at(0));
         pacing.pace([peer(1)].into_iter());
@@ -257,7 +259,7 @@ mod tests {
         assert_eq!(second(2, Some(100)), 1_000, "a voter is not paced");
         let paced = second(1, Some(100));
         assert!((floor..floor + 6).contains(&paced), "{paced}, not {floor}");
-        // Catch-up runs at twice the write rate.
+        // The group commits 100 entries per second, which allows 200 more than the minimum rate.
         let writing = second(1, Some(ENTRY));
         assert!(
             (floor + 190..floor + 210).contains(&writing),

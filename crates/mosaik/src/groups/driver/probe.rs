@@ -29,7 +29,7 @@ const PEERS_PER_ROUND: usize = 16;
 /// Replaces the group id in a probe's proof, because the two nodes' group ids may differ.
 static PROBE_GROUP_ID: LazyLock<Digest> = LazyLock::new(|| Digest::from("mosaik/groups/probe"));
 
-/// The probe schedule of a member without peers.
+/// When a member that has found no peers next looks for nodes with its key but other settings.
 #[derive(Debug, Default)]
 pub(super) struct Probing {
     timer: Option<Instant>,
@@ -43,7 +43,7 @@ fn proof(key: &GroupKey, link: &Link, peer: PeerId) -> Digest {
 }
 
 impl Member {
-    /// Schedules the next round of probes if the member has no peers.
+    /// If the member has no peers, schedules a search for nodes with its key but other settings.
     pub(super) fn schedule_probe(&mut self, io: &mut Io) {
         let alone = self.listed.peers.is_empty() && self.leaving.is_none();
         let wait = Backoff::new(INITIAL_DELAY, MAX_DELAY).after(self.probing.rounds);
@@ -57,7 +57,7 @@ impl Member {
         io.timers.set(timer, &mut self.probing.timer, None);
     }
 
-    /// Builds a probe bound to `link`.
+    /// Builds a probe that proves this member has the group key. The proof is valid only on `link`.
     fn probe(&self, link: &Link, local: PeerId, answer: bool) -> Frame {
         Frame::Probe(Probe {
             answer,
@@ -75,7 +75,7 @@ impl Member {
         }
     }
 
-    /// Reports how the configuration of a peer with the same key differs.
+    /// Reports the settings in which `peer`, which has the same group key, differs from this node.
     fn on_mismatch(&mut self, peer: PeerId, theirs: &ConfigDigests, machine: Option<&str>) {
         let ours = self.facets();
         let differs: Vec<_> = [
@@ -123,13 +123,13 @@ impl Driver {
                 .take(PEERS_PER_ROUND)
             {
                 self.io.peers.probe(*info.id(), slot);
-                // Send right away if another group has already opened a lane to the peer.
+                // Send the probe now if another group is already connected to the peer.
                 self.send_probes(*info.id());
             }
         }
     }
 
-    /// Sends the queued probes if the lane is open.
+    /// Sends the probes queued for `peer`, if the stream for group messages to it is open.
     pub(super) fn send_probes(&mut self, peer: PeerId) {
         for (slot, answer) in self.io.peers.take_probes(&peer) {
             let Some((lane, link)) = self.io.peers.main(&peer) else {

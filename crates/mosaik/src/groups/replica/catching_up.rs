@@ -26,12 +26,11 @@ use {
 /// A running sync session and the position that it must reach.
 pub(super) struct CatchingUp<M: StateMachine> {
     session: Session<M::StateSync>,
-    /// The position that the core requested.
+    /// The log position of the snapshot that the consensus core asked this session to fetch.
     position: Position,
     target: Cursor,
 }
 
-/// How an attempt to catch up ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) struct CaughtUp {
     pub(in crate::groups) position: Position,
@@ -41,8 +40,8 @@ pub(in crate::groups) struct CaughtUp {
 impl<M: StateMachine> Replica<M> {
     /// Starts catching up with a snapshot, or reports that this is impossible.
     ///
-    /// Keeps any changes made by an earlier session. They belong to the current lineage, because
-    /// switching lineage discards them.
+    /// Changes that an earlier sync session made to the state are kept. They cannot come from a
+    /// different history of the group, because `change_lineage` resets such a state.
     pub(in crate::groups) fn synchronise(
         &mut self,
         meta: &SnapshotMeta,
@@ -50,10 +49,11 @@ impl<M: StateMachine> Replica<M> {
     ) -> Result<(), Halted> {
         let position = meta.last;
         if self.durability == Durability::Disk && !self.initial.can_save() {
-            // A durable member must be able to persist the received state.
+            // This member stores its data on disk, but could not save the state that it receives.
             return Err(Halted::CannotSave);
         }
-        // Stay marked as partially updated only if an unfinished session is being replaced.
+        // `touched` means that a sync session has modified the state. Clear it, unless the previous
+        // session is unfinished and its partial changes are therefore still in the state.
         self.parts.touched &= self.catching_up.is_some();
         self.parts.source = peer_id(&source).unwrap_or(self.parts.outlet.local);
         let target = Cursor::new(position.term.into(), meta.commands.into());
@@ -75,7 +75,8 @@ impl<M: StateMachine> Replica<M> {
         self.catching_up.is_some() && self.parts.touched
     }
 
-    /// Cancels the session if its target is before `upto` and it has not yet changed the state.
+    /// Cancels the sync session if its snapshot is older than `upto` and the state is still
+    /// untouched.
     pub(in crate::groups) fn abandon_before(&mut self, upto: Index) -> Option<CaughtUp> {
         let overtaken = |catching_up: &CatchingUp<M>| catching_up.target.index() < upto;
         if self.is_torn() || !self.catching_up.as_ref().is_some_and(overtaken) {
@@ -89,7 +90,8 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    /// Switches lineage, keeping the state. Cancels any sync session, as its target is obsolete.
+    /// Moves to a new lineage that continues the current history, so the state is kept. Cancels any
+    /// sync session, because the snapshot that it fetches belongs to the old lineage.
     pub(in crate::groups) fn continue_lineage(&mut self, lineage: Digest) -> Result<(), Halted> {
         self.parts.lineage = Some(lineage);
         if let Some(digests) = &mut self.digests {
@@ -118,7 +120,6 @@ impl<M: StateMachine> Replica<M> {
         }
     }
 
-    /// Handles a message from a peer's replica.
     pub(in crate::groups) fn receive(
         &mut self,
         peer: PeerId,
@@ -210,7 +211,6 @@ impl<M: StateMachine> Replica<M> {
         }))
     }
 
-    /// Reports a peer's malformed state sync message.
     fn report_violation(&self, peer: PeerId) {
         let outlet = &self.parts.outlet;
         let what = "malformed state sync message".to_owned();

@@ -23,7 +23,7 @@ use {
 /// Maximum number of entries read from one directory.
 const MAX_SOCKETS: usize = 4_096;
 
-/// Listens in every usable runtime directory, under the same name.
+/// Binds a control socket in every usable runtime directory. All get the same file name.
 pub(super) fn listen() -> Vec<io::Result<(Socket, UnixListener)>> {
     let name = format!("{}-{}", std::process::id(), Digest::random().short());
     let directories = control_directories().into_iter();

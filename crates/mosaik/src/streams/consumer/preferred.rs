@@ -23,9 +23,9 @@ impl Preferred {
         tickets::ask("a ranking of producers", || (self.rank)(producer)).unwrap_or(u64::MAX)
     }
 
-    /// Moves the chosen producers to the front and returns their number.
+    /// Chooses the producers to subscribe to, moves them to the front, and returns their number.
     ///
-    /// Unavailable producers are still retried, while the next best ones substitute for them.
+    /// A failing producer stays chosen so that it is retried, but the next best is chosen as well.
     pub(super) fn choose<T>(&self, producers: &mut [(PeerInfo, T)], sources: &Sources) -> usize {
         let availability = |id: &PeerId| match sources.since(id) {
             Some((SourceState::Connected, _)) => Availability::Connected,

@@ -1,8 +1,8 @@
 //! Counts the items that a consumer misses while disconnected.
 //!
-//! An unfiltered consumer's resume offset is enough for that. Filters cannot be applied afterwards,
-//! so filtered subscriptions keep counting for a while after they end. A consumer that returns
-//! later is notified of a possible loss without a count.
+//! For a consumer without a filter, the count follows from the offset at which it resumes. A filter
+//! cannot be applied to past items, so a filtered subscription keeps counting matches for a while
+//! after it ends. A consumer that returns after that only learns that it may have missed items.
 
 use {
     super::fanout::SubscriptionId,
@@ -23,7 +23,7 @@ const ABSENT_MAX: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missed {
     Counted(u64),
-    /// An unknown number, possibly zero.
+    /// The number of missed items is unknown, and may be zero.
     Uncounted,
 }
 
@@ -36,12 +36,13 @@ impl Missed {
         }
     }
 
-    /// Adds a subscription's undelivered items (`offered - received`) to `self`, the loss that it
-    /// started with. `received` counts both delivered items and those announced as missed.
+    /// Returns the missed items still to be reported after a subscription ends. `self` is what was
+    /// missed before it began, and `offered` is the number of items that matched its filter.
+    /// `received` is the consumer's count of items that were delivered or announced as missed.
     pub(super) const fn and(self, offered: u64, received: u64) -> Self {
         match self {
             Self::Counted(missed) => Self::Counted((missed + offered).saturating_sub(received)),
-            // The consumer received nothing, so it may not have heard of the earlier loss either.
+            // The consumer received nothing, so it may have missed the notice of the unknown loss.
             Self::Uncounted if received == 0 => Self::Uncounted,
             Self::Uncounted => Self::Counted(offered.saturating_sub(received)),
         }
@@ -52,14 +53,14 @@ pub(super) struct FilteredSubscription {
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,
     pub(super) selector: Selector,
-    /// The loss to announce before the first item.
+    /// The items missed before this subscription, which are reported ahead of its first item.
     pub(super) missed: Missed,
 }
 
 /// A filtered subscription that has ended and may be resumed.
 struct Absent {
     of: FilteredSubscription,
-    /// The number of matching items, including those sent since the subscription ended.
+    /// The number of items that matched the filter, during the subscription and since it ended.
     offered: u64,
     since: Instant,
 }
@@ -95,7 +96,7 @@ impl Absences {
         }
     }
 
-    /// Returns the loss of a reconnecting consumer, or `None` if its subscription was evicted.
+    /// Returns how many items a reconnecting consumer missed, or `None` if it is no longer tracked.
     pub(super) fn take(&mut self, peer: PeerId, resume: Resume, now: Instant) -> Option<Missed> {
         self.forget(now);
         let id = resume.subscribed.subscription;
@@ -204,7 +205,7 @@ mod tests {
         churn(&producer, &even());
         let second = producer.subscribe(peer, &all, resume).unwrap();
         assert_eq!(second.missed, Missed::Counted(2 + 4));
-        // The connection breaks before the loss announcement arrives.
+        // The connection breaks again before the consumer is told how many items it missed.
         let resume = Some(left(&second, 0));
         push(&producer, 0..1);
         let third = producer.subscribe(peer, &all, resume).unwrap();
@@ -225,7 +226,7 @@ mod tests {
         churn(&producer, &even());
         let second = producer.subscribe(peer, &even(), resume).unwrap();
         assert_eq!(second.missed, Missed::Uncounted);
-        // The connection breaks before the loss announcement arrives.
+        // The connection breaks again before the consumer is told how many items it missed.
         let resume = Some(left(&second, 0));
         drop(second);
         let third = producer.subscribe(peer, &even(), resume).unwrap();

@@ -1,4 +1,4 @@
-//! Random operations on the queue, against a model in which every subscription has its own list.
+//! Checks the producer's shared queue against a simple model with one list per subscription.
 
 use {
     super::fanout::{Batch, Capacity, Fanout, FrameSource, LARGE_FRAME_BYTES},
@@ -16,11 +16,11 @@ enum Op {
     Subscribe {
         is_filtered: bool,
         history: usize,
-        /// Whether the consumer existed before the queue.
+        /// Whether the consumer asks to start at the stream's first item.
         first: bool,
     },
     Unsubscribe(usize),
-    /// All expected consumers have subscribed.
+    /// Stop keeping the first items for consumers that have yet to subscribe.
     ReleaseFirst,
     Confirm {
         who: usize,
@@ -67,11 +67,10 @@ struct Expected {
     confirmed: u64,
     /// The number of items in the batch being written.
     in_flight: usize,
-    /// Items requeued on resume.
+    /// The number of sent items that were queued again because the subscription was resumed.
     returned: usize,
 }
 
-/// Scales `count` by `part / 255`.
 fn part_of(count: usize, part: u8) -> usize {
     count * usize::from(part) / 255
 }
@@ -108,7 +107,7 @@ struct Run {
     next: u32,
     /// Every pushed item with its mask of matching subscriptions.
     pushed: Vec<(u32, u8)>,
-    /// The original ids of resumed subscriptions.
+    /// Maps the id that a subscription got when it was resumed to the id that it started with.
     names: BTreeMap<u64, u64>,
 }
 
@@ -176,7 +175,7 @@ impl Run {
         let mut items = expected.sent.split_off(arrived);
         let returned = items.len();
         items.append(&mut expected.items);
-        // The model's filters depend on the original id.
+        // Remember the id from before the resume, because it decides which items the model selects.
         self.names.insert(id, self.name(old));
         let continued = Expected {
             is_filtered: expected.is_filtered,
@@ -288,7 +287,7 @@ impl Run {
         for progress in self.fanout.progress_snapshots() {
             let expected = &self.model[&progress.id];
             assert_eq!(progress.lag, expected.items.len());
-            // Allow for history items and for items requeued on resume.
+            // A subscription may exceed the capacity by up to 4 history items, plus resent items.
             let max_lag = ITEMS + 4 + expected.returned;
             assert!(progress.lag <= max_lag, "bounded, history aside");
             let outstanding = expected.items.len() + expected.sent.len();

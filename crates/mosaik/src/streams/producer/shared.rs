@@ -49,7 +49,8 @@ type Matches = fn(&mut Selector, &[u8]) -> bool;
 #[derive(Clone)]
 pub(in crate::streams) struct Registered {
     pub(in crate::streams) shared: Arc<Shared>,
-    /// `Weak<Core<D>>`, to find the producer again by its type.
+    /// A type-erased `Weak<Core<D>>`. Code that knows the item type `D` downcasts it to the
+    /// producer.
     pub(super) core: Arc<dyn Any + Send + Sync>,
     pub(super) offered: Arc<Offered>,
 }
@@ -63,7 +64,6 @@ impl Registered {
 /// The producer state that is independent of the item type.
 pub(in crate::streams) struct Shared {
     pub(in crate::streams) config: ProducerConfig,
-    /// The admission policy for subscribers.
     pub(super) policy: Policy,
     pub(super) session: u64,
     pub(super) state: Mutex<State>,
@@ -74,7 +74,6 @@ pub(in crate::streams) struct Shared {
     /// When the producer was built.
     pub(super) since: Instant,
     pub(super) arrivals: Arrivals,
-    /// Whether the producer was ever online.
     was_online: watch::Sender<bool>,
     /// Set during network shutdown, when even lossless producers drop stalled consumers.
     pub(super) shutting_down: watch::Sender<bool>,
@@ -86,15 +85,13 @@ pub(in crate::streams) struct Shared {
     pub(super) refused: Notify,
     /// Notified when a subscription ends.
     ended: Notify,
-    /// Notified when the producer closes.
     closing: Notify,
     pub(super) matches: Matches,
     pub(super) meter: Meter,
 }
 
-/// A producer's metrics, looked up once.
 pub(super) struct Meter {
-    /// Producers on this node.
+    /// The number of producers that are open on this node.
     pub(super) active: metrics::Gauge,
     pub(super) consumers: metrics::Gauge,
     pub(super) accepted: metrics::Counter,
@@ -143,9 +140,10 @@ struct SubscriptionInfo {
     peer: PeerId,
     /// The missed items to report to the consumer before sending the first item.
     missed: Missed,
-    /// All items that the consumer has missed from this producer, including `missed`.
+    /// The total of items that the consumer has missed over all its subscriptions to this producer.
     loss: Loss,
-    /// The id of the resumed subscription, which the consumer uses until it gets our reply.
+    /// The id of the earlier subscription that this one resumes. The consumer keeps using that id
+    /// until it receives the producer's reply with the new one.
     continues: Option<SubscriptionId>,
 }
 
@@ -183,13 +181,14 @@ pub(super) struct Subscription {
     pub(super) id: SubscriptionId,
     pub(super) peer: PeerId,
     pub(super) writer_state: Arc<WriterState>,
-    /// The offset of the first item, delivered or missed.
+    /// The stream offset at which this subscription begins, counting items reported as missed.
     pub(super) start: u64,
     /// Items that the consumer missed since its previous subscription.
     pub(super) missed: Missed,
-    /// The number of items before `start`, or `None` if there are none or the consumer is resuming.
+    /// How many items the stream had before this subscription's first item. `None` if it had none,
+    /// or if the consumer is resuming an earlier subscription.
     pub(super) before: Option<u64>,
-    /// Whether this resumes a retained subscription.
+    /// Whether this continues an earlier subscription whose items were kept after a disconnect.
     pub(super) continues: bool,
     pub(super) ended: Ended,
 }
@@ -200,9 +199,8 @@ impl Drop for Subscription {
     }
 }
 
-/// What a writer does next.
+/// The next action for the task that sends a subscription's items to its consumer.
 pub(super) enum Next {
-    /// Write this batch.
     Batch(Batch),
     /// Disconnect the consumer for this reason.
     Cut(Reason),
@@ -296,8 +294,8 @@ impl Shared {
         Poll::Pending
     }
 
-    /// Resolves when all current and expected consumers have confirmed every item. Only a lossless
-    /// producer keeps waiting for stalled consumers.
+    /// Resolves when all consumers, including those still expected to subscribe, have confirmed
+    /// every item. Gives up on stalled consumers if `disconnect_lagging` is set or during shutdown.
     pub(super) async fn confirmed(&self) {
         let mut last = (0, Instant::now());
         loop {
@@ -391,7 +389,8 @@ impl Shared {
         let (id, writer_state) = state.fanout.subscribe(is_filtered, history);
         let announced = resume.and_then(|resume| {
             let old = resume.subscribed.subscription;
-            // Look in `infos` first, in case the old connection's failure is not yet detected.
+            // Carry over the old subscription's count of missed items. That subscription is still
+            // in `infos` if its broken connection has not been noticed yet.
             let open = state.infos.remove(&old).map(|info| info.loss);
             open.or_else(|| state.tally.returned(old))
         });
@@ -419,7 +418,7 @@ impl Shared {
         })
     }
 
-    /// Resumes a retained subscription, even if its old connection still looks alive.
+    /// Resumes a subscription that is still held, even if its old connection has not yet failed.
     fn resume(self: &Arc<Self>, peer: PeerId, resume: Resume) -> Option<Subscription> {
         let name = resume.subscribed.subscription;
         let mut wake = Vec::new();
@@ -429,12 +428,14 @@ impl Shared {
             let mut known = of_peer.map(|(id, info)| (*id, *info));
             let (old, info) =
                 known.find(|(id, info)| *id == name || info.continues == Some(name))?;
-            // If the consumer sent an id older than `old`, it has received nothing from `old`.
+            // If the consumer resumes with an earlier id than `old`, it never learned of the
+            // subscription `old`, and so has received none of its items.
             let received = if old == name { resume.received } else { 0 };
             let announced = info.missed.at_least();
             let items = received.saturating_sub(announced);
             let (id, writer_state) = state.fanout.resume(old, items, &mut wake)?;
-            // Do not announce the missed items again if the consumer's count includes them.
+            // `received` also counts items that were announced as missed. If it has reached their
+            // number, the consumer got that announcement, so do not repeat it.
             let missed = if received > 0 && received >= announced {
                 Missed::Counted(0)
             } else {
@@ -453,7 +454,7 @@ impl Shared {
             }
             (id, writer_state, missed)
         };
-        // Wake the old writer, if any, so that it exits.
+        // Wake the task that was sending the replaced subscription, if any, so that it exits.
         wake.into_iter().for_each(Waker::wake);
         self.ended.notify_waiters();
         Some(Subscription {
@@ -472,7 +473,7 @@ impl Shared {
         })
     }
 
-    /// Sets the starting point of a subscription that has not been sent anything yet.
+    /// Rewinds a new subscription to the start of the stream if `since` is `Since::First`.
     pub(super) fn since(&self, subscription: &mut Subscription, since: Since) {
         let (Some(before), Since::First) = (subscription.before, since) else {
             return;
@@ -490,7 +491,7 @@ impl Shared {
         let mut none = Selector::new(Criteria::default());
         let selector = match one {
             Some(one) => {
-                // Reset the selector's state, because filtering restarts at the first item.
+                // Use a fresh selector, so that sampling starts again from the stream's first item.
                 one.selector = Selector::new(one.selector.criteria().clone());
                 &mut one.selector
             }
@@ -512,12 +513,12 @@ impl Shared {
         infos.insert(id, info);
     }
 
-    /// Detaches a disconnected subscription, and returns whether it is retained for resuming.
+    /// Marks a subscription as disconnected. Returns whether it is kept for its consumer to resume.
     pub(super) fn detach(&self, id: SubscriptionId) -> bool {
         self.state.lock().fanout.detach(id)
     }
 
-    /// Resolves when a detached subscription has been resumed.
+    /// Resolves when the disconnected consumer of subscription `id` has reconnected and resumed it.
     pub(super) async fn resumed(&self, id: SubscriptionId) {
         loop {
             let ended = self.ended.notified();
@@ -528,7 +529,7 @@ impl Shared {
         }
     }
 
-    /// Removes a subscription, and keeps its loss count if the consumer may reconnect.
+    /// Removes a subscription. If the consumer may reconnect, remembers how many items it missed.
     fn unsubscribe(&self, id: SubscriptionId, ended: Ended) {
         let mut wake = Vec::new();
         let given_up = {
@@ -564,7 +565,8 @@ impl Shared {
         self.ended.notify_waiters();
         self.confirmed.notify_waiters();
         if let Some((consumer, items)) = given_up {
-            // Count only final losses here. Other losses are counted when the consumer resumes.
+            // Count the items as dropped, since the producer has given up on this consumer. If a
+            // consumer resumes instead, its missed items are counted at that point.
             self.meter.dropped.increment(items);
             let (stream, consumer) = (self.config.stream_id, consumer.fmt_short());
             tracing::warn!(%stream, %consumer, items, ?ended, "a consumer did not get everything");
@@ -593,7 +595,8 @@ impl Shared {
         is_closed.then(|| state.fanout.offered(id)).flatten()
     }
 
-    /// Polls for a writer's next action. Batches range from `min_bytes` to about `max_bytes`.
+    /// Polls for what the task that sends subscription `id`'s items should do next. A batch of
+    /// items is placed in `out`, and holds from `min_bytes` to about `max_bytes`.
     pub(super) fn poll_next(
         &self,
         id: SubscriptionId,
@@ -613,7 +616,7 @@ impl Shared {
             state.fanout.park(id, cx.waker());
             return Poll::Pending;
         }
-        // After closing, ignore `min_bytes`: at most one small batch remains.
+        // Once the producer has closed, no more items come, so do not wait to reach `min_bytes`.
         let more_may_come = !state.fanout.is_closed();
         if more_may_come && min_bytes > 1 && state.fanout.waiting_bytes(id) < min_bytes {
             state.fanout.park(id, cx.waker());
@@ -655,7 +658,7 @@ impl Shared {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// Closes the producer. Writers drain the remaining items and exit.
+    /// Closes the producer. Each consumer's sending task delivers its remaining items and exits.
     pub(super) fn close(&self) {
         let mut wake = Vec::new();
         {
@@ -677,7 +680,7 @@ impl Shared {
         self.shutting_down.send_replace(true);
     }
 
-    /// Allows the items retained since startup to be released once the queue is full.
+    /// Lets a full queue drop the initial items that it keeps for consumers yet to subscribe.
     pub(super) fn allow_first_release(&self) {
         let mut wake = Vec::new();
         {
@@ -689,7 +692,7 @@ impl Shared {
         self.confirmed.notify_waiters();
     }
 
-    /// Releases the items retained since startup for expected consumers.
+    /// Stops keeping the stream's first items for consumers that have not subscribed yet.
     pub(super) fn release_first(&self) {
         let mut wake = Vec::new();
         {
@@ -702,7 +705,7 @@ impl Shared {
         self.ended.notify_waiters();
     }
 
-    /// Resolves when the producer no longer waits for expected consumers.
+    /// Resolves once no items need to be kept for consumers that have yet to subscribe.
     pub(in crate::streams) async fn opened(&self) {
         loop {
             let changed = self.confirmed.notified();
@@ -725,7 +728,7 @@ impl Shared {
             return true;
         }
         match resume.filter(|resume| resume.subscribed.session == self.session) {
-            // Resume only a subscription that still exists. Other consumers need a newer producer.
+            // A closed producer lets a consumer resume only a subscription that it still holds.
             Some(resume) => {
                 let name = resume.subscribed.subscription;
                 let mut infos = state.infos.iter();
@@ -735,7 +738,6 @@ impl Shared {
         }
     }
 
-    /// Returns the delivery outcome so far.
     pub(super) fn outcome(&self) -> Result<Delivered, Undelivered> {
         self.state.lock().tally.outcome()
     }
@@ -761,7 +763,7 @@ impl Shared {
         let _ = self.was_online.subscribe().wait_for(|online| *online).await;
     }
 
-    /// Resolves when the producer closes without having accepted anything.
+    /// Resolves when the producer closes, but only if no item was ever sent through it.
     pub(super) async fn closed_unused(&self) {
         self.closed().await;
         if self.state.lock().fanout.head() > 0 {
@@ -773,7 +775,6 @@ impl Shared {
         self.state.lock().fanout.is_closed()
     }
 
-    /// Resolves when the producer closes.
     pub(super) async fn closed(&self) {
         loop {
             let closed = self.closing.notified();
@@ -802,7 +803,7 @@ impl State {
         self.online
     }
 
-    /// Returns whether any items are retained for expected consumers.
+    /// Returns whether the queue holds items for consumers that have yet to subscribe.
     fn awaits_consumers(&self) -> bool {
         self.fanout.awaits_first() && self.fanout.head() > 0
     }
@@ -871,7 +872,7 @@ pub(super) fn with_scratch<R>(encode: impl FnOnce(&mut BytesMut) -> R) -> R {
     thread_local! {
         static SCRATCH: core::cell::Cell<BytesMut> = core::cell::Cell::default();
     }
-    /// Maximum capacity retained between items.
+    /// The largest buffer that is kept for reuse. Larger ones are freed after the call.
     const KEPT_BYTES: usize = 64 << 10;
     // Move the buffer out of the cell, because `encode` may send an item and reenter this function.
     let mut scratch = SCRATCH.take();

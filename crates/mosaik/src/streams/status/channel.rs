@@ -31,7 +31,7 @@ pub struct ChannelInfo {
     pub(crate) criteria: Arc<Criteria>,
     pub(crate) producer_id: PeerId,
     pub(crate) consumer_id: PeerId,
-    /// Shares the catalog's entry, to save memory on nodes with many streams.
+    /// The remote peer's catalog entry. It is shared with the catalog, not copied, to save memory.
     pub(crate) peer: PeerInfo,
     pub(crate) state: watch::Receiver<State>,
     pub(crate) stats: Arc<Stats>,
@@ -119,7 +119,7 @@ impl ChannelsSender {
         });
     }
 
-    /// Removes the channel that `stats` identifies, unless it has been replaced.
+    /// Removes the channel at `key`, unless a newer channel (with other `stats`) has replaced it.
     pub(crate) fn remove(&self, key: &Digest, stats: &Arc<Stats>) {
         self.0.send_if_modified(|channels| {
             let same = channels

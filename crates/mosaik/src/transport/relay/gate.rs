@@ -43,7 +43,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_LIFETIME: Duration = Duration::from_secs(2);
 /// Number of consecutive failures after which attempts are delayed.
 const MAX_FAILURES: u32 = 4;
-/// Delay after repeated failures. iroh drains a relay's queue only once an attempt has lasted 3 s.
+/// How long to keep iroh's connection attempt pending after repeated failures. This must exceed 3
+/// s, because only then does iroh start to drain the relay's send queue.
 const FAILURE_DELAY: Duration = Duration::from_secs(4);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -53,7 +54,7 @@ const COPY_BUFFER_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub(crate) struct Gate {
     listener: TcpListener,
-    /// Keeps other local processes from using the proxy.
+    /// The password that iroh must present, so that other local processes cannot use the proxy.
     password: String,
 }
 
@@ -188,7 +189,8 @@ impl ConnectionHandler {
             ended = pass(&mut transport, &mut relay) => ended,
             // The health checker has marked the relay as dead.
             () = until(known, true) => End::Relay,
-            // End the tunnel if its local address is removed, since the proxy hides that from iroh.
+            // Close the tunnel if this machine loses the IP address that connects to the relay.
+            // iroh would not notice, because it only sees its loopback connection to the proxy.
             () = is_gone(own) => End::Transport,
         };
         drop(relay);

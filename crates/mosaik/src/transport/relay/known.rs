@@ -16,7 +16,7 @@ pub(crate) struct Relays {
     used: RelayMap,
     /// Incremented when a relay dies or recovers.
     changes: watch::Sender<u64>,
-    /// The proxy's tasks. They end last, because iroh closes its connections through the proxy.
+    /// The tasks of the local relay proxy. They must outlive iroh, which disconnects through it.
     tasks: Tasks,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Relay {
     /// The configuration passed to iroh when it starts using this relay.
     config: Mutex<Arc<RelayConfig>>,
     is_dead: watch::Sender<bool>,
-    /// A ticket set at run time, which iroh does not present by itself.
+    /// An access ticket set after startup. iroh does not send it to the relay, so this node must.
     ticket: Mutex<Option<Ticket>>,
 }
 
@@ -154,7 +154,7 @@ impl Relay {
         *self.is_dead.borrow()
     }
 
-    /// Waits until the relay's state matches `is_dead`.
+    /// Waits until the relay is dead if `is_dead` is true, or until it is alive otherwise.
     pub(super) async fn until(&self, is_dead: bool) {
         // Cannot fail: `self` owns the sender.
         let _ = self
@@ -164,7 +164,7 @@ impl Relay {
             .await;
     }
 
-    /// Returns the ticket to present before iroh connects, if the relay lacks it.
+    /// Returns this node's access ticket if it must be sent to the relay before iroh connects.
     pub(super) fn unknown_ticket(&self) -> Option<Arc<str>> {
         let ticket = self.ticket.lock();
         let unknown = ticket.as_ref().filter(|ticket| !ticket.is_known);

@@ -37,7 +37,7 @@ pub(super) struct HealthChecker {
 }
 
 impl HealthChecker {
-    /// Returns `None` if the network is closed.
+    /// Creates a health checker for `relays`, or returns `None` if the network is closed.
     pub(super) fn new(relays: &Relays, links: &Links) -> Option<Self> {
         Some(Self {
             relays: relays.clone(),
@@ -108,7 +108,7 @@ impl HealthChecker {
                 tokio::select! {
                     () = tokio::time::sleep(wait.delay()) => wait.double(),
                     _ = connectivity.changed() => wait.reset(),
-                    // Another relay may have died, so shorten the delay until the next probe.
+                    // If another relay has died, the node may need this one, so probe sooner.
                     _ = changes.changed() => wait.reset(),
                 }
                 if checker.reach(&url).await.is_ok() {
@@ -143,7 +143,7 @@ impl HealthChecker {
         });
     }
 
-    /// Clears a relay's refusal after the token has changed.
+    /// Makes a relay that refused this node usable again, because the node has a new access token.
     pub(super) fn clear_refusal(&self, relay: &Relay) {
         self.relays.set_dead(relay, false);
     }

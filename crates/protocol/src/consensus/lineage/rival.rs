@@ -1,8 +1,8 @@
-//! Handles a restored group and its original (two generations) that both have a leader (ADR 12).
+//! Handles a group that has been restored from a backup while the original still runs (ADR 12).
 //!
-//! A merge would undo the restore, and following the restore would let a backup that was started by
-//! mistake roll a working group back. An operator has to discard one side, so neither side accepts
-//! commands while it hears the other.
+//! Each side, or generation, has a leader. Merging the sides would undo the restore, and preferring
+//! the restored side would let a backup started by mistake roll back a working group. An operator
+//! must therefore discard one side. Neither accepts commands while it hears from the other.
 
 use {
     crate::consensus::{
@@ -19,13 +19,13 @@ use {
 /// The leaders of a restored group and of its original, which block each other's writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generations {
-    /// The leader of the side that began with the later restore.
+    /// The leader of the side that was most recently restored from a backup.
     pub restored: Member,
-    /// The leader of the other side.
+    /// The leader of the side that runs on the original data, or on an earlier restore.
     pub earlier: Member,
 }
 
-/// The leader of another generation.
+/// The leader of the opposite side, when a restored group and its original are both running.
 #[derive(Debug)]
 pub(crate) struct Rival {
     leader: Member,
@@ -36,7 +36,8 @@ pub(crate) struct Rival {
 }
 
 impl Core {
-    /// Records the hello of another lineage's leader, if that lineage is of another generation.
+    /// Records `leader` as a rival if its side of the group and ours stem from different restores,
+    /// or if only one of the two sides was restored from a backup.
     pub(crate) fn note_rival(&mut self, leader: Member, lineage: Lineage, hello: &Hello) {
         let generation = self.kinship(lineage, hello).generation;
         // Track one rival at a time: ignore others while the current rival still responds.
@@ -55,7 +56,7 @@ impl Core {
         }));
     }
 
-    /// Probes the rival, which may be idle, and forgets it once it has stopped leading.
+    /// Polls the rival leader, which may otherwise stay silent, and forgets it after a timeout.
     pub(crate) fn rival_tick(&mut self, out: &mut Outputs) {
         let now = self.now;
         // Give the other side enough time to elect a new leader before forgetting it.
@@ -76,7 +77,7 @@ impl Core {
         self.rival.is_some() && report.is_none_or(|report| report.lineage.is_none())
     }
 
-    /// Returns the two leaders, if both a restored group and its original are reachable.
+    /// If members of both a restored group and its original are reachable, returns their leaders.
     pub(crate) fn rivals_in_reach(&self) -> Option<Generations> {
         let sides = || {
             self.in_reach().filter_map(|report| {
@@ -94,7 +95,8 @@ impl Core {
         Some(Generations { restored, earlier })
     }
 
-    /// Reports a stall while a rival leader exists, or else clears it. `own` is this side's leader.
+    /// Marks the group as stalled while both its restored and its original side have a leader, and
+    /// clears the stall otherwise. `own` is the leader of this member's side.
     pub(crate) fn report_rival(&mut self, own: Member, out: &mut Outputs) {
         let Some(rival) = &self.rival else {
             return self.set_stall(None, out);

@@ -13,11 +13,11 @@
 //! and the copy is not admitted. The core stops neither, because it cannot know which one should
 //! survive.
 //!
-//! If every voter runs from a copy, none can admit the others. The one with the latest log then
-//! starts a new lineage, as after [`Input::Recover`](crate::consensus::Input::Recover). That log
-//! has every committed command found in any of the copies, by leader completeness (Raft §5.4). If
-//! only a majority runs from copies, the remaining voters may hold more, so the group reports a
-//! stall and waits for an operator.
+//! If every voter runs from a copied store, none can admit the others. The one with the latest log
+//! then starts a new lineage, as after [`Input::Recover`](crate::consensus::Input::Recover). That
+//! log has every committed command found in any copy, by leader completeness (Raft §5.4). If a
+//! majority, but not all, run from copies, the remaining voters may hold more commands, so the
+//! group reports a stall and waits for an operator.
 
 use {
     crate::consensus::{
@@ -34,9 +34,9 @@ use {
     mosaik_primitives::prng::Prng,
 };
 
-/// Picks an incarnation above `before`. The same copy may be restored repeatedly, so the result
-/// must also differ from incarnations that this store never saw. It is the start time plus up to a
-/// second of jitter or, if the clock is behind, `before` plus a large random step.
+/// Picks an incarnation number above `before`. The number is partly random, because a backup may be
+/// restored several times and each restore needs its own. It is the start time plus up to a second
+/// or, if the start time is not above `before`, `before` plus a large random step.
 fn next_incarnation(config: &Config, before: u64, rng: &mut Prng) -> u64 {
     if config.incarnation > before {
         config.incarnation.saturating_add(rng.next() >> 54)
@@ -45,8 +45,8 @@ fn next_incarnation(config: &Config, before: u64, rng: &mut Prng) -> u64 {
     }
 }
 
-/// Records the store's location in the hard state. If the store has moved, takes a new incarnation
-/// and returns the previous identity.
+/// Records the store's location id, `place`, in `hard`. If the location has changed, gives the
+/// member a new incarnation and returns its previous identity.
 pub(crate) fn record_location(
     hard: &mut HardState,
     (place, backup): (u64, u64),
@@ -78,12 +78,14 @@ impl Core {
         out.push(Output::Event(Event::Reborn { was, now }));
         let empty = self.log.last_index().is_zero() || self.has_only_genesis();
         if !self.lineage().is_none() && empty {
-            // Start over: the log has at most its first entry, which names the old incarnation.
+            // Discard the log. At most it holds the founding entry, which lists our old
+            // incarnation.
             self.forget_lineage(out);
         }
     }
 
-    /// Takes an incarnation above `before`, which may exceed the current one. Keeps the log.
+    /// Gives this member a new incarnation number greater than `before`, and keeps its log.
+    /// `before` may be higher than the member's current incarnation.
     fn renew_incarnation(&mut self, before: u64, out: &mut Outputs) {
         if matches!(self.role, Role::Leader(_)) {
             let term = self.storing.hard().term;
@@ -99,7 +101,8 @@ impl Core {
         self.storing.drop_held();
         self.ask_at = self.now;
         self.reads.requeue();
-        // The ids of pending proposals belong to the previous incarnation.
+        // Pending proposals were numbered under the old incarnation. Renumber the unsent ones, and
+        // report the outcome of the others as unknown.
         self.proposals.change_lineage(out);
         out.push(Output::Event(Event::Reborn { was, now }));
         if let Role::Fresh(fresh) = &mut self.role {
@@ -125,15 +128,16 @@ impl Core {
         }
     }
 
-    /// Handles a report that this node has a later incarnation. Either a clock was wrong, or
-    /// another process uses this node's identity.
+    /// Handles a peer's report that it knows this node under a higher incarnation number. The
+    /// numbers derive from start times, so either a clock was wrong or another process has our key.
     pub(crate) fn on_outlived(&mut self, incarnation: u64, surely: bool, out: &mut Outputs) {
         if incarnation < self.me().incarnation || incarnation > u64::MAX / 4 {
             return;
         }
         let is_member = self.log.membership().standing(&self.me()).is_some();
         if is_member && !surely && !mutant!("member-believes-those-behind") {
-            // Ignore an unconfirmed report, because the peer's membership may be outdated.
+            // The sender's membership may be outdated. A current member therefore believes only a
+            // leader whose committed membership excludes it, which is what `surely` means.
             return;
         }
         if !matches!(self.role, Role::Retired(_)) {
@@ -141,8 +145,8 @@ impl Core {
         }
     }
 
-    /// As leader: returns whether the joiner's node identity is in use, by this process or by
-    /// another incarnation that still responds.
+    /// Returns whether the node key of the joining `member` is already used by this process, or by
+    /// another incarnation that still responds. Always `false` unless this member is the leader.
     pub(crate) fn is_taken(&self, member: &Member) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -160,7 +164,8 @@ impl Core {
         }) && !mutant!("copy-ousts-original")
     }
 
-    /// Checks the sender's incarnation against the membership, and notifies an outdated sender.
+    /// Compares the incarnation of the sender `from` with the one that the membership records for
+    /// the same node, and tells the sender if its incarnation is outdated.
     pub(crate) fn compare_incarnations(
         &mut self,
         from: Member,

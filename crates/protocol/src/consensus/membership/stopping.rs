@@ -1,4 +1,4 @@
-//! Graceful shutdown: whether a member keeps its vote, and what it hands over first.
+//! Graceful shutdown: decides whether a stopping member keeps its vote, and hands over leadership.
 
 use {
     crate::consensus::{
@@ -13,11 +13,11 @@ use {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Intent {
-    /// Keeps its data and its vote.
+    /// The member expects to restart, so it keeps its data and remains a voter.
     Pause,
-    /// Keeps its data, and gives up its vote unless it is the last voter.
+    /// The member keeps its data, but gives up its vote unless it is the last voter.
     Resign,
-    /// Gives up its data and its vote.
+    /// The member leaves the group for good, giving up its data and its vote.
     Leave,
 }
 
@@ -40,8 +40,8 @@ impl Core {
             .iter()
             .filter(|voter| **voter != me && self.fate(voter).is_none())
             .collect();
-        // One of two durable voters gives up its vote, so that the other can commit alone. Three or
-        // more keep their votes, so that any majority of them can restart the group.
+        // If only one other voter is durable, give up our vote so that it can commit alone. With
+        // three or more durable voters, keep our vote, so that any majority can restart the group.
         let resigns = matches!(durable[..], [other] if self.links.contains(&other.peer))
             && self.is_voter()
             && self.following.leader.is_some()
@@ -61,7 +61,8 @@ impl Core {
         });
         self.ask_at = self.now;
         self.wake();
-        // Transfer leadership, unless one of two voters pauses: the other could not lead alone.
+        // Hand over leadership, unless this member keeps its vote in a group of at most two voters.
+        // The remaining voter would then have no majority.
         if intent != Intent::Pause || self.log.membership().voters().len() > 2 {
             self.on_transfer(None);
         }
@@ -98,8 +99,8 @@ impl Core {
         }
     }
 
-    /// Returns whether the last leader may exit: every linked member has the whole log, and no
-    /// member is about to join or to take over.
+    /// Returns whether a stopping leader may exit: every connected member has the whole log and, if
+    /// the leader leaves for good, no member is about to join or to succeed it.
     fn has_handed_over(&self, intent: Intent) -> bool {
         let Role::Leader(leader) = &self.role else {
             return true;

@@ -123,7 +123,7 @@ impl Core {
             .iter()
             .zip(from.0..)
             .all(|(entry, index)| entry.index.0 == index && entry.index <= self.log.last_index());
-        // Treat an invalid or stale response as empty. The requesters retry later.
+        // Discard entries that have gaps or may be outdated. Whatever needed them fetches again.
         let entries = if gapless && current { entries } else { &[] };
         for purpose in wanted {
             match purpose {
@@ -136,7 +136,8 @@ impl Core {
         }
     }
 
-    /// Emits entries read from the store. Command indices continue from the last emitted entry.
+    /// Passes committed entries that were read from the store to the driver, to be applied. Their
+    /// commands are numbered consecutively after those of the previous entry.
     fn apply_fetched(&mut self, entries: &[Entry], out: &mut Outputs) {
         let Some(first) = entries.first() else {
             self.fetches.again_at = Some(self.now + self.retry_interval());

@@ -14,7 +14,7 @@ impl Core {
     /// Returns the metadata for a snapshot at the applied index `at`.
     ///
     /// Returns `None` if nothing is applied, if `at` is not the index last reported as applied, or
-    /// if the log is needed for resubmission to another lineage.
+    /// during a merge in which this member must resubmit its log to the winning side.
     pub fn snapshot_meta(&self, at: LogIndex) -> Option<SnapshotMeta> {
         if at != self.applied || at.is_zero() || self.is_giving_way() {
             return None;
@@ -29,7 +29,7 @@ impl Core {
             last: mark.at,
             commands: mark.commands,
             time: mark.time,
-            // The membership is committed, so any replacement is complete.
+            // This membership is committed, so record any voter replacement in it as finished.
             membership: self.log.membership_at(at)?.settled(),
             window,
         })
@@ -44,12 +44,14 @@ impl Core {
             return;
         }
         if self.is_giving_way() {
-            // The merge resubmits the whole log, so skip compaction. Still record the snapshot,
-            // which has replaced the previous one on disk, in case the merge is abandoned.
+            // Do not compact: this side lost a merge and must resubmit its whole log. Still record
+            // the snapshot, which replaced the previous one on disk, in case the merge is
+            // abandoned.
             self.snapshot = Some(Box::new(meta));
             return;
         }
-        // Compact only up to a cached entry or a snapshot, where the command count is known.
+        // The log must know how many commands precede its first entry. That count is only known for
+        // cached entries and snapshots, so cut the log at one of those.
         let mark = |meta: &SnapshotMeta| Mark {
             at: meta.last,
             commands: meta.commands,
@@ -83,7 +85,8 @@ impl Core {
         {
             violation(from.peer, "offered an invalid snapshot", out);
         } else if stale || self.log.term(last.index) == Some(last.term) {
-            // The log already covers the snapshot.
+            // This member already has every entry in the snapshot, so commit them instead of
+            // fetching.
             self.commit_to(last.index, out);
             self.following.matched = self.following.matched.max(last.index);
             self.following.ack_due = true;
@@ -128,7 +131,7 @@ impl Core {
     }
 
     pub(crate) fn on_snapshot_failed(&mut self, position: Position) {
-        // No retry is needed here, because the leader repeats its offer after a timeout.
+        // Abandon this snapshot without retrying. The leader offers it again after a timeout.
         self.installing.take_if(|meta| meta.last == position);
     }
 

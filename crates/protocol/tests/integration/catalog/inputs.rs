@@ -13,7 +13,7 @@ pub(super) fn message_from(from: usize, message: &Message) -> Input {
     }
 }
 
-/// Returns a suspicion of `peer`, signed by `reporter`.
+/// Builds the gossip message in which `reporter` says that it suspects `peer` to be dead.
 pub(super) fn report(
     network: &Digest,
     peer: NodeKey,

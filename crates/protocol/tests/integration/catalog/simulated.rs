@@ -31,7 +31,8 @@ fn nodes_given_one_peer_know_all_within_two_seconds() {
     }
 }
 
-/// For 1,000 nodes, run `cargo run --release --example catalog_figures`.
+/// Checks that 200 nodes all discover each other, and then use at most 20 kbit/s each on average.
+/// The `catalog_figures` example measures 1,000 nodes.
 #[test]
 fn two_hundred_nodes_are_complete_and_frugal() {
     let mut world = network(4, 200, secs(1));
@@ -207,7 +208,7 @@ fn a_node_that_stands_still_is_given_up_and_found_again() {
     let mut world = network(17, 7, Duration::from_millis(100));
     world.run_until_complete(secs(2));
     world.run_for(secs(5));
-    // After a short pause, the node can still refute suspicion in time.
+    // A short pause leaves the node time to answer before its peers declare it dead.
     world.pause(2, Duration::from_millis(1_400));
     world.run_for(secs(5));
     assert_eq!(world.false_departures(Instant::ZERO), 0);
@@ -265,7 +266,7 @@ fn many_large_entries_at_once_and_a_newcomer_to_them() {
         "30 entries of 150 KiB known by 30 nodes after {took:?}, {} MB sent",
         sent >> 20
     );
-    // On average, each node receives each entry fewer than 1.5 times.
+    // 30 nodes each need 30 entries of 150 KiB. Allow 50% more traffic than that.
     assert!(sent < 30 * 30 * (150 << 10) * 3 / 2);
     world.add(world.now);
     world.run_for(Duration::from_millis(1));
@@ -288,7 +289,7 @@ fn a_node_whose_clock_is_set_right_is_known_by_all_within_seconds() {
         let wrong = world.add_with_clock(world.now, ahead);
         world.run_for(secs(40));
         assert!(!world.is_complete(), "{ahead} ms: it cannot be believed");
-        // The skewed node and its peers report each other's clocks, and no other clock is reported.
+        // Peers report only the skewed node's clock as wrong, while that node reports theirs.
         for (index, node) in world.alive() {
             let about: Vec<_> = node.clocks.iter().map(|(peer, _)| *peer).collect();
             let unique = about.iter().collect::<std::collections::BTreeSet<_>>();

@@ -15,25 +15,23 @@ use {
 /// Lookup tables derived from [`State`]. They are not saved, but rebuilt on restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index {
-    /// The windows of requests and intents as `(closes_ms, sequence, subject)`.
+    /// Open bidding periods, as `(closing time, sequence number, hash of the request or intent)`.
     windows: BTreeSet<(u64, u64, Hash)>,
-    /// Final statuses, ordered by eviction time.
+    /// The messages that have a final status, as `(time at which to forget it, message hash)`.
     decisions: BTreeSet<(u64, Hash)>,
-    /// Pending intents by imbalance, oldest first.
+    /// Pending intents, grouped by their net balance change per token, oldest first in each group.
     imbalances: BTreeMap<Deltas, BTreeMap<u64, Hash>>,
     /// Pending two-token swaps by the token and amount that they sell, oldest first.
     offers: BTreeMap<(TokenId, u128), BTreeMap<u64, Hash>>,
-    /// The nonces of pending intents.
     nonces: BTreeSet<(AccountId, Nonce)>,
     intents: Counts<AccountId>,
     quotes: Counts<AccountId>,
     requests: Counts<Hash>,
     settlements: BTreeMap<Hash, u64>,
-    /// The indices of final settlements.
+    /// The indices of the settlements whose outcome is final.
     finished: BTreeSet<u64>,
 }
 
-/// The number of items per owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Counts<K>(BTreeMap<K, usize>);
 
@@ -67,7 +65,7 @@ impl<K: Ord + Clone> Counts<K> {
     }
 }
 
-/// Splits an imbalance into `(offered, asked)` if it swaps exactly one token for another.
+/// Returns the token amounts `(offered, asked)` if the balance changes swap one token for another.
 pub(super) fn exchange(imbalance: &Deltas) -> Option<((TokenId, u128), (TokenId, u128))> {
     let mut sides = imbalance.iter();
     let (Some(first), Some(second), None) = (sides.next(), sides.next(), sides.next()) else {
@@ -114,7 +112,8 @@ impl Index {
         self.windows.insert((window.closes_ms, sequence, subject));
     }
 
-    /// Rebuilds `windows` from `state` after closing times have changed.
+    /// Rebuilds the index of auction closing times. Call this after changing those times in
+    /// `state`.
     pub(super) fn set_windows(&mut self, state: &State) {
         let asked = state
             .requests
@@ -130,7 +129,7 @@ impl Index {
             .collect();
     }
 
-    /// Removes the earliest window if it has closed by `now_ms`, and returns its subject.
+    /// Removes the earliest bidding period if it has ended, and returns its request or intent hash.
     pub(super) fn pop_window(&mut self, now_ms: u64) -> Option<Hash> {
         let first = self
             .windows
@@ -141,7 +140,7 @@ impl Index {
         Some(subject)
     }
 
-    /// Returns the closing time and subject of every window, earliest first.
+    /// Yields the closing time and request or intent hash of each bidding period, earliest first.
     pub(super) fn windows(&self) -> impl Iterator<Item = (u64, Hash)> {
         self.windows
             .iter()
@@ -247,14 +246,15 @@ impl Index {
         }
     }
 
-    /// Cancels the scheduled eviction of a message's status after it was replaced or removed.
+    /// Removes a message's status from the eviction queue. Call this when the status is discarded.
     pub(super) fn forget_decision(&mut self, decided: Option<Decided>, hash: Hash) {
         if let Some(forget_ms) = decided.and_then(|decided| decided.forget_ms) {
             self.decisions.remove(&(forget_ms, hash));
         }
     }
 
-    /// Evicts the oldest final status and returns its hash, if it expired or more than `max` exist.
+    /// Evicts the oldest final message status if it has expired or more than `max` are stored.
+    /// Returns the hash of its message.
     pub(super) fn pop_decision(&mut self, now_ms: u64, max: usize) -> Option<Hash> {
         let (forget_ms, hash) = *self.decisions.first()?;
         if forget_ms > now_ms && self.decisions.len() <= max {
@@ -276,7 +276,7 @@ impl Index {
         self.settlements.remove(id);
     }
 
-    /// Marks a settlement as final. If more than `max` are final, returns the oldest for eviction.
+    /// Marks a settlement as final. If that makes more than `max`, returns the oldest one to evict.
     pub(super) fn finish(&mut self, settlement: u64, max: usize) -> Option<u64> {
         self.finished.insert(settlement);
         (self.finished.len() > max)

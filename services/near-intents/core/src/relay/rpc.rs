@@ -100,7 +100,7 @@ pub fn read(text: &[u8]) -> Incoming {
 }
 
 impl Request {
-    /// Replaces the method with a rate-limit error, keeping the id.
+    /// Marks the request as rate-limited, so that it is answered with an error and not executed.
     #[must_use]
     pub fn too_many(self) -> Self {
         let problem = Problem::new(Problem::LIMIT, "too many requests: wait a second");

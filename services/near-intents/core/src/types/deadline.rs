@@ -114,7 +114,6 @@ impl Deadline {
             Some(rest) => {
                 let len = rest.bytes().take_while(u8::is_ascii_digit).count();
                 let (digits, zone) = rest.split_at(len);
-                // Truncate to nanosecond precision.
                 let used = &digits[..len.min(9)];
                 let nanos = number(used)? * 10_i64.pow(9 - used.len() as u32);
                 (nanos as u32, zone)

@@ -19,7 +19,7 @@ pub enum Standard {
     Nep141,
     /// Non-fungible tokens.
     Nep171,
-    /// Many tokens in one contract, each in any amount.
+    /// A NEP-245 multi-token contract, which manages balances of many different tokens.
     Nep245,
 }
 

@@ -1,4 +1,4 @@
-//! Merges queues. Pushes are replayed, finished jobs are removed, and claims are revoked.
+//! Merges the two sides of a forked queue: replays pushes, removes finished jobs, revokes claims.
 
 use {
     super::{Carried, Form, Past, Report, Rules, Trailer},
@@ -61,7 +61,7 @@ impl<P: OrderedKey> Rules<Self> for Queue<P> {
             (QueueOperation::SetPriority { .. }, _) | (_, None) => {
                 past.guard(operation).blind(true)
             }
-            // All other operations remove jobs.
+            // The remaining operations all removed jobs, so remove the same jobs in the merge.
             (_, Some([item])) => exchange(item, None)?,
             (_, Some(items)) => {
                 let keys = items.iter().map(|item| Raw(item.key())).collect();

@@ -41,10 +41,9 @@ use {
 pub struct LogReplaySync<M: StateMachine> {
     pub(super) batch_size: NonZero<u64>,
     pub(super) fetch_timeout: Duration,
-    /// Defaults to `fetch_timeout`.
+    /// How long to wait for a member to save a snapshot. If `None`, `fetch_timeout` applies.
     state_timeout: Option<Duration>,
     state_kept: Duration,
-    /// Called when a session begins.
     on_session: Option<Arc<dyn Fn() + Send + Sync>>,
     pub(super) left: Arc<LeftoverParts>,
     machine: PhantomData<fn() -> M>,
@@ -64,8 +63,8 @@ impl<M: StateMachine> LogReplaySync<M> {
         self
     }
 
-    /// Sets how long to wait for a reply before asking another member. A disconnected member is
-    /// replaced immediately. Default: 25 s.
+    /// Sets how long to wait for a reply before asking another member. If the member that was asked
+    /// disconnects, another is asked immediately. Default: 25 s.
     #[must_use]
     pub const fn with_fetch_timeout(mut self, fetch_timeout: Duration) -> Self {
         self.fetch_timeout = fetch_timeout;

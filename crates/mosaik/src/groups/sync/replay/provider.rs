@@ -31,14 +31,15 @@ use {
 
 /// Serves log entries and snapshots to lagging members.
 pub struct LogReplayProvider<M: StateMachine> {
-    /// Whether the machine supports saving. Checked once, when the log has grown.
+    /// Whether the state machine can save snapshots. Determined when the log is first due for
+    /// pruning.
     can_save: OnceCell<bool>,
     snapshots: SnapshotCache,
-    /// Members waiting for a snapshot, each with the minimum index that it must cover.
+    /// Members waiting for a snapshot, each with the lowest snapshot index that it accepts.
     waiting: BTreeMap<PeerId, Index>,
-    /// Snapshot parts left over from this member's abandoned sessions.
+    /// Snapshot parts that this member downloaded in sync sessions that did not finish.
     left: Arc<LeftoverParts>,
-    /// Fires when a cached snapshot or the leftover parts expire.
+    /// Fires when it is time to free a cached snapshot or an unfinished snapshot download.
     expiry: Option<Pin<Box<Sleep>>>,
     machine: PhantomData<fn() -> M>,
 }
@@ -127,7 +128,7 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
         Ok(())
     }
 
-    /// Allows pruning all applied commands if a snapshot can be served instead.
+    /// Allows pruning all applied commands if the state machine can save snapshots to replace them.
     fn safe_to_prune_prefix(
         &self,
         cx: &mut dyn SyncProviderContext<LogReplaySync<M>>,
@@ -143,8 +144,8 @@ impl<M: StateMachine> StateSyncProvider for LogReplayProvider<M> {
 }
 
 impl<M: StateMachine> LogReplayProvider<M> {
-    /// Answers a request for a snapshot that covers `min_index`. Returns `None` if the reply is
-    /// deferred.
+    /// Answers a request for a snapshot taken at `min_index` or later. Returns `None` if the
+    /// snapshot is still being saved, in which case `peer` is answered afterwards.
     fn state(
         &mut self,
         peer: PeerId,
