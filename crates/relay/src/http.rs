@@ -63,7 +63,7 @@ pub(crate) fn answer(
     with(response, "")
 }
 
-fn text(status: StatusCode, kind: &'static str) -> Builder {
+pub(crate) fn text(status: StatusCode, kind: &'static str) -> Builder {
     let response = Response::builder().status(status);
     if kind.is_empty() {
         response
@@ -72,7 +72,7 @@ fn text(status: StatusCode, kind: &'static str) -> Builder {
     }
 }
 
-fn with(response: Builder, body: impl Into<Bytes>) -> Response<Body> {
+pub(crate) fn with(response: Builder, body: impl Into<Bytes>) -> Response<Body> {
     let response = response.body(Full::new(body.into()));
     response.expect("headers are checked where they come from a request")
 }

@@ -341,13 +341,11 @@ async fn serve_metrics(listener: TcpListener, shared: Arc<Shared>) {
         };
         // Scrapes are infrequent, so serve them one at a time.
         respond(stream, |request| {
-            let is_asked = request.uri().path() == "/metrics";
-            let response = if is_asked {
-                Response::new(http::Body::new(shared.metrics.show().into()))
+            let response = if request.uri().path() == "/metrics" {
+                let head = http::text(hyper::StatusCode::OK, "text/plain; version=0.0.4");
+                http::with(head, shared.metrics.show())
             } else {
-                let mut response = Response::new(http::Body::default());
-                *response.status_mut() = hyper::StatusCode::NOT_FOUND;
-                response
+                http::with(http::text(hyper::StatusCode::NOT_FOUND, ""), "")
             };
             core::future::ready(Ok(response))
         })

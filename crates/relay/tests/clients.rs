@@ -129,6 +129,10 @@ async fn show(relay: &Relay, seed: u8, ticket: &str) -> String {
 
 async fn metric(relay: &Relay, name: &str) -> u64 {
     let text = get(relay.metrics().unwrap(), "/metrics").await;
+    assert!(
+        text.contains("content-type: text/plain; version=0.0.4"),
+        "{text}"
+    );
     let mut lines = text
         .lines()
         .filter_map(|line| line.strip_prefix("mosaik_relay_")?.strip_prefix(name));
