@@ -97,7 +97,7 @@ pub(crate) enum Profile {
 }
 
 const MEASURE_HELP: &str = "\
-The registers of an event log are what they were when the log was read. The log proves nothing by itself:
+The result shows the registers at the time when the log was read. The log proves nothing by itself:
 compare them with those of a quote that was verified.";
 
 pub(crate) fn run(command: &AttestCommand) -> Result<(), Failure> {

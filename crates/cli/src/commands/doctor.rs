@@ -536,7 +536,7 @@ fn conclude(facts: &Facts) -> String {
     let shown = names::shown(&facts.name);
     format!(
         "no peer was found in the network {shown}. Check that another program is running with \
-         exactly this network name, and that both presets cover the path between them"
+         exactly this network name, and that both use a preset that reaches the other"
     )
 }
 

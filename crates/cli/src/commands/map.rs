@@ -50,7 +50,7 @@ with Ctrl-C, SIGTERM or SIGHUP, so that they hand the map over.
 
 If the map cannot continue, every command says within 10 s which keepers are missing and what to do.
 
-Keepers that start without seeing each other each found a map, and merge when they meet. With three
+Keepers that start apart create separate maps, which merge when they meet. With three
 keepers, `--min-keepers 2` in all commands prevents that. Choose it at the start: another value opens
 another map.";
 
@@ -340,9 +340,10 @@ fn describe(event: &Event) -> Option<String> {
 
 /// Waits until the map can be used, for at most `--timeout`.
 async fn online(map: &JsonMap, timeout: &TimeoutArgs) -> Result<(), Failure> {
-    let what = "waiting for a majority of the map's keepers (mosaik map keep)";
+    let what =
+        "waiting for the map's keepers; if none is running, start one with `mosaik map keep`";
     let online = meanwhile(map.when().online(), what);
-    let nobody = || "nobody keeps the map, or no majority of its keepers was there".to_owned();
+    let nobody = || "too few keepers of the map were reachable".to_owned();
     let found = timeout.bound(online, || 0, nobody).await;
     found.map_err(|failure| match map.status().stall {
         Some(stall) => Failure::timeout(format!("{failure}; {stall}")),

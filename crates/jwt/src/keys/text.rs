@@ -20,7 +20,8 @@ use {
 pub struct KeyError(&'static str);
 
 const NO_KEY: KeyError = KeyError("expected a JWK, PEM or 64 hexadecimal digits");
-const BAD_DER: KeyError = KeyError("the PEM block is not a valid Ed25519 or ECDSA key");
+const BAD_DER: KeyError =
+    KeyError("unsupported or malformed PEM key; only Ed25519 and ECDSA keys are supported");
 const BAD_FIELD: KeyError = KeyError("a field is missing or is not valid base64url");
 const OUT_OF_RANGE: KeyError = KeyError("the secret scalar is out of range for the curve");
 const MISMATCHED_PAIR: KeyError = KeyError("the secret and public parts do not match");
@@ -95,7 +96,9 @@ fn pem(text: &str, label: &str) -> Result<Vec<u8>, KeyError> {
             "PUBLIC KEY" => KeyError("found a public key, but a secret one is needed"),
             "PRIVATE KEY" => KeyError("found a secret key, but the public one is needed"),
             "ENCRYPTED PRIVATE KEY" => KeyError("encrypted keys are not supported"),
-            _ => KeyError("unsupported PEM label; convert the key to a JWK"),
+            _ => {
+                KeyError("unsupported PEM label; convert the key with `openssl pkey`, or to a JWK")
+            }
         });
     }
     let (body, _) = rest.split_once("-----END ").ok_or(NO_KEY)?;

@@ -124,8 +124,8 @@ fn permission_error(path: &Path, error: &io::Error) -> io::Error {
 fn unusable(path: &Path, what: &dyn std::fmt::Display) -> io::Error {
     let path = path.display();
     io::Error::other(format!(
-        "{path}: {what}. Put back a copy of it, give the node's key to the builder, or remove the \
-         whole directory to become another node"
+        "{path}: {what}. Check the path, restore the file, give the node's key to the builder, or \
+         use a new directory to become another node"
     ))
 }
 

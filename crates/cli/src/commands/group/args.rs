@@ -40,7 +40,7 @@ Without DIR, shows every node that you run on this machine and that has joined a
 group is shown with its missing voters and the command that helps.
 
 DIR is the directory that the program gives to `with_data_dir`. If no program uses it, the command
-shows what is stored there. Only the user that the node runs as can ask a running node, and root.";
+shows what is stored there. Only root and the node's user can query a running node.";
 
 const BACKUP_HELP: &str = "\
 The backup contains everything that the node had acknowledged when the command started. Groups

@@ -64,13 +64,15 @@ fn key(args: &KeyArgs) -> Result<(), Failure> {
 fn known_key(args: &KeyArgs) -> Result<(), Failure> {
     let failed = |why: &str| {
         let path = args.file.display();
-        Failure::new(format!("{path}: it exists, and stays as it is: {why}"))
+        Failure::new(format!("{path} exists and was not changed: {why}"))
     };
     let text = read(&args.file)?;
     let key = SigningKey::from_text(&text).map_err(|why| failed(&why.to_string()))?;
     if key.id() != Some(&args.id) {
         let id = key.id().unwrap_or_default();
-        return Err(failed(&format!("its key has the id {id:?}")));
+        return Err(failed(&format!(
+            "its key has the id {id:?}, which differs from --id"
+        )));
     }
     let fields = serde_json::from_str(mosaik::primitives::text::strip_bom(&text));
     let Ok(Value::Object(mut fields)) = fields else {

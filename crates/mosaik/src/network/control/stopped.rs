@@ -16,7 +16,9 @@ pub(super) fn expect_directory(path: &Path) -> Result<(), Refused> {
     let what = match fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => return Ok(()),
         Ok(_) => "it is a file, not a directory".to_owned(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => "it does not exist".to_owned(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            "the directory does not exist".to_owned()
+        }
         Err(error) => error.to_string(),
     };
     Err(Refused::new(format_args!("{}: {what}", path.display())))
