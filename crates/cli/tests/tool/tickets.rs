@@ -35,7 +35,10 @@ fn a_ticket_is_issued_shown_and_checked() {
     assert_eq!(mode & 0o777, 0o600, "nobody else may read it");
     let again = done(&["ticket", "key", "--id", "2026", &key]);
     assert_eq!(again, public, "the shell has emptied the file with it");
-    refused(&["ticket", "key", "--id", "2027", &key], "it exists");
+    refused(
+        &["ticket", "key", "--id", "2027", &key],
+        "exists and was not changed",
+    );
     fs::write(&keys, format!("\u{feff}{public}\r\n")).expect("written");
 
     let ticket = done(&[
