@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encoding_of_one_s_own_is_what_is_appended() {
+    fn encode_into_appends_a_custom_encoding() {
         let mut buffer = BytesMut::from(&b"before "[..]);
         Opaque("known").encode_into(&mut buffer).unwrap();
         assert_eq!(buffer, "before known");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_no_serde_type_is_opaque() {
+    fn non_serde_values_are_opaque() {
         let mut seen = Vec::new();
         let mut json = serde_json::Serializer::new(&mut seen);
         let error = Opaque("known").inspect(&mut json).unwrap_err();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_carries_an_encoding_of_one_s_own() {
+    fn encoded_wraps_a_custom_encoding() {
         let carried = Encoded(Opaque("known"));
         let bytes = codec::try_serialize(&carried).unwrap();
         let opaque: Bytes = codec::deserialize(&bytes).unwrap();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_hides_the_shape_of_what_it_carries() {
+    fn encoded_serializes_as_opaque_bytes() {
         let carried = Encoded((7u32, "seven".to_owned()));
         let bytes = codec::try_serialize(&carried).unwrap();
         let opaque: Bytes = codec::deserialize(&bytes).unwrap();

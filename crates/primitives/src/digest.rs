@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_sit_little_endian_at_the_end() {
+    fn integers_are_stored_little_endian_in_the_last_bytes() {
         let mut expected = [0; 32];
         expected[28..].copy_from_slice(&[4, 3, 2, 1]);
         assert_eq!(Digest::from_u32(0x0102_0304), Digest::from_bytes(expected));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn serde_forms_are_hex_for_people_and_32_bytes_for_machines() {
+    fn serializes_as_hex_in_json_and_32_bytes_in_postcard() {
         let digest = Digest::hash(b"x");
         let json = serde_json::to_string(&digest).unwrap();
         assert_eq!(json, format!("\"{digest}\""));

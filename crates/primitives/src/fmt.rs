@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_shown_item_by_item_and_more_than_once() {
+    fn lists_format_each_item_and_can_be_formatted_twice() {
         let ids = [Digest::from_bytes([1; 32]), Digest::from_bytes([2; 32])];
         let short = Short::iter(ids.iter());
         assert_eq!(short.to_string(), "[0101010101, 0202020202]");

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_on_time_grants_nothing() {
+    fn no_lag_gives_no_grace() {
         let mut lag = Lag::default();
         let now = Instant::from_millis(1_000);
         lag.woke(now, now);
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_counts_and_is_forgotten() {
+    fn grace_follows_the_worst_lag_and_decays() {
         let mut lag = Lag::default();
         let at = Instant::from_millis;
         lag.woke(at(1_000), at(1_100));
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_stop_is_granted_no_more_than_the_bound() {
+    fn grace_is_capped_after_a_long_pause() {
         let mut lag = Lag::default();
         lag.woke(Instant::ZERO, Instant::from_millis(3_600_000));
         assert_eq!(lag.grace(Instant::from_millis(3_600_000)), GRACE_MAX);

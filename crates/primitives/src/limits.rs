@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_within_which_nothing_works_are_refused_by_name() {
+    fn too_small_limits_are_refused_by_name() {
         assert_eq!(Limits::DEFAULT.validate(), Ok(()));
         let zero = Duration::ZERO;
         assert_eq!(refused(|l| l.handshake_timeout = zero), "handshake_timeout");
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_bound_nothing_are_refused_by_name() {
+    fn too_large_limits_are_refused_by_name() {
         let max = usize::MAX;
         assert_eq!(
             refused(|l| l.pending_handshakes = max),

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_are_those_of_the_paper() {
+    fn output_matches_the_reference_vector() {
         let mut prng = Prng::new(1_234_567);
         let numbers = [prng.next(), prng.next(), prng.next()];
         let expected = [
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_drawn_stays_within_its_bounds() {
+    fn random_values_stay_within_bounds() {
         let mut prng = Prng::new(7);
         let second = Duration::from_secs(1);
         for _ in 0..1_000 {

@@ -97,7 +97,7 @@ impl World {
             let deadlines = self.cores.iter().filter_map(Core::next_deadline);
             self.now = deadlines
                 .min()
-                .expect("someone waits for something")
+                .expect("some member has a deadline")
                 .max(self.now);
             self.inbox.extend((0..MEMBERS).map(|id| (id, Input::Tick)));
         }

@@ -46,8 +46,8 @@ fn main() {
     let seed = arguments.next().unwrap_or(1) as u64;
     let small = measure((large / 4).max(1_000), service, seed);
     let large = measure(large, service, seed);
-    assert!(large.entries <= small.entries * 1.25, "what a node keeps");
-    assert!(large.bits_per_s <= small.bits_per_s * 1.25, "what it sends");
+    assert!(large.entries <= small.entries * 1.25, "entries per node");
+    assert!(large.bits_per_s <= small.bits_per_s * 1.25, "traffic grew");
     assert!(large.found <= Duration::from_secs(3), "time to find others");
 }
 

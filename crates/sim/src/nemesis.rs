@@ -372,7 +372,7 @@ mod tests {
     use {super::*, crate::network::Network};
 
     #[test]
-    fn divisions_cut_what_they_say() {
+    fn partitions_cut_the_expected_links() {
         let members = [0, 1, 2, 3, 4];
         let reach = |network: &Network, node| {
             (0..5)

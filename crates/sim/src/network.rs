@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_calm_path_keeps_order_and_loses_nothing() {
+    fn fault_free_link_is_ordered_and_lossless() {
         let mut network = Network::new(2);
         let mut rng = Rng::new(3);
         let arrivals: Vec<_> = (0..100)

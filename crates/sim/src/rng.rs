@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_names_one_sequence_and_labels_split_it() {
+    fn sequence_depends_only_on_seed_and_label() {
         let draw = |mut rng: Rng| (0..8).map(|_| rng.bits()).collect::<Vec<_>>();
         assert_eq!(draw(Rng::new(7)), draw(Rng::new(7)));
         assert_ne!(draw(Rng::new(7)), draw(Rng::new(8)));

@@ -71,7 +71,7 @@ fn rejected(history: &History) -> bool {
 }
 
 #[test]
-fn what_one_machine_answered_is_linearizable() {
+fn single_machine_history_is_linearizable() {
     for seed in 0..50 {
         assert_eq!(check_history(&truthful(seed, 120)), Ok(()), "seed {seed}");
     }
@@ -99,7 +99,7 @@ fn a_value_that_nobody_wrote_is_rejected() {
 }
 
 #[test]
-fn a_compare_and_set_that_lied_is_rejected() {
+fn falsified_compare_and_set_is_rejected() {
     let mut caught = 0;
     for seed in 0..50 {
         let history = truthful(seed, 120);

@@ -524,14 +524,14 @@ impl Model for Group {
                     .iter()
                     .all(|(lineage, term, _)| terms.insert((*lineage, *term)))
             }),
-            Property::always("committed never changes", |_, world: &World| {
+            Property::always("commits never change", |_, world: &World| {
                 let mut places = BTreeSet::new();
                 world
                     .committed
                     .iter()
                     .all(|(lineage, index, _)| places.insert((*lineage, *index)))
             }),
-            Property::always("leaders hold what is committed", |_, world: &World| {
+            Property::always("leaders hold all committed entries", |_, world: &World| {
                 world.nodes.iter().filter(|node| node.leading).all(|node| {
                     world.committed.iter().all(|(lineage, index, entry)| {
                         Some(*lineage) != node.lineage
@@ -589,10 +589,10 @@ fn exhaust(rules: Group) {
         checker.state_count() < MAX_STATES,
         "the scope was not exhausted"
     );
-    for property in ["one leader a term and lineage", "committed never changes"] {
+    for property in ["one leader a term and lineage", "commits never change"] {
         checker.assert_no_discovery(property);
     }
-    checker.assert_no_discovery("leaders hold what is committed");
+    checker.assert_no_discovery("leaders hold all committed entries");
     checker.assert_no_discovery(TIE_BREAKER);
     if rules.changes > 0 {
         let _found = checker.assert_any_discovery("a group changes its membership");
@@ -600,7 +600,7 @@ fn exhaust(rules: Group) {
 }
 
 #[test]
-fn two_founders_at_once_never_share_a_lineage() {
+fn concurrent_founders_never_share_a_lineage() {
     exhaust(Group {
         foundings: 2,
         timeouts: 0,
@@ -635,7 +635,7 @@ fn finds(rules: Group, property: &'static str) {
         .join();
     assert!(
         checker.discovery(property).is_some(),
-        "nothing contradicts: {property}"
+        "no counterexample for: {property}"
     );
 }
 
@@ -651,13 +651,13 @@ fn voting_twice_in_a_term_elects_two_leaders() {
 }
 
 #[test]
-fn voting_for_old_logs_loses_what_is_committed() {
+fn voting_for_stale_logs_loses_committed_entries() {
     finds(
         Group {
             votes_look_at_logs: false,
             ..SOUND
         },
-        "leaders hold what is committed",
+        "leaders hold all committed entries",
     );
 }
 

@@ -42,7 +42,7 @@ fn main() {
     fs::create_dir_all(&root).expect("the directory for measurements is writable");
     throughput(&root);
     recovery(&root);
-    fs::remove_dir_all(&root).expect("the directory for measurements is ours");
+    fs::remove_dir_all(&root).expect("the benchmark directory is accessible");
 }
 
 /// A file that records the time spent in writes and syncs.

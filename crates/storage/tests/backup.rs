@@ -52,7 +52,7 @@ fn contents(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 
 // Guarantees: G6
 #[test]
-fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowledged() {
+fn backup_during_writes_is_consistent_and_has_all_acknowledged_batches() {
     let directory = TempDir::new("written");
     let backups = TempDir::new("backups");
     let store = DiskStore::open_with(directory.path(), small_journal()).expect("opens");
@@ -96,7 +96,7 @@ fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowl
             let mut copy = DiskStore::open(&path).expect("it opens again");
             check(&mut copy, before);
             let place = copy.place().expect("known");
-            assert!(places.contains(&place), "it stays where it is");
+            assert!(places.contains(&place), "the id is stable");
         }
         done.store(true, Ordering::Relaxed);
     });
@@ -105,7 +105,7 @@ fn a_backup_under_a_stream_of_writes_holds_whole_groups_and_all_that_was_acknowl
 
 // Guarantees: G6
 #[test]
-fn a_backup_that_is_written_over_its_original_is_in_another_place() {
+fn backup_restored_over_its_original_gets_a_new_location_id() {
     let directory = TempDir::new("original");
     let backup = TempDir::new("backup");
     let mut store = DiskStore::open(directory.path()).expect("opens");
@@ -181,14 +181,14 @@ fn kill_during_a_backup(
 
 // Guarantees: G6
 #[test]
-fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
+fn interrupted_backup_is_refused_and_read_only_open_changes_nothing() {
     let mut rng = SplitMix::new(SEED);
     let mut interrupted = 0;
     for cycle in 0..8 {
         let directory = TempDir::new("killed");
         let backups = TempDir::new("interrupted");
         let mut before = kill_during_a_backup(directory.path(), backups.path(), &mut rng);
-        let acknowledged = before.pop().expect("the last is of the end");
+        let acknowledged = before.pop().expect("the final progress was recorded");
         for (number, before) in before.into_iter().enumerate() {
             let backup = backups.file(number.to_string());
             let restored = backups.file(format!("restored-{number}"));
@@ -202,7 +202,7 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
                     assert!(number > 0, "the first was complete: {error}");
                     assert!(!restored.exists());
                     let BackUpFailure::Open(reason) = &error.reason else {
-                        panic!("it is no store: {error}");
+                        panic!("expected an incomplete store: {error}");
                     };
                     match reason {
                         OpenError::Unfinished { .. } => {
@@ -214,7 +214,7 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
                             let files = files.unwrap_or_default();
                             assert!(files.keys().all(|name| name == "LOCK"), "{error}");
                         }
-                        other => panic!("it is no store: {other}"),
+                        other => panic!("expected an incomplete store: {other}"),
                     }
                 }
             }
@@ -226,7 +226,7 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
         let copy = backups.file("copy");
         view.back_up(&copy).expect("made");
         let also = DiskStore::open_read_only(directory.path());
-        also.expect("several may look at once");
+        also.expect("read-only opens can overlap");
         drop(view);
         assert!(contents(directory.path()) == files, "cycle {cycle}");
         check(&mut DiskStore::open(&copy).expect("opens"), acknowledged);
@@ -236,7 +236,7 @@ fn a_backup_that_a_crash_interrupts_is_none_and_looking_changes_nothing() {
 
 // Guarantees: G6
 #[test]
-fn a_copy_is_refused_where_something_is_and_from_what_is_no_whole_store() {
+fn copy_refuses_a_non_empty_target_and_an_invalid_source() {
     let source = TempDir::new("source");
     let other = TempDir::new("other");
     let mut store = DiskStore::open(source.path()).expect("opens");
@@ -252,12 +252,12 @@ fn a_copy_is_refused_where_something_is_and_from_what_is_no_whole_store() {
     };
     fs::write(other.file("notes"), "mine").expect("written");
     let before = contents(other.path());
-    let error = store.back_up(other.path()).expect_err("something is there");
+    let error = store.back_up(other.path()).expect_err("target not empty");
     assert!(matches!(&error.reason, BackUpFailure::Occupied { found } if found == "notes"));
     named(&error, source.path(), other.path());
     let error = store
         .back_up(source.path())
-        .expect_err("it is there itself");
+        .expect_err("the target is the source");
     assert!(matches!(error.reason, BackUpFailure::Occupied { .. }));
     assert!(contents(other.path()) == before);
 
@@ -303,11 +303,11 @@ fn a_copy_is_refused_where_something_is_and_from_what_is_no_whole_store() {
     );
     assert!(corrupt, "{error}");
     named(&error, source.path(), &new);
-    assert!(!new.exists(), "nothing is left of it");
+    assert!(!new.exists(), "the partial copy is removed");
 }
 
 #[test]
-fn what_lies_beside_a_store_is_copied_with_it_if_it_is_named() {
+fn listed_extra_files_are_copied_with_the_store() {
     let directory = TempDir::new("beside");
     let [backup, restored] = ["backup", "restored"].map(|name| directory.file(name));
     let store = DiskStore::open(directory.file("store")).expect("opens");
@@ -327,7 +327,7 @@ fn what_lies_beside_a_store_is_copied_with_it_if_it_is_named() {
 
 /// A monitor that polls the store's status must not prevent a service from starting.
 #[test]
-fn a_store_opens_while_others_keep_looking_into_it() {
+fn store_opens_while_others_poll_it_read_only() {
     let directory = TempDir::new("looked-into");
     let in_use = |error: &OpenError| matches!(error, OpenError::Locked { .. });
     drop(DiskStore::open(directory.path()).expect("creates"));

@@ -18,8 +18,7 @@ use {
     testkit::{ChildGuard, TempDir, test_command},
 };
 
-const TEST: &str =
-    "a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_room";
+const TEST: &str = "full_disk_allows_reads_and_reopening_and_writes_resume_with_space";
 /// Environment variable that tells a child process either to mount the small file system, or to
 /// write the entry of `LOADS` with the given index. It is unset in the parent.
 const ROLE: &str = "MOSAIK_FULL_DISK";
@@ -171,15 +170,15 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
 
     // Kill the writer while some commits are only in its journal, then use up all free space.
     write_and_kill(number, "0 ", 10, &mut acknowledged);
-    fs::remove_file(store.join("reserve")).expect("it was there");
+    fs::remove_file(store.join("reserve")).expect("the reserve file exists");
     let filled = fill(&filler);
     match load.open(&store) {
         Err(OpenError::NoSpace { needed_bytes, .. }) => {
             let file = OpenOptions::new().write(true).open(&filler);
-            let left = filled.checked_sub(needed_bytes).expect("it is not absurd");
+            let left = filled.checked_sub(needed_bytes).expect("fits the filler");
             file.and_then(|file| file.set_len(left)).expect("cut");
         }
-        opened => drop(opened.expect("nothing but room is missing")),
+        opened => drop(opened.expect("only NoSpace is expected")),
     }
     load.check(
         &mut load.open(&store).expect("there is room"),
@@ -197,10 +196,10 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
         .expect("cut");
     write_and_kill(number, "full", 20, &mut acknowledged);
     fill(&filler);
-    let mut opened = load.open(&store).expect("the store has kept room to open");
+    let mut opened = load.open(&store).expect("the reserve lets the store open");
     load.check(&mut opened, &acknowledged);
     let backup = disk.join("backup");
-    let error = opened.back_up(&backup).expect_err("there is no room");
+    let error = opened.back_up(&backup).expect_err("the disk is full");
     let is_full = matches!(error.reason, BackUpFailure::NoSpace { .. });
     assert!(is_full && !backup.exists(), "{error}");
 
@@ -209,7 +208,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
     let last = load.read(&mut opened, 0).expect("read");
     while let Err(error) = opened.write(load.batch(0, last + 1)) {
         assert!(matches!(error, StoreError::NoSpace { .. }), "{error}");
-        assert!(Instant::now() < deadline, "there is room again: {load:?}");
+        assert!(Instant::now() < deadline, "writes did not resume: {load:?}");
         // Writes fail immediately until the store's periodic check finds free space.
         thread::yield_now();
     }
@@ -221,7 +220,7 @@ fn on_full_disk(disk: &Path, number: usize, load: Load) {
 
 // Guarantees: G6
 #[test]
-fn a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_room() {
+fn full_disk_allows_reads_and_reopening_and_writes_resume_with_space() {
     let disk = env::temp_dir();
     match env::var(ROLE).as_deref() {
         Ok("disk") => {
@@ -254,7 +253,7 @@ fn a_store_on_a_full_disk_is_read_opens_again_and_takes_batches_when_there_is_ro
             let status = test_command(Some(unshare()), TEST)
                 .env(ROLE, "disk")
                 .status();
-            assert!(status.expect("there is unshare").success());
+            assert!(status.expect("unshare runs").success());
         }
     }
 }

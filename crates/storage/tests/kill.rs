@@ -56,7 +56,7 @@ fn write_and_kill(directory: &Path, acknowledgements: u64) -> [u64; GROUPS as us
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
+fn acknowledged_batches_survive_crashes_exactly_once() {
     let cycles = env::var("MOSAIK_CRASH_CYCLES")
         .ok()
         .and_then(|cycles| cycles.parse().ok());

@@ -92,8 +92,8 @@ impl Compact<'_> {
 
     fn slice(&mut self, bytes: &[u8]) {
         let end = self.len + bytes.len();
-        if let Some(room) = self.buffer.get_mut(self.len..end) {
-            room.copy_from_slice(bytes);
+        if let Some(target) = self.buffer.get_mut(self.len..end) {
+            target.copy_from_slice(bytes);
             self.len = end;
         } else {
             self.append();

@@ -15,10 +15,7 @@ fn sent<T: Datum>(value: &T) -> (Result<T, Unreadable>, bool) {
 }
 
 #[track_caller]
-#[allow(
-    clippy::needless_pass_by_value,
-    reason = "it is called with new values"
-)]
+#[allow(clippy::needless_pass_by_value, reason = "callers pass temporaries")]
 fn arrives<T: Datum + Debug + PartialEq>(value: T, is_compact: bool) {
     let (back, compact) = sent(&value);
     assert_eq!(back.as_ref(), Ok(&value));
@@ -56,7 +53,7 @@ enum Plain {
     Unit,
     New(u128),
     Pair(char, f32),
-    #[allow(clippy::option_option, reason = "some types have it")]
+    #[allow(clippy::option_option, reason = "tests nested options")]
     Named {
         inner: Option<Option<()>>,
     },
@@ -99,7 +96,7 @@ mod octets {
 
 // Guarantees: S1
 #[test]
-fn every_kind_of_type_that_serde_derives_arrives() {
+fn all_serde_representations_round_trip() {
     arrives(
         serde_json::json!({"a": [1, -2, 2.5, null, true, "x"], "b": {}}),
         false,
@@ -141,7 +138,7 @@ fn every_kind_of_type_that_serde_derives_arrives() {
 
 // Guarantees: S1
 #[test]
-fn what_a_type_cannot_read_back_is_refused() {
+fn values_that_cannot_be_decoded_fail_to_encode() {
     #[derive(Debug, Serialize, Deserialize)]
     #[serde(untagged)]
     enum Wide {
@@ -166,7 +163,7 @@ fn what_a_type_cannot_read_back_is_refused() {
 }
 
 #[test]
-fn a_type_that_writes_something_else_than_it_reads_by_position_is_written_with_names() {
+fn asymmetric_serde_types_use_the_named_encoding() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Once {
         #[serde(skip_serializing, default)]
@@ -200,7 +197,7 @@ fn a_type_that_writes_something_else_than_it_reads_by_position_is_written_with_n
 }
 
 #[test]
-fn a_type_that_is_only_written_is_sent_as_it_is() {
+fn serialize_only_types_are_encoded_unchanged() {
     #[derive(Debug)]
     struct Out;
 
@@ -235,7 +232,7 @@ impl Serialize for Mostly {
 }
 
 #[test]
-fn sequences_of_bytes_are_written_as_postcard_writes_them() {
+fn byte_sequences_match_postcard() {
     #[derive(Clone, Copy, Serialize)]
     struct Octet(u8);
     fn is_same<T: Serialize + 'static>(value: &T) {
@@ -255,7 +252,7 @@ fn sequences_of_bytes_are_written_as_postcard_writes_them() {
 }
 
 #[test]
-fn data_that_look_like_the_marker_stay_data() {
+fn values_starting_with_the_marker_round_trip() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Key([u8; 9]);
     let mut key = [7; 9];
@@ -267,7 +264,7 @@ fn data_that_look_like_the_marker_stay_data() {
 
 /// The encoding that includes field names is stored on disk, so its bytes must never change.
 #[test]
-fn the_named_encoding_stays_what_it_is() {
+fn named_encoding_is_stable() {
     let value = Skip {
         note: None,
         a: 5,
@@ -299,7 +296,7 @@ type Everything = (
 
 proptest! {
     #[test]
-    fn the_compact_encoding_is_that_of_postcard(value in any::<Everything>()) {
+    fn compact_encoding_matches_postcard(value in any::<Everything>()) {
         let bytes = value.encode().unwrap();
         prop_assert_eq!(&bytes, &try_serialize(&value).unwrap());
         prop_assert_eq!(Everything::decode(&bytes).unwrap(), value);
@@ -314,7 +311,7 @@ proptest! {
 
     // Guarantees: N1
     #[test]
-    fn hostile_bytes_neither_panic_nor_take_more_than_they_are_worth(
+    fn decoding_arbitrary_bytes_never_panics(
         bytes in proptest::collection::vec(prop_oneof![0u8..20, any::<u8>()], 0..300),
     ) {
         let named = [&MARKER[..], &bytes].concat();
@@ -331,7 +328,7 @@ proptest! {
 }
 
 #[test]
-fn a_huge_sequence_of_nothing_is_refused() {
+fn huge_sequence_of_zero_sized_values_is_refused() {
     let shape = Vec::<()>::shape().unwrap();
     let bytes = try_serialize(&u64::MAX).unwrap();
     assert!(Vec::<()>::decode_from(Some(&shape), &bytes).is_err());
@@ -339,7 +336,7 @@ fn a_huge_sequence_of_nothing_is_refused() {
 
 // Guarantees: N1
 #[test]
-fn deep_nesting_is_refused_before_the_stack_ends() {
+fn deep_nesting_is_refused_without_stack_overflow() {
     let some = [&MARKER[..], &vec![4; 100_000]].concat();
     assert!(serde_json::Value::decode(&some).is_err());
     let lists = [&MARKER[..], &vec![12; 100_000]].concat();
@@ -348,7 +345,7 @@ fn deep_nesting_is_refused_before_the_stack_ends() {
 }
 
 #[test]
-fn what_carries_data_of_another_type_carries_their_encoding() {
+fn encoded_round_trips_self_describing_values() {
     let carried = Encoded(serde_json::json!({"a": 1}));
     let bytes = carried.encode().unwrap();
     assert_eq!(Encoded::decode(&bytes).unwrap(), carried);

@@ -5,7 +5,7 @@ use {
 };
 
 fn shape<T: Datum>() -> Arc<Shape> {
-    Shape::of::<T>().expect("it has a shape")
+    Shape::of::<T>().expect("the type has a shape")
 }
 
 /// Encodes a `W` and decodes it as an `R`, using the shapes of both types.
@@ -54,7 +54,7 @@ fn v1() -> V1 {
 }
 
 #[test]
-fn versions_of_a_type_read_each_other_by_name() {
+fn fields_are_matched_by_name_across_type_versions() {
     let (site, celsius) = ("oslo".to_owned(), 20.5);
     let humidity = 0.0;
     let v2 = V2 {
@@ -110,7 +110,7 @@ fn a_variant_is_found_by_its_name() {
 }
 
 #[test]
-fn whoever_takes_anything_reads_every_stream() {
+fn json_values_can_read_any_shape() {
     use serde_json::{Value, json};
     assert_eq!(read(&v1()), Ok(json!({"celsius": 20.5, "site": "oslo"})));
     assert_eq!(read(&Command::Add { n: 1 }), Ok(json!({"Add": {"n": 1}})));
@@ -130,7 +130,7 @@ fn whoever_takes_anything_reads_every_stream() {
 }
 
 #[test]
-fn text_and_bytes_read_each_other() {
+fn text_and_bytes_are_interchangeable() {
     assert_eq!(read(&"text".to_owned()), Ok(Bytes::from("text")));
     assert_eq!(read(&"text".to_owned()), Ok(b"text".to_vec()));
     assert_eq!(read(&Bytes::from("text")), Ok("text".to_owned()));
@@ -141,7 +141,7 @@ fn text_and_bytes_read_each_other() {
 
 // Guarantees: S1
 #[test]
-fn types_that_differ_are_told_by_the_names_of_what_differs() {
+fn mismatch_errors_name_the_differing_fields() {
     #[derive(Serialize, Deserialize)]
     struct Other {
         celsius: u32,
@@ -170,7 +170,7 @@ fn types_that_differ_are_told_by_the_names_of_what_differs() {
 }
 
 #[test]
-fn a_number_is_read_as_another_type_where_it_stays_the_same() {
+fn numbers_convert_only_losslessly() {
     assert_eq!(read(&7u32), Ok(7u64));
     assert_eq!(read(&7u32), Ok(7i64));
     assert_eq!(read(&-7i32), Ok(-7f64));
@@ -181,7 +181,7 @@ fn a_number_is_read_as_another_type_where_it_stays_the_same() {
 }
 
 #[test]
-fn types_that_contain_themselves_have_a_shape() {
+fn recursive_types_have_a_shape() {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     struct Tree {
         name: String,
@@ -224,7 +224,7 @@ fn types_that_contain_themselves_have_a_shape() {
 /// Deriving a shape deserializes made-up values. These types reject invalid values, which must not
 /// keep the fields after them from being discovered.
 #[test]
-fn what_follows_a_type_that_is_particular_is_known() {
+fn fields_after_validating_types_are_discovered() {
     use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
     type Particular = (NonZeroU8, SocketAddr, Duration, crate::Digest, [u8; 32], u8);
     let shape = shape::<Particular>();
@@ -232,7 +232,7 @@ fn what_follows_a_type_that_is_particular_is_known() {
 }
 
 #[test]
-fn a_shape_that_refers_to_nothing_is_refused() {
+fn dangling_empty_and_oversized_shapes_are_refused() {
     let dangling = Shape {
         nodes: vec![Node::Option(1)],
     };
@@ -259,7 +259,7 @@ fn hostile_shapes_are_compared_within_bounds() {
 
 proptest! {
     #[test]
-    fn what_is_sent_is_read_with_its_shape(
+    fn values_decode_into_wider_types(
         value in any::<(Vec<(u32, String)>, Option<i64>, BTreeMap<String, [bool; 2]>, char, u128)>(),
     ) {
         type Wider = (Vec<(u64, String)>, Option<i128>, HashMap<String, Vec<bool>>, String, u128);

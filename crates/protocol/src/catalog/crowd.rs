@@ -60,7 +60,7 @@ const MAX_LEGACY_PEERS: usize = 1_024;
 
 /// The state with which a node maintains its partial view of a large network.
 #[derive(Debug)]
-pub(super) struct Crowd {
+pub(super) struct PartialView {
     pub(super) is_on: bool,
     /// Whether a peer has sent `CompareShared`, which implies that the network is large. This node
     /// checks that claim against its own size estimate before it switches to a partial view.
@@ -88,7 +88,7 @@ pub(super) struct Crowd {
     legacy: BTreeSet<NodeKey>,
 }
 
-impl Crowd {
+impl PartialView {
     pub(super) fn new(secret: Digest, crowd_above: usize) -> Self {
         Self {
             is_on: false,
@@ -191,7 +191,7 @@ impl<A: Authority> Catalog<A> {
     /// Returns whether the network is so large that this node keeps only a partial view: the peers
     /// that share a topic with it, and a few others.
     pub const fn is_in_crowd(&self) -> bool {
-        self.crowd.is_on
+        self.view.is_on
     }
 
     /// Returns an estimate of the number of nodes in the network.
@@ -215,20 +215,20 @@ impl<A: Authority> Catalog<A> {
 
     /// Returns whether `peer` belongs on this node's failure detection rings.
     pub(super) fn belongs_on_rings(&self, peer: &NodeKey) -> bool {
-        !self.crowd.is_on || self.is_topic_peer(self.topics_of(peer))
+        !self.view.is_on || self.is_topic_peer(self.topics_of(peer))
     }
 
     fn keeps(&self, peer: &NodeKey, topics: &[Topic]) -> bool {
         *peer == self.config.me
             || self.is_topic_peer(topics)
-            || self.crowd.fed.contains(peer)
-            || self.crowd.sample.contains_key(&self.crowd.rank(peer))
+            || self.view.fed.contains(peer)
+            || self.view.sample.contains_key(&self.view.rank(peer))
             || landmark_position(peer) <= self.store.last_landmark()
     }
 
     pub(super) fn should_store(&self, record: &Record) -> bool {
         let peer = &record.peer;
-        !self.crowd.is_on || self.crowd.would_sample(peer) || self.keeps(peer, &record.topics)
+        !self.view.is_on || self.view.would_sample(peer) || self.keeps(peer, &record.topics)
     }
 
     /// Returns whether to request an entry that a peer listed while comparing catalogs on `topics`.
@@ -241,9 +241,9 @@ impl<A: Authority> Catalog<A> {
     /// Returns the peers that this node monitors.
     pub(super) fn watched(&self) -> BTreeSet<NodeKey> {
         let (rings, me) = (&self.detector.rings, self.config.me);
-        if self.crowd.is_on {
+        if self.view.is_on {
             let of = |peer: &NodeKey| self.topics_of(peer);
-            rings.monitored_in_each(me, &self.crowd.shared_topics, of, RINGS)
+            rings.monitored_in_each(me, &self.view.shared_topics, of, RINGS)
         } else {
             rings.monitored_by(me)
         }
@@ -252,9 +252,9 @@ impl<A: Authority> Catalog<A> {
     /// Returns the peers that monitor this node.
     pub(super) fn watchers(&self) -> BTreeSet<NodeKey> {
         let (rings, me) = (&self.detector.rings, self.config.me);
-        if self.crowd.is_on {
+        if self.view.is_on {
             let of = |peer: &NodeKey| self.topics_of(peer);
-            rings.monitors_in_each(me, &self.crowd.shared_topics, of)
+            rings.monitors_in_each(me, &self.view.shared_topics, of)
         } else {
             rings.monitors_of(me)
         }
@@ -263,7 +263,7 @@ impl<A: Authority> Catalog<A> {
     /// Returns whether gossip about peer `about` is relevant to peer `to`, going by their topics.
     pub(super) fn concerns(&self, about: &NodeKey, to: &NodeKey) -> bool {
         let about = self.topics_of(about);
-        !self.crowd.is_on || about.is_empty() || share(about, self.topics_of(to))
+        !self.view.is_on || about.is_empty() || share(about, self.topics_of(to))
     }
 
     /// Handles a peer's implicit claim that the network is large.
@@ -271,9 +271,9 @@ impl<A: Authority> Catalog<A> {
     /// In a large network, this node may never discover enough peers to notice the size by itself.
     /// It therefore trusts the claim enough to broadcast its topics, which finds the peers that
     /// share them. A false claim only wastes a few broadcasts.
-    pub(super) fn crowd_claimed(&mut self, now: Instant, out: &mut Outputs) {
+    pub(super) fn large_network_claimed(&mut self, now: Instant, out: &mut Outputs) {
         if self.is_small() {
-            self.crowd.is_claimed = true;
+            self.view.is_claimed = true;
             self.plan_call(now);
         }
         self.update_view_mode(now, out);
@@ -281,7 +281,7 @@ impl<A: Authority> Catalog<A> {
 
     /// Returns whether this node keeps a full view and no peer has reported a large network.
     pub(super) const fn is_small(&self) -> bool {
-        !self.crowd.is_on && !self.crowd.is_claimed
+        !self.view.is_on && !self.view.is_claimed
     }
 
     /// Switches between keeping all entries (small network) and only some (large network).
@@ -290,25 +290,25 @@ impl<A: Authority> Catalog<A> {
     /// that it already knows most nodes.
     pub(super) fn update_view_mode(&mut self, now: Instant, out: &mut Outputs) {
         let (limit, known) = (self.config.limits.crowd_above, self.len());
-        if self.crowd.is_on {
+        if self.view.is_on {
             if self.store.network_size() < limit / 2 {
-                self.leave_crowd(now);
+                self.leave_partial_view(now);
             }
         } else if known > limit {
-            self.enter_crowd(now, out);
-        } else if self.crowd.is_claimed {
+            self.enter_partial_view(now, out);
+        } else if self.view.is_claimed {
             let size = self.store.network_size();
             if size >= limit / 2 && size > known + known / 2 {
-                self.enter_crowd(now, out);
+                self.enter_partial_view(now, out);
             }
         }
     }
 
-    fn enter_crowd(&mut self, now: Instant, out: &mut Outputs) {
-        self.crowd.is_on = true;
+    fn enter_partial_view(&mut self, now: Instant, out: &mut Outputs) {
+        self.view.is_on = true;
         let round = self.round();
-        self.crowd.next_round = now + self.prng.jittered(round, 0.5);
-        if !self.crowd.is_claimed {
+        self.view.next_round = now + self.prng.jittered(round, 0.5);
+        if !self.view.is_claimed {
             self.plan_call(now);
         }
         let peers: Vec<_> = self.store.up().keys().copied().collect();
@@ -322,22 +322,22 @@ impl<A: Authority> Catalog<A> {
 
     /// Schedules the first topic broadcast after learning that the network is large.
     fn plan_call(&mut self, now: Instant) {
-        self.crowd.next_call = now + self.prng.jittered(CALL_BACKOFF_MIN, 0.25);
-        self.crowd.called = self.own_topics().iter().copied().collect();
+        self.view.next_call = now + self.prng.jittered(CALL_BACKOFF_MIN, 0.25);
+        self.view.called = self.own_topics().iter().copied().collect();
         let fits = |own: &Slot| self.config.fits_gossip(own.record.bytes.len());
         // Broadcast again now if the last broadcast may have reached no neighbour, or if the entry
         // was too large and only an announcement without topics went out.
         let last = self.last_broadcast;
-        let is_told = last.is_some_and(|last| now.since(last) > DELIVERED_AFTER);
-        if self.broadcast_due.is_some() || !is_told || !self.own().is_none_or(fits) {
-            self.crowd.call_at(now);
+        let is_delivered = last.is_some_and(|last| now.since(last) > DELIVERED_AFTER);
+        if self.broadcast_due.is_some() || !is_delivered || !self.own().is_none_or(fits) {
+            self.view.call_at(now);
         }
     }
 
-    fn leave_crowd(&mut self, now: Instant) {
-        self.crowd.is_on = false;
-        self.crowd.is_claimed = false;
-        self.crowd.sample.clear();
+    fn leave_partial_view(&mut self, now: Instant) {
+        self.view.is_on = false;
+        self.view.is_claimed = false;
+        self.view.sample.clear();
         self.update_rings();
         self.syncs.hurry(now);
     }
@@ -345,7 +345,7 @@ impl<A: Authority> Catalog<A> {
     /// Returns the interval between sample refreshes, so that each sampled entry is refreshed twice
     /// per `purge_after`.
     fn round(&self) -> Duration {
-        self.config.purge_after / (2 * self.crowd.max_sample as u32)
+        self.config.purge_after / (2 * self.view.max_sample as u32)
     }
 
     /// Adds a new or changed `peer` to the failure detector's rings, or removes it from them.
@@ -369,7 +369,7 @@ impl<A: Authority> Catalog<A> {
 
     /// Recomputes which of this node's topics any peer shares, for choosing the peers to monitor.
     pub(super) fn update_shared_topics(&mut self) {
-        if !self.crowd.is_on {
+        if !self.view.is_on {
             return;
         }
         let me = self.config.me;
@@ -383,7 +383,7 @@ impl<A: Authority> Catalog<A> {
                 shared_topics.extend(common(own, &slot.record.topics));
             }
         }
-        self.crowd.shared_topics = shared_topics.into_iter().collect();
+        self.view.shared_topics = shared_topics.into_iter().collect();
     }
 
     /// Considers `peer` for the random sample of peers, unless its entry is kept anyway. Returns
@@ -392,10 +392,10 @@ impl<A: Authority> Catalog<A> {
         let is_other = peer == self.config.me
             || self.is_topic_peer(self.topics_of(&peer))
             || landmark_position(&peer) <= self.store.last_landmark();
-        if is_other || !self.crowd.would_sample(&peer) {
+        if is_other || !self.view.would_sample(&peer) {
             return None;
         }
-        self.crowd.add_to_sample(peer)
+        self.view.add_to_sample(peer)
     }
 
     /// Fits a newly discovered peer into the partial view and drops the entries that it displaces.
@@ -441,10 +441,10 @@ impl<A: Authority> Catalog<A> {
             return reason;
         }
         if carried.entry.len() <= self.config.max_gossip_bytes() {
-            self.crowd.recent.retain(|(peer, _)| *peer != record.peer);
-            self.crowd.recent.push_back((record.peer, carried.clone()));
-            if self.crowd.recent.len() > MAX_RECENT {
-                self.crowd.recent.pop_front();
+            self.view.recent.retain(|(peer, _)| *peer != record.peer);
+            self.view.recent.push_back((record.peer, carried.clone()));
+            if self.view.recent.len() > MAX_RECENT {
+                self.view.recent.pop_front();
             }
         }
         Refusal::OfNoInterest
@@ -454,14 +454,14 @@ impl<A: Authority> Catalog<A> {
     /// otherwise to topic peers only.
     pub(super) fn publish_change(&mut self, now: Instant, out: &mut Outputs) {
         let Some(own) = self.own() else { return };
-        let is_new = |topic| !self.crowd.called.contains(topic);
+        let is_new = |topic| !self.view.called.contains(topic);
         let has_new_topic = own.record.topics.iter().any(is_new);
         let bytes = own.record.bytes.clone();
-        if has_new_topic && self.crowd.may_call() <= now {
+        if has_new_topic && self.view.may_call() <= now {
             return self.call(now, out);
         }
         if has_new_topic {
-            self.crowd.call_at(self.crowd.may_call());
+            self.view.call_at(self.view.may_call());
         }
         let gossip = if self.config.fits_gossip(bytes.len()) {
             Some(Gossip::Entry(bytes))
@@ -491,13 +491,13 @@ impl<A: Authority> Catalog<A> {
             }
         }
         self.counters.calls += 1;
-        self.crowd.must_call = false;
-        self.crowd.called = topics.iter().copied().collect();
-        if self.crowd.calls.len() >= MAX_CALLS {
-            self.crowd.calls.pop_front();
+        self.view.must_call = false;
+        self.view.called = topics.iter().copied().collect();
+        if self.view.calls.len() >= MAX_CALLS {
+            self.view.calls.pop_front();
         }
-        self.crowd.calls.push_back(now);
-        self.crowd.next_call = now + self.prng.jittered(CALL_BACKOFF_MIN, 0.25);
+        self.view.calls.push_back(now);
+        self.view.next_call = now + self.prng.jittered(CALL_BACKOFF_MIN, 0.25);
     }
 
     /// Returns whether this node has any of `topics`.
@@ -511,7 +511,7 @@ impl<A: Authority> Catalog<A> {
     pub(super) fn answer_call(&mut self, now: Instant, caller: NodeKey, out: &mut Outputs) {
         self.update_shared_topics();
         let of = |peer: &NodeKey| self.topics_of(peer);
-        let (rings, shared_topics) = (&self.detector.rings, &self.crowd.shared_topics);
+        let (rings, shared_topics) = (&self.detector.rings, &self.view.shared_topics);
         let next = rings.monitored_in_each(self.config.me, shared_topics, of, ANSWERING_RINGS);
         if next.contains(&caller) {
             self.open_sync(now, caller, false, out);
@@ -531,31 +531,31 @@ impl<A: Authority> Catalog<A> {
     }
 
     /// Runs the topic broadcasts and sample refreshes that are due.
-    pub(super) fn run_crowd(&mut self, now: Instant, out: &mut Outputs) {
+    pub(super) fn run_partial_view(&mut self, now: Instant, out: &mut Outputs) {
         if self.is_small() {
             return;
         }
-        if self.crowd.next_call <= now {
-            let may_call = self.crowd.may_call();
-            if self.crowd.must_call && may_call > now {
-                self.crowd.next_call = may_call;
+        if self.view.next_call <= now {
+            let may_call = self.view.may_call();
+            if self.view.must_call && may_call > now {
+                self.view.next_call = may_call;
             } else {
-                let is_again = !self.crowd.must_call;
+                let is_again = !self.view.must_call;
                 if !is_again || (may_call <= now && self.has_lowest_key_in_a_topic()) {
                     self.call(now, out);
                 }
-                self.crowd.backoff = if is_again {
-                    (self.crowd.backoff * 4).min(CALL_BACKOFF_MAX)
+                self.view.backoff = if is_again {
+                    (self.view.backoff * 4).min(CALL_BACKOFF_MAX)
                 } else {
                     CALL_BACKOFF_MIN
                 };
-                self.crowd.next_call = now + self.prng.jittered(self.crowd.backoff, 0.25);
-                self.crowd.must_call = false;
+                self.view.next_call = now + self.prng.jittered(self.view.backoff, 0.25);
+                self.view.must_call = false;
             }
         }
-        if self.crowd.is_on && self.crowd.next_round <= now {
+        if self.view.is_on && self.view.next_round <= now {
             let round = self.round();
-            self.crowd.next_round = now + self.prng.jittered(round, 0.25);
+            self.view.next_round = now + self.prng.jittered(round, 0.25);
             self.prune_view(out);
             self.refresh_sample(out);
             self.update_view_mode(now, out);
@@ -564,12 +564,12 @@ impl<A: Authority> Catalog<A> {
 
     /// Refreshes one sampled entry. If the sample is under half full, asks a random peer for more.
     fn refresh_sample(&mut self, out: &mut Outputs) {
-        let next = self.crowd.next_to_ask();
+        let next = self.view.next_to_ask();
         if let Some(slot) = next.and_then(|peer| self.store.up().get(&peer)) {
             let (peer, version) = (slot.record.peer, slot.record.version);
             self.send(peer, &Message::Pull(vec![Request { peer, version }]), out);
         }
-        if self.crowd.sample.len() >= self.crowd.max_sample / 2 {
+        if self.view.sample.len() >= self.view.max_sample / 2 {
             return;
         }
         let others: Vec<_> = self.store.up().keys().copied().collect();
@@ -617,11 +617,11 @@ impl<A: Authority> Catalog<A> {
     }
 
     fn send_sample(&mut self, to: NodeKey, out: &mut Outputs) {
-        let kept = self.crowd.sample.values();
+        let kept = self.view.sample.values();
         let kept = kept.filter_map(|peer| Some(self.store.up().get(peer)?.carried()));
         let mut entries: Vec<_> = kept.collect();
         // Also draw from recently discarded entries, so that joining nodes get different peers.
-        let recent = self.crowd.recent.iter().map(|(_, carried)| carried.clone());
+        let recent = self.view.recent.iter().map(|(_, carried)| carried.clone());
         entries.extend(recent);
         let mut given = Vec::new();
         let mut bytes = 0;
@@ -641,7 +641,7 @@ impl<A: Authority> Catalog<A> {
     /// Syncs with a `peer` whose software is too old for `CompareShared`: offers the entries that
     /// share a topic with it, and requests its announcement. Returns `false` for any other peer.
     pub(super) fn sync_legacy(&mut self, peer: NodeKey, out: &mut Outputs) -> bool {
-        if !self.crowd.legacy.contains(&peer) {
+        if !self.view.legacy.contains(&peer) {
             return false;
         }
         let Some(slot) = self.store.up().get(&peer) else {
@@ -671,8 +671,8 @@ impl<A: Authority> Catalog<A> {
 
     /// Drops an unreachable peer from the sample, so that another can replace it.
     pub(super) fn sample_unreachable(&mut self, peer: &NodeKey, out: &mut Outputs) {
-        let is_sampled = self.crowd.sample.values().any(|sampled| sampled == peer);
-        if self.crowd.is_on && is_sampled && !self.belongs_on_rings(peer) {
+        let is_sampled = self.view.sample.values().any(|sampled| sampled == peer);
+        if self.view.is_on && is_sampled && !self.belongs_on_rings(peer) {
             self.forget(peer, out);
         }
     }
@@ -680,7 +680,7 @@ impl<A: Authority> Catalog<A> {
     /// Returns the few peers of the random sample that this node regularly syncs with. The same
     /// peers are chosen each time, so that connections are reused.
     pub(super) fn sample_partners(&self) -> BTreeSet<NodeKey> {
-        let sample = self.crowd.sample.values();
+        let sample = self.view.sample.values();
         sample.take(SAMPLE_PARTNERS).copied().collect()
     }
 

@@ -238,7 +238,7 @@ impl Detector {
         let (_, sent) = watch
             .outstanding
             .remove(at)
-            .expect("the position is within");
+            .expect("the position is in bounds");
         watch.loss -= watch.loss / 32.0;
         self.sample(peer, now.since(sent));
         self.heard(now, peer, prng);

@@ -44,7 +44,7 @@ impl Sum {
     }
 
     pub(super) fn subtract(&mut self, item: &ItemHash) {
-        assert!(self.count > 0, "an item that is taken out was put in");
+        assert!(self.count > 0, "removed an item that was never added");
         for (lane, value) in self.lanes.iter_mut().zip(item.0) {
             *lane = lane.wrapping_sub(value);
         }

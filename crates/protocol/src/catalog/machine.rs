@@ -3,7 +3,7 @@
 use {
     super::{
         clocks::Clocks,
-        crowd::Crowd,
+        crowd::PartialView,
         detector::Detector,
         io::{
             Config, ConfigError, Counters, Departure, Event, Input, LinkLoss, Output, Outputs,
@@ -74,7 +74,7 @@ pub struct Catalog<A> {
     pub(super) prng: Prng,
     pub(super) counters: Counters,
     pub(super) links: BTreeSet<NodeKey>,
-    pub(super) crowd: Crowd,
+    pub(super) view: PartialView,
     epoch: UnixMillis,
     /// Total time for which this node was stalled, for example by CPU starvation.
     stalled: Duration,
@@ -104,7 +104,7 @@ impl<A: Authority> Catalog<A> {
             authority,
             counters: Counters::default(),
             links: BTreeSet::new(),
-            crowd: Crowd::new(config.secret, config.limits.crowd_above),
+            view: PartialView::new(config.secret, config.limits.crowd_above),
             epoch: config.epoch,
             stalled: Duration::ZERO,
             lag: Lag::default(),
@@ -286,14 +286,14 @@ impl<A: Authority> Catalog<A> {
         let bytes = message.to_versioned().expect("messages are plain data");
         assert!(
             bytes.len() <= self.max_message_bytes(),
-            "messages are built within the bound"
+            "message exceeds the size limit"
         );
         out.push_back(Output::Send { peer, bytes });
     }
 
     /// Broadcasts `gossip`. Does nothing in a large network, where few nodes would need it.
     fn spread(&self, gossip: &Gossip, out: &mut Outputs) {
-        if !self.crowd.is_on {
+        if !self.view.is_on {
             Self::broadcast(gossip, out);
         }
     }
@@ -344,7 +344,7 @@ impl<A: Authority> Catalog<A> {
         ) {
             Ok(_) => {
                 self.left = false;
-                if self.crowd.is_on {
+                if self.view.is_on {
                     self.update_rings();
                 }
                 if first {
@@ -391,7 +391,7 @@ impl<A: Authority> Catalog<A> {
         if self.links.len() >= self.config.limits.connections || peer == self.config.me {
             return;
         }
-        let is_new = self.links.insert(peer) && !self.crowd.is_on;
+        let is_new = self.links.insert(peer) && !self.view.is_on;
         if is_new && !self.store.up().contains_key(&peer) && !self.left {
             self.open_sync(now, peer, false, out);
         }
@@ -424,7 +424,7 @@ impl<A: Authority> Catalog<A> {
         assert_eq!(
             refreshed,
             Ok(Merged::Refreshed),
-            "an own announcement is the newest"
+            "this node's new announcement must be its latest"
         );
         Some(announcement)
     }
@@ -440,9 +440,9 @@ impl<A: Authority> Catalog<A> {
         };
         let silence = before.map_or(0, |before| announcement.issued.0.saturating_sub(before.0));
         let may_be_purged = u128::from(silence) >= self.config.purge_after.as_millis();
-        if self.crowd.is_on {
+        if self.view.is_on {
             if may_be_purged {
-                self.crowd.call_at(now);
+                self.view.call_at(now);
             }
         } else if may_be_purged || self.len() <= SMALL_NETWORK_NODES {
             Self::broadcast(&Gossip::Announcement(announcement), out);
@@ -459,7 +459,7 @@ impl<A: Authority> Catalog<A> {
 
     /// Broadcasts this node's entry, or an announcement if the entry is too large for gossip.
     fn broadcast_own(&mut self, now: Instant, out: &mut Outputs) {
-        if self.crowd.is_on {
+        if self.view.is_on {
             return self.publish_change(now, out);
         }
         let Some(own) = self.own() else { return };
@@ -515,7 +515,7 @@ impl<A: Authority> Catalog<A> {
         self.counters.departed += 1;
         self.counters.down += u64::from(departure == Departure::Down);
         self.detector.forget(&peer);
-        self.crowd.departed(&peer);
+        self.view.departed(&peer);
         self.detector.rings.remove(peer);
         self.detector.members_changed = true;
         out.push_back(Output::Event(Event::Departed {
@@ -566,7 +566,7 @@ impl<A: Authority> Catalog<A> {
             if let Some(version) = visible {
                 // In a large network, this node receives announcements only from peers on its
                 // failure detection rings. Any other peer may be alive, so do not call it silent.
-                let departure = if self.crowd.is_on && !self.detector.rings.contains(&peer) {
+                let departure = if self.view.is_on && !self.detector.rings.contains(&peer) {
                     Departure::Stranger
                 } else {
                     Departure::Silent
@@ -575,7 +575,7 @@ impl<A: Authority> Catalog<A> {
             }
         }
         if !self.left {
-            self.run_crowd(now, out);
+            self.run_partial_view(now, out);
             self.run_detector(now, out);
             self.run_syncs(now, out);
         }
@@ -603,10 +603,10 @@ impl<A: Authority> Catalog<A> {
                 continue;
             };
             let suspicion = self.suspicion_of(slot);
-            let crowd = self.detector.reporters(&peer) >= 3;
+            let is_corroborated = self.detector.reporters(&peer) >= 3;
             self.detector.suspect(running, &suspicion);
             self.counters.suspicions += 1;
-            if !crowd {
+            if !is_corroborated {
                 self.spread(&Gossip::Suspicion(suspicion), out);
                 self.flood(None, &peer, &Gossip::Suspicion(suspicion), out);
                 self.send(peer, &Message::Direct(Gossip::Suspicion(suspicion)), out);
@@ -635,7 +635,7 @@ impl<A: Authority> Catalog<A> {
             let detection = self.detector.next_deadline();
             // The clock of `detector` and `pulls` stops while this process is stalled. Adding
             // `stalled` converts their deadlines to real time.
-            let others = self.syncs.next_deadline().min(self.crowd.next_deadline());
+            let others = self.syncs.next_deadline().min(self.view.next_deadline());
             (detection + self.stalled).min(others)
         };
         [
@@ -651,6 +651,6 @@ impl<A: Authority> Catalog<A> {
         ]
         .into_iter()
         .min()
-        .expect("there are deadlines")
+        .expect("the list of deadlines is not empty")
     }
 }

@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn who_handed_on_an_announcement_and_its_peer_are_asked_until_it_is_given_up() {
+    fn pull_retries_the_forwarder_and_the_author_then_gives_up() {
         let mut pulls = Pulls::new(MAX);
         let mut now = Instant::ZERO;
         assert!(pulls.add(now, key(9), VERSION, key(1), Claim::Announced));
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn one_source_takes_a_bounded_part_of_bounded_room() {
+    fn pulls_are_bounded_per_source_and_in_total() {
         let mut pulls = Pulls::new(MAX);
         let part = MAX / QUOTA_DIVISOR;
         for source in 0..4 {
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_take_turns_whatever_they_offer_and_when() {
+    fn sources_are_scheduled_fairly() {
         let mut pulls = Pulls::new(MAX);
         let now = Instant::ZERO;
         offer(&mut pulls, now, 1, 0..100);
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_deliver_has_offered_nothing_and_who_does_so_slowly_has() {
+    fn offers_are_dropped_for_silent_sources_but_not_slow_ones() {
         let mut pulls = Pulls::new(MAX);
         let mut now = Instant::ZERO;
         offer(&mut pulls, now, 1, 0..100);
@@ -381,13 +381,13 @@ mod tests {
             now += PULL_TIMEOUT / 4;
             pulls.done(now, &key(1_000 + n), VERSION, Some(key(2)));
         }
-        assert!(!pulls.is_waiting_for(&key(99)), "it delivered nothing");
+        assert!(!pulls.is_waiting_for(&key(99)), "offer is dropped");
         assert!(pulls.is_waiting_for(&key(1_099)));
         assert_eq!(pulls.dropped, 100);
     }
 
     #[test]
-    fn an_entry_is_asked_of_one_source_at_a_time_and_a_lie_about_it_keeps_nobody_away() {
+    fn entry_is_pulled_from_one_source_at_a_time_and_false_offers_do_not_block_it() {
         let mut pulls = Pulls::new(MAX);
         let now = Instant::ZERO;
         offer(&mut pulls, now, 1, 7..8);

@@ -59,14 +59,14 @@ impl<A: Authority> Catalog<A> {
                 topics,
             } => {
                 let is_known = self.knows(&announcement.peer);
-                if self.crowd.is_on && !is_known && !self.is_called(&topics) {
+                if self.view.is_on && !is_known && !self.is_called(&topics) {
                     Err(Refusal::OfNoInterest)
                 } else {
                     self.take_announcement(now, route, &announcement, out)
                 }
             }
             Gossip::Announcement(announcement) => {
-                if self.crowd.is_on && route.broadcast && !self.knows(&announcement.peer) {
+                if self.view.is_on && route.broadcast && !self.knows(&announcement.peer) {
                     Err(Refusal::OfNoInterest)
                 } else {
                     self.take_announcement(now, route, &announcement, out)
@@ -105,7 +105,7 @@ impl<A: Authority> Catalog<A> {
             Ok(Merged::Discovered | Merged::Updated) | Err(Refusal::OfNoInterest)
         );
         let fits = self.config.fits_gossip(carried.entry.len());
-        if !self.crowd.is_on || route.broadcast || !is_new || !fits {
+        if !self.view.is_on || route.broadcast || !is_new || !fits {
             return outcome.map(drop);
         }
         let peer = self.authority.inspect(&carried.entry)?.peer;
@@ -137,11 +137,11 @@ impl<A: Authority> Catalog<A> {
             Ok(head) => head.peer,
             Err(fault) => return self.refuse(None, fault.into(), out),
         };
-        self.crowd.fed(peer, true);
+        self.view.fed(peer, true);
         if let Err(reason) = self.take_entry(now, route, &carried, out) {
             self.refuse(None, reason, out);
         }
-        self.crowd.fed(peer, self.store.up().contains_key(&peer));
+        self.view.fed(peer, self.store.up().contains_key(&peer));
     }
 
     /// Verifies and merges an entry. Returns its peer and the effect on the catalog.
@@ -215,7 +215,7 @@ impl<A: Authority> Catalog<A> {
         self.merged(now, &peer, merged, route, out);
         if has_new_topic
             && merged != Merged::Refreshed
-            && self.crowd.is_on
+            && self.view.is_on
             && self.belongs_on_rings(&peer)
         {
             self.answer_call(now, peer, out);
@@ -248,8 +248,8 @@ impl<A: Authority> Catalog<A> {
         // Rebroadcast a change that came directly from its author. The author's own broadcast may
         // have been lost for lack of gossip neighbours.
         let firsthand = !route.broadcast && route.from == Some(*peer);
-        let tells = firsthand && self.is_small();
-        if tells && matches!(merged, Merged::Discovered | Merged::Updated) {
+        let rebroadcasts = firsthand && self.is_small();
+        if rebroadcasts && matches!(merged, Merged::Discovered | Merged::Updated) {
             if self.config.fits_gossip(record.bytes.len()) {
                 Self::broadcast(&Gossip::Entry(record.bytes.clone()), out);
             }
@@ -262,14 +262,14 @@ impl<A: Authority> Catalog<A> {
                 self.counters.discovered += 1;
                 self.update_ring_member(*peer);
                 out.push_back(Output::Event(Event::Discovered(record)));
-                if self.crowd.is_on {
+                if self.view.is_on {
                     self.add_to_view(*peer, out);
                 } else {
                     self.update_view_mode(now, out);
                 }
             }
             Merged::Updated => {
-                if self.crowd.is_on {
+                if self.view.is_on {
                     self.update_ring_member(*peer);
                 }
                 self.counters.updated += 1;
@@ -345,7 +345,7 @@ impl<A: Authority> Catalog<A> {
                 let source = route.from.unwrap_or(peer);
                 // An entry that is too large for gossip spreads only through its announcement, so
                 // forward the announcement to the peers that share a topic with it.
-                if self.crowd.is_on && !route.broadcast && !self.pulls.is_waiting_for(&peer) {
+                if self.view.is_on && !route.broadcast && !self.pulls.is_waiting_for(&peer) {
                     let gossip = Gossip::Announcement(*announcement);
                     self.flood(route.from, &peer, &gossip, out);
                 }

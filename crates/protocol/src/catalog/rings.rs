@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn monitoring_is_mutual_knowledge_and_everyone_has_monitors() {
+    fn monitors_and_monitored_peers_agree() {
         for size in [2, 5, 7, 8, 50] {
             let mut rings = Rings::default();
             (0..size).for_each(|n| rings.insert(key(n)));

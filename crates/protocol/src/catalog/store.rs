@@ -476,7 +476,7 @@ impl Store {
             let (_, oldest) = self
                 .farewells_by_age
                 .pop_first()
-                .expect("every farewell has an age");
+                .expect("`farewells_by_age` indexes every farewell");
             self.farewells.remove(&oldest);
             self.tombstones_dropped += 1;
         }
@@ -554,7 +554,7 @@ impl Store {
         self.sum.add(&slot.hash);
         self.positions.insert((slot.position, slot.record.peer));
         let replaced = self.up.insert(slot.record.peer, slot);
-        assert!(replaced.is_none(), "a slot is taken before it is replaced");
+        assert!(replaced.is_none(), "the old slot must be removed first");
     }
 
     fn take(&mut self, peer: &NodeKey) {

@@ -173,7 +173,7 @@ fn summary(store: &Store) -> Summary {
     (entries.collect(), farewells.collect())
 }
 
-fn news() -> impl Strategy<Value = Op> {
+fn update_op() -> impl Strategy<Value = Op> {
     let numbers = (1u8..6, 0u8..5, 0u8..4, 0u16..1_000);
     prop_oneof![
         4 => numbers.clone().prop_map(|(peer, version, len, issued)| Op::Entry { peer, version, len, issued }),
@@ -184,7 +184,7 @@ fn news() -> impl Strategy<Value = Op> {
 
 fn any_op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        8 => news(),
+        8 => update_op(),
         1 => (1u8..6).prop_map(|peer| Op::Down { peer }),
         1 => (0u32..900_000).prop_map(|after| Op::Purge { after }),
     ]
@@ -194,7 +194,7 @@ proptest! {
     /// Reordered and repeated updates yield the same catalog, which matches the model.
     #[test]
     fn merging_is_commutative_and_idempotent(
-        (ops, shuffled) in vec(news(), 0..40).prop_flat_map(|ops| (Just(ops.clone()), Just(ops).prop_shuffle())),
+        (ops, shuffled) in vec(update_op(), 0..40).prop_flat_map(|ops| (Just(ops.clone()), Just(ops).prop_shuffle())),
     ) {
         let mut one = Store::new(&config(100, 10_000, 100));
         let mut two = Store::new(&config(100, 10_000, 100));
@@ -263,7 +263,7 @@ proptest! {
 }
 
 #[test]
-fn a_replay_does_not_bring_back_the_departed_but_a_new_version_does() {
+fn departed_peer_is_revived_by_a_new_version_but_not_a_replay() {
     let mut store = Store::new(&config(10, 1_000, 10));
     apply(
         &mut store,
@@ -294,7 +294,7 @@ fn a_replay_does_not_bring_back_the_departed_but_a_new_version_does() {
 }
 
 #[test]
-fn what_a_peer_said_before_it_went_down_does_not_bring_it_back() {
+fn old_announcements_do_not_revive_a_down_peer() {
     let mut store = Store::new(&config(10, 1_000, 10));
     apply(
         &mut store,
@@ -339,7 +339,7 @@ fn dates_too_far_ahead_or_too_old_are_refused() {
 }
 
 #[test]
-fn a_full_catalog_refuses_newcomers_but_not_updates_and_gives_up_the_down_first() {
+fn full_catalog_refuses_new_peers_accepts_updates_and_evicts_down_peers() {
     let mut store = Store::new(&config(2, 1_000, 10));
     assert!(store.admit(WALL, record(1, 1, 1), dated(0)).is_ok());
     assert!(store.admit(WALL, record(2, 1, 1), dated(0)).is_ok());

@@ -81,7 +81,7 @@ impl Syncs {
         sessions
             .chain([self.next])
             .min()
-            .expect("there is a next comparison")
+            .expect("a comparison is queued")
     }
 
     /// Resets the interval between comparisons to its minimum, because more changes are likely.
@@ -122,10 +122,10 @@ impl<A: Authority> Catalog<A> {
         requested: bool,
         out: &mut Outputs,
     ) {
-        if self.crowd.is_on && !requested && self.sync_legacy(peer, out) {
+        if self.view.is_on && !requested && self.sync_legacy(peer, out) {
             return;
         }
-        let topics = self.crowd.is_on.then(|| self.topics_with(&peer));
+        let topics = self.view.is_on.then(|| self.topics_with(&peer));
         self.open(now, peer, requested, topics, out);
     }
 
@@ -232,7 +232,7 @@ impl<A: Authority> Catalog<A> {
             live
         });
         for peer in silent {
-            self.crowd.set_legacy(peer, true);
+            self.view.set_legacy(peer, true);
             self.sync_legacy(peer, out);
         }
         while self.syncs.requested() < MAX_REQUESTED
@@ -270,8 +270,8 @@ impl<A: Authority> Catalog<A> {
         let growing = self.syncs.pace < self.config.sync_interval;
         let mut partners = self.watched();
         partners.extend(self.watchers());
-        if self.crowd.is_on {
-            return self.choose_in_crowd(partners, growing);
+        if self.view.is_on {
+            return self.choose_in_partial_view(partners, growing);
         }
         let linked = growing || self.prng.below(LINKED_EVERY) == 0;
         if partners.is_empty() || (linked && !self.links.is_empty()) {
@@ -287,7 +287,7 @@ impl<A: Authority> Catalog<A> {
     /// Picks the peer to compare catalogs with in a large network: with equal probability, one of
     /// `topic_peers` or one from a random sample. Prefers `topic_peers` while the catalog is
     /// `growing`.
-    fn choose_in_crowd(
+    fn choose_in_partial_view(
         &mut self,
         topic_peers: BTreeSet<NodeKey>,
         growing: bool,
@@ -317,7 +317,7 @@ impl<A: Authority> Catalog<A> {
                 .down()
                 .keys()
                 .nth(chosen)
-                .expect("the position is within");
+                .expect("the position is in bounds");
             out.push_back(Output::Probe {
                 peer,
                 nonce: self.prng.next(),
@@ -358,7 +358,7 @@ impl<A: Authority> Catalog<A> {
                 opener: true,
                 ranges,
                 ..
-            } if self.crowd.is_on => self.answer_newcomer(now, from, session, &ranges, out),
+            } if self.view.is_on => self.answer_newcomer(now, from, session, &ranges, out),
             Message::Compare {
                 session,
                 opener,
@@ -374,8 +374,8 @@ impl<A: Authority> Catalog<A> {
                 ranges,
                 ages,
             } => {
-                self.crowd.set_legacy(from, false);
-                self.crowd_claimed(now, out);
+                self.view.set_legacy(from, false);
+                self.large_network_claimed(now, out);
                 topics.sort_unstable();
                 self.compare(now, from, Some(topics), session, opener, ranges, ages, out);
             }

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn one_reporter_takes_a_bounded_part_of_bounded_room() {
+    fn reports_are_bounded_per_reporter_and_in_total() {
         let mut unproven = Unproven::default();
         let mut keep = |reporter: u8, peer: u8| {
             let route = Route::direct(key(reporter));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn ever_newer_claims_gain_no_time() {
+    fn newer_reports_do_not_extend_the_deadline() {
         let mut unproven = Unproven::default();
         let route = Route::direct(key(1));
         for step in 0..4 {

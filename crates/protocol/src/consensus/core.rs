@@ -260,7 +260,7 @@ impl Core {
                 }
             }
             Input::StorageFailed => {
-                self.say_farewell(out);
+                self.send_farewell(out);
                 self.stop("the store has failed", out);
             }
             Input::Propose(proposals) => self.propose(proposals, out),

@@ -7,15 +7,12 @@
 pub const MUTANTS: &[(&str, &str)] = &[
     (
         "quorum-from-links",
-        "a majority of the voters that are linked commits and elects",
+        "quorums are computed from the connected voters only",
     ),
-    (
-        "vote-not-stored",
-        "votes leave before, and without, being stored",
-    ),
+    ("vote-not-stored", "votes are sent without being stored"),
     (
         "vote-forgotten-on-restart",
-        "a restarted member does not know whom it voted for",
+        "a restarted member forgets its vote",
     ),
     (
         "vote-ignores-log",
@@ -27,21 +24,21 @@ pub const MUTANTS: &[(&str, &str)] = &[
     ),
     (
         "skip-pre-vote",
-        "a member that hears no leader raises its term at once",
+        "a member skips the pre-vote and raises its term at once",
     ),
     (
         "vote-while-leader-lives",
-        "a live leader is no objection to a vote",
+        "votes are granted while the leader is alive",
     ),
     (
         "founded-by-few",
-        "a majority of those that a genesis names founds, however few it names",
+        "a majority of the genesis voters bootstraps, even below min_voters",
     ),
     ("count-observers", "observers count as voters"),
     ("count-learners", "learners count as voters"),
     (
         "two-changes-at-once",
-        "a membership change does not wait for the one before",
+        "a membership change starts before the previous one commits",
     ),
     (
         "change-before-own-term",
@@ -61,16 +58,13 @@ pub const MUTANTS: &[(&str, &str)] = &[
     ),
     (
         "one-asker-suffices",
-        "a follower's question proves that its leader leads, however many voters there are",
+        "one follower's read request confirms leadership in a group of any size",
     ),
     (
         "read-before-own-term",
-        "a new leader answers strong reads before it knows what is committed",
+        "a new leader serves strong reads before committing in its term",
     ),
-    (
-        "window-dropped",
-        "snapshots do not carry the applied operations",
-    ),
+    ("window-dropped", "snapshots omit the deduplication window"),
     (
         "snapshot-over-newer",
         "an old snapshot replaces a newer log",
@@ -81,11 +75,11 @@ pub const MUTANTS: &[(&str, &str)] = &[
     ),
     (
         "truncate-on-reorder",
-        "an older append that arrives late cuts the log back",
+        "a reordered append truncates the log",
     ),
     (
         "append-without-prev",
-        "appends are taken without checking what they follow",
+        "appends are accepted without checking the previous entry",
     ),
     (
         "forward-applied-twice",
@@ -93,15 +87,15 @@ pub const MUTANTS: &[(&str, &str)] = &[
     ),
     (
         "merge-loses-last",
-        "a lineage that gives way forgets its last command",
+        "the loser of a merge drops its last command",
     ),
     (
         "merge-without-seal",
-        "a lineage gives way without ending its log first",
+        "a lineage merges without sealing its log first",
     ),
     (
         "merge-applied-twice",
-        "commands of a merged lineage are appended as often as they come",
+        "resubmitted commands are not deduplicated",
     ),
     (
         "transfer-without-catch-up",
@@ -109,63 +103,63 @@ pub const MUTANTS: &[(&str, &str)] = &[
     ),
     (
         "no-check-quorum",
-        "a leader that hears no majority goes on leading",
+        "a leader that loses its majority does not step down",
     ),
     (
         "commit-beyond-match",
-        "followers commit up to what the leader says, matching or not",
+        "followers adopt the leader's commit index beyond their matching entries",
     ),
     (
         "cut-log-gives-way",
-        "a lineage gives way though commands were cut off its log",
+        "a lineage yields in a merge although its commands were compacted",
     ),
     (
         "incarnation-ignored",
-        "messages to another incarnation are taken",
+        "messages to another incarnation are accepted",
     ),
     (
         "copy-counts-as-original",
-        "a member whose store was put back from a copy counts as what it was",
+        "a member restored from a copy keeps its incarnation",
     ),
     (
         "slow-clock-shuts-out",
-        "a member whose clock was not set is not told that it looks older than its former life",
+        "a member with a slow clock is not told that its new incarnation looks outdated",
     ),
     (
         "member-believes-those-behind",
-        "a member gives up its place when one that lags knows it in a former life of a higher number",
+        "a member drops its incarnation when a lagging peer reports an old, higher-numbered one",
     ),
     (
         "futile-term-shuts-out",
-        "a member that stood in vain for long does not believe a leader that it is one no more",
+        "a member with a high term from failed elections ignores that it was replaced",
     ),
     (
         "copy-ousts-original",
-        "a copy that runs beside a member takes its place while it answers",
+        "a duplicate replaces a member that still responds",
     ),
     (
         "copy-ousts-leader",
-        "a leader gives its own place to a copy that runs beside it",
+        "a leader lets its own duplicate replace it",
     ),
     (
         "founder-waits-for-the-gone",
-        "a founder waits for a member that has become another one elsewhere",
+        "a founder waits for a member that has a new incarnation elsewhere",
     ),
     (
         "replaced-by-one-majority",
-        "a replacement takes a majority of the new voters only",
+        "a replacement needs a majority of the new voters only",
     ),
     (
         "losses-unnoticed",
-        "a leader goes on counting a member that has lost what it acknowledged",
+        "a leader still counts a member that lost acknowledged entries",
     ),
     (
         "apply-uncommitted",
-        "entries are handed out as soon as they are stored",
+        "entries are applied before they are committed",
     ),
     (
         "found-beside-state",
-        "a newcomer founds an empty group beside a lineage without a leader",
+        "a new node bootstraps an empty group although a leaderless lineage exists",
     ),
     (
         "two-tie-breakers",
@@ -191,14 +185,14 @@ pub const MUTANTS: &[(&str, &str)] = &[
         "continue-from-own-log",
         "a survivor continues without fetching a better copy",
     ),
-    ("stall-untold", "a group without a majority does not say so"),
+    ("stall-untold", "a lost majority is not reported"),
     (
         "descendant-always-wins",
         "a writer drops commands that a continuation lacks",
     ),
     (
         "reader-resubmits",
-        "a reader hands its lineage's commands over",
+        "a reader resubmits its lineage's commands",
     ),
     (
         "generations-both-write",
@@ -222,7 +216,7 @@ pub const MUTANTS: &[(&str, &str)] = &[
     ),
     (
         "read-outlives-lineage",
-        "a strong read is answered at an index of the lineage that was left",
+        "a strong read returns an index of the previous lineage",
     ),
 ];
 

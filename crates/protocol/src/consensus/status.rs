@@ -94,8 +94,8 @@ impl Core {
         if let Role::Leader(leader) = &self.role {
             return Some(leader.strength);
         }
-        let (strength, told) = self.following.strength;
-        (self.following.leader.is_some() && told >= 2).then_some(strength)
+        let (strength, heartbeats) = self.following.strength;
+        (self.following.leader.is_some() && heartbeats >= 2).then_some(strength)
     }
 
     /// Returns whether this member leads.

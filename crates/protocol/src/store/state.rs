@@ -60,7 +60,7 @@ impl GroupState {
     ) -> Result<Result<Change, Invalid>, E> {
         #[expect(
             clippy::reversed_empty_ranges,
-            reason = "an empty range is what is meant"
+            reason = "the range is intentionally empty"
         )]
         const NOTHING: RangeInclusive<u64> = 1..=0;
         let mut state = match (before, batch.remove, batch.create) {
@@ -268,7 +268,7 @@ mod tests {
         GroupState::after(Some(before), batch, |index| {
             assert!(
                 stored.contains(&index),
-                "asked for {index}, stored are {stored:?}"
+                "index {index} is outside the stored range {stored:?}"
             );
             Ok::<_, ()>(2)
         })
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_may_reach_into_what_the_same_batch_appends() {
+    fn compaction_may_cover_entries_of_the_same_batch() {
         let state = after(
             &log(),
             &batch().append(entries(11..=12, 3)).compact_through(11),
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_of_the_logs_own_history_keeps_the_log_and_any_other_empties_it() {
+    fn matching_snapshot_keeps_the_log_and_any_other_clears_it() {
         let own = batch()
             .stage(0, "data")
             .install(snapshot(position(5, 2), 1));
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_of_the_stored_log_is_named() {
+    fn change_reports_the_kept_range() {
         let kept = |batch: WriteBatch| {
             let change = GroupState::after(Some(&log()), &batch, |_| Ok::<_, ()>(2)).unwrap();
             change.unwrap().kept
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_are_staged_in_order_and_all_of_them_installed() {
+    fn chunks_must_be_in_order_and_complete() {
         let state = after(&log(), &batch().stage(0, "a").stage(1, "b")).unwrap();
         assert_eq!(
             after(&state, &batch().stage(3, "d")),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_starts_over_only_when_removed_first() {
+    fn group_must_be_removed_before_it_is_recreated() {
         let fresh = Incarnation(8);
         assert_eq!(
             after(&log(), &batch().create(fresh)),

@@ -447,7 +447,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_means_what_the_builder_builds() {
+    fn parser_agrees_with_the_builder() {
         let field = Criteria::field;
         let cases = [
             ("", Criteria::default()),
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_point_at_the_place() {
+    fn errors_report_the_column() {
         let cases = [
             (
                 "a >",

@@ -11,7 +11,7 @@ use {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_lone_node_founds_alone_after_the_bootstrap_delay() {
+fn lone_node_bootstrap_at_the_delay() {
     let mut cluster = Cluster::new([1]);
     let took = cluster.until("it leads", |c| c.leader() == Some(1));
     assert!(took >= config(1).bootstrap_delay, "{took:?}");
@@ -19,7 +19,7 @@ fn a_lone_node_founds_alone_after_the_bootstrap_delay() {
 }
 
 #[test]
-fn three_fresh_nodes_found_one_lineage_with_three_voters() {
+fn three_new_nodes_bootstrap_one_lineage_with_three_voters() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     assert_eq!(cluster.leader(), Some(1));
     assert_eq!(cluster.membership(2).voters().len(), 3);
@@ -33,7 +33,7 @@ fn three_fresh_nodes_found_one_lineage_with_three_voters() {
 }
 
 #[test]
-fn nodes_that_see_all_that_discovery_shows_found_early() {
+fn nodes_linked_to_all_discovered_peers_bootstrap_early() {
     let mut cluster = Cluster::new([1, 2, 3]);
     for id in [1, 2, 3] {
         let others = cluster.others(id).into_iter().map(peer).collect();
@@ -48,7 +48,7 @@ fn nodes_that_see_all_that_discovery_shows_found_early() {
 }
 
 #[test]
-fn observers_never_found_and_join_as_observers() {
+fn observers_join_but_never_bootstrap() {
     let mut cluster = Cluster::new([]);
     let mut observer = config(1);
     observer.preference = Preference::Observer;
@@ -68,7 +68,7 @@ fn observers_never_found_and_join_as_observers() {
 }
 
 #[test]
-fn an_observer_that_is_to_vote_founds_where_nobody_else_does() {
+fn promoted_observer_bootstraps_if_there_is_no_group() {
     let mut cluster = Cluster::new([]);
     for id in [1, 2] {
         let mut observer = config(id);
@@ -79,7 +79,7 @@ fn an_observer_that_is_to_vote_founds_where_nobody_else_does() {
     assert_eq!(cluster.leader(), None);
     cluster.input(2, Input::Vote(Preference::Observer));
     cluster.run(SECOND * 20);
-    assert_eq!(cluster.leader(), None, "it is an observer still");
+    assert_eq!(cluster.leader(), None, "observers must not bootstrap");
     cluster.input(2, Input::Vote(Preference::Normal));
     cluster.until("it leads", |c| c.leader() == Some(2));
     assert_eq!(cluster.execute(1, "a"), committed(1));
@@ -88,12 +88,12 @@ fn an_observer_that_is_to_vote_founds_where_nobody_else_does() {
 
 // Guarantees: G4
 #[test]
-fn an_observer_that_is_to_vote_becomes_a_voter() {
+fn promoted_observer_becomes_a_voter() {
     let mut cluster = Cluster::formed([1, 2]);
     let mut observer = config(3);
     observer.preference = Preference::Observer;
     cluster.add(observer);
-    cluster.until("it is let in", |c| c.membership(1).observers().len() == 1);
+    cluster.until("it joins", |c| c.membership(1).observers().len() == 1);
     // Let the group become quiescent. Promotion must still work.
     cluster.run(SECOND * 60);
     assert_eq!(cluster.membership(1).voters().len(), 2);
@@ -107,7 +107,7 @@ fn an_observer_that_is_to_vote_becomes_a_voter() {
 }
 
 #[test]
-fn min_voters_keeps_too_few_from_founding() {
+fn bootstrap_waits_for_min_voters() {
     let mut cluster = Cluster::configured([1, 2], |config| config.min_voters = 3);
     cluster.run(SECOND * 20);
     assert_eq!(cluster.leader(), None);
@@ -139,7 +139,7 @@ fn a_late_node_joins_as_learner_and_becomes_a_voter_up_to_the_limit() {
 /// Regression test: the leader read entries from its store with only a byte limit, so one append
 /// could hold too many entries. The new member rejected each such message and disconnected.
 #[test]
-fn a_late_node_is_sent_many_small_entries_in_messages_that_it_can_read() {
+fn catch_up_respects_the_entry_limit_per_append() {
     let mut cluster = Cluster::configured([1, 2, 3], |config| config.cache_bytes = 1_000);
     let leader = cluster.lead();
     let entries = 3 * limits::APPEND_ENTRIES;
@@ -153,7 +153,7 @@ fn a_late_node_is_sent_many_small_entries_in_messages_that_it_can_read() {
 }
 
 #[test]
-fn an_idle_group_is_silent_and_wakes_for_work_and_for_loss() {
+fn idle_group_quiesces_and_wakes_on_proposal_or_crash() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.execute(2, "a");
     cluster.until("all are quiet", |c| {
@@ -179,7 +179,7 @@ fn an_idle_group_is_silent_and_wakes_for_work_and_for_loss() {
 }
 
 #[test]
-fn a_leader_that_dies_in_silence_is_replaced_within_a_second_and_a_half() {
+fn silently_dead_leader_is_replaced_within_1500_ms() {
     for seed in 0..20 {
         let mut cluster = Cluster::new([]);
         for id in 1..=3 {
@@ -199,7 +199,7 @@ fn a_leader_that_dies_in_silence_is_replaced_within_a_second_and_a_half() {
 }
 
 #[test]
-fn a_follower_cut_off_does_not_disturb_the_others() {
+fn partitioned_follower_does_not_disrupt_the_group() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let term = cluster.nodes[&leader].status().term;
@@ -216,7 +216,7 @@ fn a_follower_cut_off_does_not_disturb_the_others() {
 }
 
 #[test]
-fn a_leader_cut_off_steps_down_and_answers_nothing() {
+fn partitioned_leader_steps_down_and_serves_nothing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     cluster.cut_silently(&[leader]);
@@ -235,7 +235,7 @@ fn a_leader_cut_off_steps_down_and_answers_nothing() {
 }
 
 #[test]
-fn proposals_keep_their_callers_order_whatever_is_lost() {
+fn proposals_stay_in_order_despite_message_loss() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let mut count = 0u32;
     cluster.filter = Some(Box::new(move |_| {
@@ -257,7 +257,7 @@ fn proposals_keep_their_callers_order_whatever_is_lost() {
 }
 
 #[test]
-fn strong_reads_see_what_was_acknowledged_before() {
+fn strong_reads_see_acknowledged_writes() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     for n in 1..=5 {
         cluster.execute(2, &n.to_string());
@@ -270,7 +270,7 @@ fn strong_reads_see_what_was_acknowledged_before() {
 }
 
 #[test]
-fn in_a_group_of_three_a_question_to_the_leader_is_answered_without_a_round() {
+fn follower_read_needs_no_heartbeat_round_with_three_voters() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     cluster.execute(leader, "a");
@@ -315,52 +315,52 @@ fn a_leader_that_leaves_hands_over_and_is_removed() {
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = &[
     (
-        "a_lone_node_founds_alone_after_the_bootstrap_delay",
-        a_lone_node_founds_alone_after_the_bootstrap_delay,
+        "lone_node_bootstrap_at_the_delay",
+        lone_node_bootstrap_at_the_delay,
     ),
     (
-        "three_fresh_nodes_found_one_lineage_with_three_voters",
-        three_fresh_nodes_found_one_lineage_with_three_voters,
+        "three_new_nodes_bootstrap_one_lineage_with_three_voters",
+        three_new_nodes_bootstrap_one_lineage_with_three_voters,
     ),
     (
-        "nodes_that_see_all_that_discovery_shows_found_early",
-        nodes_that_see_all_that_discovery_shows_found_early,
+        "nodes_linked_to_all_discovered_peers_bootstrap_early",
+        nodes_linked_to_all_discovered_peers_bootstrap_early,
     ),
     (
-        "observers_never_found_and_join_as_observers",
-        observers_never_found_and_join_as_observers,
+        "observers_join_but_never_bootstrap",
+        observers_join_but_never_bootstrap,
     ),
     (
-        "min_voters_keeps_too_few_from_founding",
-        min_voters_keeps_too_few_from_founding,
+        "bootstrap_waits_for_min_voters",
+        bootstrap_waits_for_min_voters,
     ),
     (
         "a_late_node_joins_as_learner_and_becomes_a_voter_up_to_the_limit",
         a_late_node_joins_as_learner_and_becomes_a_voter_up_to_the_limit,
     ),
     (
-        "an_idle_group_is_silent_and_wakes_for_work_and_for_loss",
-        an_idle_group_is_silent_and_wakes_for_work_and_for_loss,
+        "idle_group_quiesces_and_wakes_on_proposal_or_crash",
+        idle_group_quiesces_and_wakes_on_proposal_or_crash,
     ),
     (
-        "a_leader_that_dies_in_silence_is_replaced_within_a_second_and_a_half",
-        a_leader_that_dies_in_silence_is_replaced_within_a_second_and_a_half,
+        "silently_dead_leader_is_replaced_within_1500_ms",
+        silently_dead_leader_is_replaced_within_1500_ms,
     ),
     (
-        "a_follower_cut_off_does_not_disturb_the_others",
-        a_follower_cut_off_does_not_disturb_the_others,
+        "partitioned_follower_does_not_disrupt_the_group",
+        partitioned_follower_does_not_disrupt_the_group,
     ),
     (
-        "a_leader_cut_off_steps_down_and_answers_nothing",
-        a_leader_cut_off_steps_down_and_answers_nothing,
+        "partitioned_leader_steps_down_and_serves_nothing",
+        partitioned_leader_steps_down_and_serves_nothing,
     ),
     (
-        "proposals_keep_their_callers_order_whatever_is_lost",
-        proposals_keep_their_callers_order_whatever_is_lost,
+        "proposals_stay_in_order_despite_message_loss",
+        proposals_stay_in_order_despite_message_loss,
     ),
     (
-        "strong_reads_see_what_was_acknowledged_before",
-        strong_reads_see_what_was_acknowledged_before,
+        "strong_reads_see_acknowledged_writes",
+        strong_reads_see_acknowledged_writes,
     ),
     (
         "leadership_is_handed_over_at_once",

@@ -10,7 +10,7 @@ const MILLI: Duration = Duration::from_millis(1);
 
 /// A removed member receives no messages, and must not conclude that the group is merely idle.
 #[test]
-fn a_silent_member_that_was_taken_out_finds_out_and_comes_back() {
+fn quiescent_member_notices_its_removal_and_rejoins() {
     let mut cluster = Cluster::formed([1, 2, 3, 4]);
     cluster.until("the group falls silent", |c| {
         c.nodes.values().all(|n| n.status().quiet)
@@ -20,7 +20,7 @@ fn a_silent_member_that_was_taken_out_finds_out_and_comes_back() {
     let member = cluster.nodes[&away].status().me;
     cluster.cut_silently(&[away]);
     cluster.execute(leader, "wake up");
-    cluster.until("it is taken out", |c| {
+    cluster.until("the member is removed", |c| {
         c.membership(leader).standing(&member).is_none()
     });
     assert!(cluster.nodes[&away].status().quiet);
@@ -34,7 +34,7 @@ fn a_silent_member_that_was_taken_out_finds_out_and_comes_back() {
 /// Regression test: a node asked to leave, rejoined and became leader. It then received its own old
 /// leave request, forwarded late by a member that had been paused.
 #[test]
-fn a_leader_does_not_answer_what_it_asked_for_before_it_left() {
+fn leader_does_not_reply_to_its_own_stale_leave_request() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let follower = cluster.others(leader)[0];
@@ -61,7 +61,7 @@ fn a_leader_does_not_answer_what_it_asked_for_before_it_left() {
 /// A dead voter in a group of three must not be removed. The quorum would still be two, and if
 /// another voter died while the removed one was catching up again, the majority would be lost.
 #[test]
-fn a_voter_that_is_back_before_it_has_caught_up_still_counts() {
+fn restarted_voter_counts_before_it_catches_up() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let others = cluster.others(leader);
@@ -86,7 +86,7 @@ fn a_voter_that_is_back_before_it_has_caught_up_still_counts() {
 
 /// With no spare members to promote, removing two dead voters of five lowers the quorum to two.
 #[test]
-fn a_second_dead_voter_of_five_makes_both_go() {
+fn two_dead_voters_of_five_are_both_removed() {
     let mut cluster = Cluster::formed([1, 2, 3, 4, 5]);
     let leader = cluster.lead();
     let others = cluster.others(leader);
@@ -103,9 +103,9 @@ fn a_second_dead_voter_of_five_makes_both_go() {
 }
 
 #[test]
-fn a_dead_voter_gives_its_place_to_who_stands_by() {
+fn dead_voter_is_removed_when_a_standby_is_promoted() {
     let mut cluster = Cluster::configured(1..=4, |config| config.max_voters = 3);
-    cluster.until("one stands by", |c| {
+    cluster.until("one member is a standby", |c| {
         c.leader().is_some_and(|l| {
             let membership = c.membership(l);
             membership.voters().len() == 3 && membership.learners().len() == 1
@@ -130,7 +130,7 @@ fn a_dead_voter_gives_its_place_to_who_stands_by() {
 /// Two of five voters are dead, and a third dies just before they would be removed. The leader must
 /// not remove them: the change could not commit, and their votes are needed if they come back.
 #[test]
-fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
+fn leader_without_a_quorum_removes_no_dead_voters() {
     let mut cluster = Cluster::configured(1..=5, |config| config.quiesce = false);
     cluster.until("the group forms", |c| {
         let formed = |n: &crate::cluster::Node| {
@@ -140,7 +140,7 @@ fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
     });
     let leader = cluster.lead();
     let [first, second, third, _] = cluster.others(leader)[..] else {
-        panic!("there are five")
+        panic!("expected five members")
     };
     cluster.kill_silently(first);
     cluster.kill_silently(second);
@@ -154,7 +154,7 @@ fn nobody_is_taken_out_by_a_leader_that_could_not_commit_it() {
 }
 
 #[test]
-fn nobody_is_let_go_by_a_leader_that_could_not_commit_it() {
+fn leave_waits_until_the_removal_can_commit() {
     let mut cluster = Cluster::configured(1..=3, |config| config.quiesce = false);
     cluster.until("the group forms", |c| {
         let formed = |n: &crate::cluster::Node| {
@@ -164,7 +164,7 @@ fn nobody_is_let_go_by_a_leader_that_could_not_commit_it() {
     });
     let leader = cluster.lead();
     let [dead, leaver] = cluster.others(leader)[..] else {
-        panic!("there are three")
+        panic!("expected three members")
     };
     cluster.kill_silently(dead);
     cluster.run(MILLI * 1_500);
@@ -172,7 +172,7 @@ fn nobody_is_let_go_by_a_leader_that_could_not_commit_it() {
     cluster.run(MILLI * 400);
     assert_eq!(cluster.membership(leader).voters().len(), 3);
     cluster.start(dead);
-    cluster.until("it may go", |c| {
+    cluster.until("the member has left", |c| {
         c.nodes[&leaver].events.contains(&Event::Left)
     });
 }

@@ -106,7 +106,7 @@ pub(crate) fn run(seed: u64, count: u8, formed: bool) {
         cluster.confirm(id);
     }
     cluster.heal();
-    cluster.until("all are of one lineage and follow one leader", |c| {
+    cluster.until("all share one lineage and leader", |c| {
         let statuses: Vec<_> = c.nodes.values().map(Node::status).collect();
         statuses
             .iter()
@@ -139,11 +139,11 @@ pub(crate) fn run(seed: u64, count: u8, formed: bool) {
             Some(Outcome::Committed { .. }) => {
                 assert_eq!(
                     times, 1,
-                    "seed {seed}: acknowledged {text} is there {times} times"
+                    "seed {seed}: acknowledged {text} was applied {times} times"
                 );
             }
             Some(Outcome::NotDone(_)) => assert_eq!(times, 0, "seed {seed}: {text} was not done"),
-            _ => assert!(times <= 1, "seed {seed}: {text} is there {times} times"),
+            _ => assert!(times <= 1, "seed {seed}: {text} was applied {times} times"),
         }
     }
     for id in 2..=count {

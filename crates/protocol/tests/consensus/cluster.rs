@@ -415,7 +415,7 @@ impl Cluster {
             return;
         }
         let message = if self.encode {
-            Message::decode(message.encode()).expect("what is sent can be read")
+            Message::decode(message.encode()).expect("a sent message decodes")
         } else {
             message
         };
@@ -499,7 +499,7 @@ impl Cluster {
                     .values()
                     .filter_map(|n| Some(n.core.as_ref()?.status()))
                     .collect();
-                panic!("in vain waited until {what}: {view:#?}");
+                panic!("timed out waiting until {what}: {view:#?}");
             }
         }
         self.now.since(start)

@@ -9,18 +9,18 @@ use {
 
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = named![
-    two_members_of_which_one_is_a_copy_decide_nothing,
-    a_leader_notices_what_a_member_has_lost,
+    restored_copy_and_one_voter_are_no_quorum,
+    leader_detects_a_followers_lost_entries,
 ];
 
-fn reborn(cluster: &Cluster, id: Id) -> bool {
+fn reincarnated(cluster: &Cluster, id: Id) -> bool {
     let events = &cluster.nodes[&id].events;
     events
         .iter()
         .any(|event| matches!(event, Event::Reborn { .. }))
 }
 
-fn told_lost(cluster: &Cluster, id: Id) -> bool {
+fn reported_majority_lost(cluster: &Cluster, id: Id) -> bool {
     let events = &cluster.nodes[&id].events;
     events
         .iter()
@@ -54,7 +54,7 @@ fn voters(cluster: &Cluster, count: usize) -> bool {
 
 /// Member 1 is restored from an old copy of its disk, which leaves only member 2 with the latest
 /// commits. While member 2 is down, members 1 and 3 must not commit anything.
-pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
+pub(crate) fn restored_copy_and_one_voter_are_no_quorum() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
     cluster.all_applied(3);
@@ -67,7 +67,7 @@ pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
     cluster.crash(2);
     cluster.start(1);
     cluster.start(3);
-    assert!(reborn(&cluster, 1));
+    assert!(reincarnated(&cluster, 1));
     let asked = cluster.propose(3, "no");
     cluster.run(Duration::from_secs(40));
     assert_eq!(cluster.leader(), None);
@@ -85,7 +85,7 @@ pub(crate) fn two_members_of_which_one_is_a_copy_decide_nothing() {
 }
 
 /// A member's disk is rolled back in place, as when a whole virtual machine is restored.
-pub(crate) fn a_leader_notices_what_a_member_has_lost() {
+pub(crate) fn leader_detects_a_followers_lost_entries() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
     cluster.all_applied(3);
@@ -97,7 +97,7 @@ pub(crate) fn a_leader_notices_what_a_member_has_lost() {
     cluster.crash(other);
     cluster.nodes.get_mut(&other).unwrap().disk = copy;
     cluster.start(other);
-    cluster.until("it has begun a new life", |c| reborn(c, other));
+    cluster.until("it reincarnates", |c| reincarnated(c, other));
     cluster.until("all three vote again", |c| voters(c, 3));
     cluster.all_applied(6);
     assert_eq!(cluster.leader(), Some(leader));
@@ -105,20 +105,20 @@ pub(crate) fn a_leader_notices_what_a_member_has_lost() {
 
 // Guarantees: G1
 #[test]
-fn nothing_is_decided_by_a_copy() {
-    two_members_of_which_one_is_a_copy_decide_nothing();
+fn restored_copy_does_not_count_towards_a_quorum() {
+    restored_copy_and_one_voter_are_no_quorum();
 }
 
 // Guarantees: G1
 #[test]
-fn losses_are_noticed() {
-    a_leader_notices_what_a_member_has_lost();
+fn lost_entries_are_detected() {
+    leader_detects_a_followers_lost_entries();
 }
 
 /// Models migrating all members to new disks, or restoring a whole site.
 // Guarantees: G6
 #[test]
-fn a_group_of_copies_goes_on_with_the_latest_of_them() {
+fn fully_restored_group_continues_from_the_newest_copy() {
     for cut in [false, true] {
         let mut cluster = Cluster::formed([1, 2, 3]);
         let mut copies = Vec::new();
@@ -148,7 +148,7 @@ fn a_group_of_copies_goes_on_with_the_latest_of_them() {
 }
 
 #[test]
-fn a_lone_member_goes_on_wherever_its_data_is_put() {
+fn lone_member_continues_from_a_restored_copy() {
     let mut cluster = Cluster::formed([1]);
     execute(&mut cluster, 1, 1..=3);
     cluster.crash(1);
@@ -163,7 +163,7 @@ fn a_lone_member_goes_on_wherever_its_data_is_put() {
 /// because it cannot prove that the third member has every committed command.
 // Guarantees: G1
 #[test]
-fn a_majority_of_copies_is_a_majority_lost() {
+fn restoring_a_majority_requires_recovery() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
     cluster.all_applied(3);
@@ -178,8 +178,8 @@ fn a_majority_of_copies_is_a_majority_lost() {
         cluster.start(id);
     }
     cluster.start(3);
-    cluster.until("all say so", |c| {
-        [1, 2, 3].iter().all(|id| told_lost(c, *id))
+    cluster.until("all report the lost majority", |c| {
+        [1, 2, 3].iter().all(|id| reported_majority_lost(c, *id))
     });
     cluster.run(Duration::from_secs(30));
     assert_eq!(cluster.leader(), None);
@@ -192,13 +192,13 @@ fn a_majority_of_copies_is_a_majority_lost() {
 /// Models a rolling deployment: each member is replaced once the previous replacement is online.
 // Guarantees: G4
 #[test]
-fn whoever_waits_for_each_new_member_can_replace_them_all() {
+fn rolling_replacement_of_all_members_keeps_the_quorum() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let mut members = vec![1, 2, 3];
     for new in 4..=12 {
         cluster.kill_silently(members.remove(0));
         cluster.add(config(new));
-        cluster.until("it has its place", |c| {
+        cluster.until("the new member votes", |c| {
             let status = c.nodes[&new].status();
             let whole = status.strength.is_some_and(|strength| strength.whole);
             status.membership.is_voter(&status.me) && whole
@@ -213,7 +213,7 @@ fn whoever_waits_for_each_new_member_can_replace_them_all() {
 
 /// Each read sends new heartbeats. Voters that have had no time to reply must not count as missing.
 #[test]
-fn reads_that_follow_each_other_closely_make_no_voter_look_missing() {
+fn rapid_reads_do_not_mark_voters_as_missing() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let spare = |c: &Cluster| {
@@ -232,7 +232,7 @@ fn reads_that_follow_each_other_closely_make_no_voter_look_missing() {
 
 /// Each restore must get a new incarnation number, even if the clock reads the same at every boot.
 #[test]
-fn a_copy_that_is_put_back_again_is_another_life_each_time() {
+fn each_restore_gets_a_new_incarnation() {
     let mut cluster = Cluster::formed([1]);
     cluster.crash(1);
     let copy = cluster.nodes[&1].disk.clone();
@@ -252,7 +252,7 @@ fn a_copy_that_is_put_back_again_is_another_life_each_time() {
 /// even if its clock now gives it a lower number than it had before.
 // Guarantees: G4
 #[test]
-fn a_new_member_with_a_slow_clock_is_let_in() {
+fn new_member_with_a_slow_clock_is_admitted() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     execute(&mut cluster, 1, 1..=3);
     cluster.all_applied(3);

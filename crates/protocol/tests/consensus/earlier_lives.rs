@@ -14,7 +14,7 @@ use {
 /// leader. Node 1 must not send its commands to itself.
 // Guarantees: G5
 #[test]
-fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself() {
+fn sealed_member_ignores_a_redirect_to_its_old_incarnation() {
     let mut cluster = sealed();
     let winner = cluster.nodes[&3].status();
     let retired = cluster.nodes[&1].status();
@@ -53,7 +53,7 @@ fn a_sealed_member_that_is_told_to_ask_its_own_earlier_life_does_not_ask_itself(
 /// The leader receives a relayed hello that its own earlier incarnation sent.
 // Guarantees: G5
 #[test]
-fn a_leader_does_not_give_way_to_an_earlier_life_of_its_own() {
+fn leader_does_not_yield_to_its_old_incarnation() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let status = cluster.nodes[&leader].status();
@@ -84,6 +84,6 @@ fn a_leader_does_not_give_way_to_an_earlier_life_of_its_own() {
     assert!(!passed_on(&mut cluster, earlier));
     assert!(
         passed_on(&mut cluster, Member::new(peer(9), 1_000)),
-        "it would to another"
+        "the leader must yield to a different node"
     );
 }

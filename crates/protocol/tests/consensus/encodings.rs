@@ -413,7 +413,7 @@ fn continuation_bodies() -> Vec<(&'static str, Body)> {
 }
 
 #[test]
-fn earlier_versions_are_sent_only_what_they_can_read() {
+fn legacy_peers_get_only_messages_they_can_decode() {
     let new = continuation_bodies().into_iter();
     let sent: Vec<_> = new
         .filter_map(|(_, body)| message(body).for_legacy_peer())
@@ -426,7 +426,7 @@ fn earlier_versions_are_sent_only_what_they_can_read() {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a string takes what is written");
+        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
         text
     })
 }
@@ -434,7 +434,7 @@ fn hex(bytes: &[u8]) -> String {
 /// Compares each sample's encoding with its line in the fixture file. Add a line for a new sample,
 /// but never change an existing line without introducing a new format version.
 #[test]
-fn encodings_are_the_committed_bytes() {
+fn encodings_match_the_fixtures() {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/fixtures/consensus-v1.txt"
@@ -443,7 +443,7 @@ fn encodings_are_the_committed_bytes() {
     let lines: String = samples()
         .iter()
         .fold(String::new(), |mut text, (name, bytes)| {
-            writeln!(text, "{name} {}", hex(bytes)).expect("a string takes what is written");
+            writeln!(text, "{name} {}", hex(bytes)).expect("writing to a string cannot fail");
             text
         });
     if std::env::var_os("UPDATE_FIXTURES").is_some() {
@@ -457,7 +457,7 @@ fn encodings_are_the_committed_bytes() {
 }
 
 #[test]
-fn every_sample_reads_back_as_itself_and_no_part_of_it_reads_at_all() {
+fn samples_round_trip_and_reject_truncation_and_trailing_bytes() {
     for (name, bytes) in samples() {
         let read = |bytes: Bytes| -> Option<Bytes> {
             match name.split('/').next().unwrap() {
@@ -474,12 +474,12 @@ fn every_sample_reads_back_as_itself_and_no_part_of_it_reads_at_all() {
             assert_eq!(read(bytes.slice(..len)), None, "{len} bytes of {name}");
         }
         let longer = Bytes::from([&bytes[..], &[0]].concat());
-        assert_eq!(read(longer), None, "{name} and more");
+        assert_eq!(read(longer), None, "{name} with a trailing byte");
     }
 }
 
 #[test]
-fn decoding_shares_the_memory_of_its_input() {
+fn decoding_is_zero_copy() {
     let commands = [Bytes::from(vec![7; 100])];
     let body = encode_commands(UnixMillis(5), &[run(1, 3, 1)], commands.iter());
     let entries = vec![Entry {
@@ -495,11 +495,11 @@ fn decoding_shares_the_memory_of_its_input() {
     let bytes = message(append).encode();
     let inside = |part: &Bytes| bytes.as_ptr_range().contains(&part.as_ptr());
     let Body::Append { entries, .. } = Message::decode(bytes.clone()).unwrap().body else {
-        panic!("it is an append");
+        panic!("expected an append");
     };
     assert!(inside(&entries[0].body));
     let EntryBody::Commands(commands) = entries[0].decode().unwrap() else {
-        panic!("it has commands");
+        panic!("expected commands");
     };
     assert!(inside(&commands.iter().next().unwrap()));
 }
@@ -711,7 +711,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn no_message_brings_a_member_down(
+    fn no_message_crashes_a_member(
         messages in proptest::collection::vec((any_member(), 0u64..5, any_body(), 0u8..4), 1..30),
     ) {
         for (lineage, mut core) in cores() {

@@ -13,7 +13,7 @@ use {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_restart_with_the_disk_goes_on_as_the_same_member() {
+fn restart_with_the_same_disk_keeps_the_incarnation() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     for n in 1..=20 {
         assert_eq!(cluster.execute(2, &n.to_string()), committed(n));
@@ -54,7 +54,7 @@ fn nothing_is_acknowledged_before_it_is_stored() {
 
 /// Regression test: a candidate kept starting new elections before its own vote was persisted.
 #[test]
-fn a_store_slower_than_an_election_does_not_keep_a_lone_voter_from_leading() {
+fn lone_voter_is_elected_despite_a_slow_store() {
     let mut cluster = Cluster::formed([1]);
     cluster.crash(1);
     cluster.start(1);
@@ -67,7 +67,7 @@ fn a_store_slower_than_an_election_does_not_keep_a_lone_voter_from_leading() {
 }
 
 #[test]
-fn a_leader_does_not_count_itself_before_it_has_stored() {
+fn leader_counts_its_own_entry_only_once_stored() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let others = cluster.others(leader);
@@ -81,14 +81,14 @@ fn a_leader_does_not_count_itself_before_it_has_stored() {
 }
 
 #[test]
-fn a_member_that_lost_its_disk_comes_back_as_another_one() {
+fn member_with_a_wiped_disk_rejoins_as_a_new_incarnation() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.execute(1, "a");
     let before = cluster.nodes[&3].status().me;
     cluster.crash(3);
     cluster.wipe(3);
     cluster.start(3);
-    cluster.until("it votes again, as another", |c| {
+    cluster.until("it votes as a new incarnation", |c| {
         let status = c.nodes[&3].status();
         status.me != before && c.membership(1).standing(&status.me) == Some(Standing::Voter)
     });
@@ -149,7 +149,7 @@ fn two_voters_are_unavailable_until_their_tie_breaker_returns() {
 }
 
 #[test]
-fn a_member_that_was_removed_while_away_is_taken_back() {
+fn member_removed_while_down_rejoins() {
     let mut cluster = Cluster::formed([1, 2, 3, 4]);
     cluster.crash(4);
     cluster.until("it is removed", |c| {
@@ -166,7 +166,7 @@ fn a_member_that_was_removed_while_away_is_taken_back() {
 }
 
 #[test]
-fn a_member_beyond_the_log_catches_up_by_snapshot_and_keeps_the_applied_operations() {
+fn lagging_member_catches_up_by_snapshot_with_the_dedup_window() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.partition(&[3]);
     for n in 1..=50 {
@@ -202,7 +202,7 @@ fn a_member_beyond_the_log_catches_up_by_snapshot_and_keeps_the_applied_operatio
 }
 
 #[test]
-fn entries_that_left_memory_are_read_back_from_the_store() {
+fn evicted_entries_are_read_from_the_store() {
     let mut cluster = Cluster::configured(1..=3, |config| {
         config.cache_bytes = 256;
         config.append_bytes = 512;
@@ -226,11 +226,11 @@ fn entries_that_left_memory_are_read_back_from_the_store() {
 
 // Guarantees: G5
 #[test]
-fn lineages_that_meet_become_one_and_nothing_acknowledged_is_lost() {
+fn merge_loses_no_acknowledged_command() {
     let mut cluster = split(MergePolicy::Resubmit);
     let winner = cluster.nodes[&4].status().lineage;
     cluster.heal();
-    cluster.until("all are of one lineage", |c| {
+    cluster.until("all share one lineage", |c| {
         c.nodes.values().all(|n| n.status().lineage == winner)
     });
     cluster.all_applied(15);
@@ -273,7 +273,7 @@ fn lineages_that_meet_become_one_and_nothing_acknowledged_is_lost() {
 
 // Guarantees: G5
 #[test]
-fn a_merge_survives_a_crash_of_everyone_in_the_middle() {
+fn merge_survives_a_crash_of_all_members() {
     for step in 0..40 {
         let mut cluster = split(MergePolicy::Resubmit);
         let winner = cluster.nodes[&4].status().lineage;
@@ -285,7 +285,7 @@ fn a_merge_survives_a_crash_of_everyone_in_the_middle() {
         for id in 1..=5 {
             cluster.start(id);
         }
-        cluster.until("all are of one lineage", |c| {
+        cluster.until("all share one lineage", |c| {
             c.nodes.values().all(|n| n.status().lineage == winner)
         });
         cluster.all_applied(15);
@@ -293,7 +293,7 @@ fn a_merge_survives_a_crash_of_everyone_in_the_middle() {
 }
 
 #[test]
-fn a_losing_side_without_a_leader_brings_what_it_knows() {
+fn leaderless_losing_side_resubmits_its_commands() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.run(SECOND);
     cluster.crash(2);
@@ -330,7 +330,7 @@ fn discarded_commands_are_dropped_and_counted() {
     let mut cluster = split(MergePolicy::Discard);
     let winner = cluster.nodes[&4].status().lineage;
     cluster.heal();
-    cluster.until("all are of one lineage", |c| {
+    cluster.until("all share one lineage", |c| {
         c.nodes.values().all(|n| n.status().lineage == winner)
     });
     cluster.all_applied(10);
@@ -348,7 +348,7 @@ fn discarded_commands_are_dropped_and_counted() {
 }
 
 #[test]
-fn one_survivor_goes_on_when_told_and_others_rejoin_without_repeating_anything() {
+fn survivor_recovers_and_others_rejoin_without_duplicates() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     for n in 1..=5 {
         cluster.execute(1, &n.to_string());
@@ -364,14 +364,14 @@ fn one_survivor_goes_on_when_told_and_others_rejoin_without_repeating_anything()
     cluster.start(1);
     cluster.start(2);
     let lineage = cluster.nodes[&3].status().lineage;
-    cluster.until("all are of one lineage", |c| {
+    cluster.until("all share one lineage", |c| {
         c.nodes.values().all(|n| n.status().lineage == lineage)
     });
     cluster.all_applied(6);
 }
 
 #[test]
-fn a_founder_that_dies_early_does_not_keep_the_others_from_forming() {
+fn founder_crash_does_not_block_bootstrap() {
     for delay in 0..30 {
         let mut cluster = Cluster::new([1, 2, 3]);
         cluster.run(Duration::from_millis(2_995 + delay));
@@ -405,7 +405,7 @@ fn a_stopped_store_stops_the_member() {
 }
 
 #[test]
-fn oversized_and_empty_proposals_are_refused_and_surely_not_done() {
+fn oversized_and_empty_proposals_end_as_not_done() {
     use mosaik_protocol::consensus::{NotDone, Proposal};
     let mut cluster = Cluster::formed([1, 2, 3]);
     let large = bytes::Bytes::from(vec![0; config(1).proposal_bytes + 1]);
@@ -419,7 +419,7 @@ fn oversized_and_empty_proposals_are_refused_and_surely_not_done() {
 }
 
 #[test]
-fn a_genesis_is_stored_before_it_is_answered() {
+fn genesis_is_stored_before_it_is_acknowledged() {
     let mut cluster = Cluster::new([1, 2, 3]);
     for id in [2, 3] {
         cluster.nodes.get_mut(&id).unwrap().slow_disk = true;
@@ -434,10 +434,10 @@ fn a_genesis_is_stored_before_it_is_answered() {
 /// Regression test: a member that was removed while unreachable never rejoined. It assumed that its
 /// old leader was merely idle, even after other members contacted it.
 #[test]
-fn a_silent_member_that_the_next_leader_took_out_is_taken_back() {
+fn quiescent_member_removed_by_a_new_leader_rejoins() {
     let mut cluster = Cluster::configured(1..=4, |config| config.max_voters = 3);
     let all_quiet = |c: &Cluster| c.nodes.values().all(|n| n.status().quiet);
-    cluster.until("all are in and quiet", |c| {
+    cluster.until("all have joined and are quiet", |c| {
         all_quiet(c) && c.nodes.values().all(|n| n.status().membership.len() == 4)
     });
     let old = cluster.leader().unwrap();
@@ -452,10 +452,10 @@ fn a_silent_member_that_the_next_leader_took_out_is_taken_back() {
     cluster.until("another leads", |c| c.leader().is_some_and(|id| id != old));
     let new = cluster.leader().unwrap();
     assert_eq!(cluster.execute(new, "a"), committed(1));
-    cluster.until("it is taken out", |c| c.membership(new).len() == 3);
+    cluster.until("the member is removed", |c| c.membership(new).len() == 3);
     assert!(cluster.nodes[&away].status().quiet);
     cluster.cut.clear();
-    cluster.until("it is taken back", |c| {
+    cluster.until("the member rejoins", |c| {
         let status = c.nodes[&away].status();
         status.leader == Some(c.nodes[&new].status().me) && c.nodes[&away].machine.len() == 1
     });
@@ -465,24 +465,24 @@ fn a_silent_member_that_the_next_leader_took_out_is_taken_back() {
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = &[
     (
-        "a_store_slower_than_an_election_does_not_keep_a_lone_voter_from_leading",
-        a_store_slower_than_an_election_does_not_keep_a_lone_voter_from_leading,
+        "lone_voter_is_elected_despite_a_slow_store",
+        lone_voter_is_elected_despite_a_slow_store,
     ),
     (
-        "a_restart_with_the_disk_goes_on_as_the_same_member",
-        a_restart_with_the_disk_goes_on_as_the_same_member,
+        "restart_with_the_same_disk_keeps_the_incarnation",
+        restart_with_the_same_disk_keeps_the_incarnation,
     ),
     (
         "nothing_is_acknowledged_before_it_is_stored",
         nothing_is_acknowledged_before_it_is_stored,
     ),
     (
-        "a_leader_does_not_count_itself_before_it_has_stored",
-        a_leader_does_not_count_itself_before_it_has_stored,
+        "leader_counts_its_own_entry_only_once_stored",
+        leader_counts_its_own_entry_only_once_stored,
     ),
     (
-        "a_member_that_lost_its_disk_comes_back_as_another_one",
-        a_member_that_lost_its_disk_comes_back_as_another_one,
+        "member_with_a_wiped_disk_rejoins_as_a_new_incarnation",
+        member_with_a_wiped_disk_rejoins_as_a_new_incarnation,
     ),
     (
         "a_dead_voter_is_replaced_by_a_standby",
@@ -493,28 +493,28 @@ pub(crate) const ALL: &[(&str, fn())] = &[
         two_voters_are_unavailable_until_their_tie_breaker_returns,
     ),
     (
-        "a_member_that_was_removed_while_away_is_taken_back",
-        a_member_that_was_removed_while_away_is_taken_back,
+        "member_removed_while_down_rejoins",
+        member_removed_while_down_rejoins,
     ),
     (
-        "a_member_beyond_the_log_catches_up_by_snapshot_and_keeps_the_applied_operations",
-        a_member_beyond_the_log_catches_up_by_snapshot_and_keeps_the_applied_operations,
+        "lagging_member_catches_up_by_snapshot_with_the_dedup_window",
+        lagging_member_catches_up_by_snapshot_with_the_dedup_window,
     ),
     (
-        "entries_that_left_memory_are_read_back_from_the_store",
-        entries_that_left_memory_are_read_back_from_the_store,
+        "evicted_entries_are_read_from_the_store",
+        evicted_entries_are_read_from_the_store,
     ),
     (
-        "lineages_that_meet_become_one_and_nothing_acknowledged_is_lost",
-        lineages_that_meet_become_one_and_nothing_acknowledged_is_lost,
+        "merge_loses_no_acknowledged_command",
+        merge_loses_no_acknowledged_command,
     ),
     (
-        "a_merge_survives_a_crash_of_everyone_in_the_middle",
-        a_merge_survives_a_crash_of_everyone_in_the_middle,
+        "merge_survives_a_crash_of_all_members",
+        merge_survives_a_crash_of_all_members,
     ),
     (
-        "a_losing_side_without_a_leader_brings_what_it_knows",
-        a_losing_side_without_a_leader_brings_what_it_knows,
+        "leaderless_losing_side_resubmits_its_commands",
+        leaderless_losing_side_resubmits_its_commands,
     ),
     ("refused_lineages_stay_apart", refused_lineages_stay_apart),
     (
@@ -522,16 +522,16 @@ pub(crate) const ALL: &[(&str, fn())] = &[
         discarded_commands_are_dropped_and_counted,
     ),
     (
-        "one_survivor_goes_on_when_told_and_others_rejoin_without_repeating_anything",
-        one_survivor_goes_on_when_told_and_others_rejoin_without_repeating_anything,
+        "survivor_recovers_and_others_rejoin_without_duplicates",
+        survivor_recovers_and_others_rejoin_without_duplicates,
     ),
     (
-        "a_founder_that_dies_early_does_not_keep_the_others_from_forming",
-        a_founder_that_dies_early_does_not_keep_the_others_from_forming,
+        "founder_crash_does_not_block_bootstrap",
+        founder_crash_does_not_block_bootstrap,
     ),
     (
-        "a_silent_member_that_the_next_leader_took_out_is_taken_back",
-        a_silent_member_that_the_next_leader_took_out_is_taken_back,
+        "quiescent_member_removed_by_a_new_leader_rejoins",
+        quiescent_member_removed_by_a_new_leader_rejoins,
     ),
     (
         "a_stopped_store_stops_the_member",

@@ -24,7 +24,7 @@ fn two_of_three_founders() -> Cluster {
     cluster.filter = Some(Box::new(|message| {
         message.to.peer != peer(3) || !matches!(message.body, Body::Genesis(_))
     }));
-    cluster.until("two have taken a genesis", |c| {
+    cluster.until("two have accepted a genesis", |c| {
         let taken = |id: &u8| c.nodes[id].status().lineage != Lineage::NONE;
         [1, 2].iter().all(taken)
     });
@@ -41,7 +41,7 @@ fn lineages_with_leaders(cluster: &Cluster) -> usize {
 /// three proposed voters elected a leader, while the third formed a group with the other two nodes.
 // Guarantees: G5
 #[test]
-fn a_named_member_that_founds_elsewhere_leaves_too_few_to_lead() {
+fn genesis_below_min_voters_elects_no_leader_when_a_voter_bootstraps_elsewhere() {
     let mut cluster = two_of_three_founders();
     for (a, b) in [(1, 4), (1, 5), (2, 4), (2, 5)] {
         cluster.cut.extend([(a, b), (b, a)]);
@@ -51,7 +51,7 @@ fn a_named_member_that_founds_elsewhere_leaves_too_few_to_lead() {
     for id in [4, 5] {
         cluster.add(of_three(id));
     }
-    cluster.until("the other three have founded", |c| {
+    cluster.until("the other three have bootstrapped", |c| {
         c.nodes[&3].status().role == RoleName::Leader
     });
     assert_eq!(cluster.execute(4, "a"), committed(1));
@@ -70,7 +70,7 @@ fn a_named_member_that_founds_elsewhere_leaves_too_few_to_lead() {
 
 // Guarantees: G5
 #[test]
-fn a_named_member_that_comes_back_founds_with_the_others() {
+fn bootstrap_completes_when_a_genesis_voter_returns() {
     for forgets in [false, true] {
         let mut cluster = two_of_three_founders();
         cluster.crash(3);
@@ -96,11 +96,11 @@ fn a_named_member_that_comes_back_founds_with_the_others() {
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = &[
     (
-        "a_named_member_that_founds_elsewhere_leaves_too_few_to_lead",
-        a_named_member_that_founds_elsewhere_leaves_too_few_to_lead,
+        "genesis_below_min_voters_elects_no_leader_when_a_voter_bootstraps_elsewhere",
+        genesis_below_min_voters_elects_no_leader_when_a_voter_bootstraps_elsewhere,
     ),
     (
-        "a_named_member_that_comes_back_founds_with_the_others",
-        a_named_member_that_comes_back_founds_with_the_others,
+        "bootstrap_completes_when_a_genesis_voter_returns",
+        bootstrap_completes_when_a_genesis_voter_returns,
     ),
 ];

@@ -11,7 +11,7 @@ use {
 /// Regression test: a rejection of a nonexistent entry made the leader keep trying to read it.
 // Guarantees: G1
 #[test]
-fn a_rejection_of_what_was_never_sent_is_ignored() {
+fn rejection_of_unsent_entries_is_a_violation() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let status = cluster.nodes[&leader].status();
@@ -59,7 +59,7 @@ fn forgetful(seq: u64) -> bytes::Bytes {
 /// A sequence number of `u64::MAX` must be rejected, because the next one would overflow.
 // Guarantees: G1
 #[test]
-fn a_window_that_has_seen_every_operation_there_can_be_is_refused() {
+fn window_with_the_maximum_operation_id_is_refused() {
     assert!(SnapshotMeta::decode(forgetful(5)).is_ok());
     assert!(matches!(
         SnapshotMeta::decode(forgetful(u64::MAX)),
@@ -69,7 +69,7 @@ fn a_window_that_has_seen_every_operation_there_can_be_is_refused() {
 
 /// Installing this snapshot would make later command indices saturate at `u64::MAX`.
 #[test]
-fn a_snapshot_of_more_commands_than_there_can_be_is_refused() {
+fn snapshot_with_an_impossible_command_count_is_refused() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let follower = cluster.others(leader)[0];

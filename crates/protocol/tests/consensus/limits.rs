@@ -29,14 +29,14 @@ fn fill(cluster: &mut Cluster, ids: &[Id], what: &str) {
 /// failed to decode, so the merge never finished.
 // Guarantees: G5
 #[test]
-fn a_merge_hands_over_more_small_commands_than_fit_one_message() {
+fn merge_resubmits_more_commands_than_fit_one_message() {
     let mut cluster = Cluster::new([]);
     for id in 1..=5 {
         cluster.add(crate::cluster::config(id));
         cluster.cut_silently(&[1, 2]);
     }
     cluster.partition(&[1, 2]);
-    cluster.until("both sides have founded", |c| {
+    cluster.until("both sides have bootstrapped", |c| {
         c.leaders.len() == 2 && c.nodes.values().all(|n| n.status().commit >= LogIndex(2))
     });
     fill(&mut cluster, &[2, 2], "s");
@@ -62,7 +62,7 @@ fn starve(cluster: &mut Cluster) {
 /// Two members alternate proposals, so that each one starts a new run in the deduplication window.
 // Guarantees: G1
 #[test]
-fn what_is_yet_to_be_handed_out_does_not_end_as_unknown() {
+fn proposals_beyond_the_dedup_window_do_not_end_as_unknown() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let others = cluster.others(leader);
@@ -82,7 +82,7 @@ fn what_is_yet_to_be_handed_out_does_not_end_as_unknown() {
 
 /// A snapshot's deduplication window must not depend on entries appended after it.
 #[test]
-fn a_snapshot_knows_the_latest_operations_up_to_its_end_and_none_after_it() {
+fn snapshot_dedup_window_ignores_later_entries() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let others = cluster.others(leader);
@@ -107,7 +107,7 @@ fn a_snapshot_knows_the_latest_operations_up_to_its_end_and_none_after_it() {
 
 // Guarantees: G1
 #[test]
-fn a_leader_takes_from_others_whatever_it_would_take_from_its_own_callers() {
+fn leader_accepts_a_large_forwarded_proposal() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let command = "x".repeat(200);
@@ -125,7 +125,7 @@ fn backlog(cluster: &Cluster, id: Id) -> usize {
 
 // Guarantees: G1
 #[test]
-fn a_leader_holds_no_more_bytes_that_are_not_committed_than_it_may() {
+fn uncommitted_bytes_are_bounded() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let large = "x".repeat(2 << 20);
@@ -148,7 +148,7 @@ fn a_leader_holds_no_more_bytes_that_are_not_committed_than_it_may() {
 }
 
 #[test]
-fn a_leader_takes_no_more_of_another_lineage_than_it_may_hold() {
+fn resubmitted_bytes_respect_the_backlog_limit() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let command = bytes::Bytes::from(vec![b'x'; 2 << 20]);

@@ -21,7 +21,7 @@ pub(crate) fn split(policy: MergePolicy) -> Cluster {
         cluster.cut_silently(&[1, 2]);
     }
     cluster.partition(&[1, 2]);
-    cluster.until("both sides have founded", |c| {
+    cluster.until("both sides have bootstrapped", |c| {
         c.leaders.len() == 2 && c.nodes.values().all(|n| n.status().commit >= LogIndex(2))
     });
     for n in 0..5 {
@@ -52,7 +52,7 @@ pub(crate) fn sealed() -> Cluster {
 
 // Guarantees: G5
 #[test]
-fn a_sealed_lineage_goes_on_when_the_one_it_gave_way_to_is_gone() {
+fn sealed_lineage_resumes_when_the_winner_is_gone() {
     let mut cluster = sealed();
     for id in 3..=5 {
         cluster.crash(id);
@@ -92,7 +92,7 @@ fn a_sealed_lineage_goes_on_when_the_one_it_gave_way_to_is_gone() {
 }
 
 #[test]
-fn a_sealed_lineage_waits_for_the_one_it_gave_way_to() {
+fn sealed_lineage_waits_for_the_winner() {
     let mut cluster = sealed();
     let lineage = cluster.nodes[&1].status().lineage;
     cluster.partition(&[1, 2]);
@@ -107,7 +107,7 @@ fn a_sealed_lineage_waits_for_the_one_it_gave_way_to() {
 /// A leaderless member starts merging into another lineage, which then disappears. The member must
 /// return, because its old lineage may need its vote.
 #[test]
-fn a_member_that_gave_way_in_vain_goes_back_to_its_lineage() {
+fn member_returns_to_its_lineage_after_a_failed_merge() {
     let mut cluster = split(MergePolicy::Resubmit);
     let lineage = cluster.nodes[&5].status().lineage;
     cluster.crash(3);
@@ -116,9 +116,9 @@ fn a_member_that_gave_way_in_vain_goes_back_to_its_lineage() {
         !matches!(message.body, Body::Resubmit(_))
     }));
     cluster.heal();
-    cluster.until("it gives way", |c| all_of(c, &[5], RoleName::Retired));
+    cluster.until("it yields", |c| all_of(c, &[5], RoleName::Retired));
     cluster.partition(&[5]);
-    cluster.until("it goes back", |c| !all_of(c, &[5], RoleName::Retired));
+    cluster.until("it returns", |c| !all_of(c, &[5], RoleName::Retired));
     assert_eq!(cluster.nodes[&5].status().lineage, lineage);
     cluster.cut.retain(|pair| !matches!(pair, (3, 5) | (5, 3)));
     cluster.cut_silently(&[1, 2]);
@@ -134,7 +134,7 @@ fn a_member_that_gave_way_in_vain_goes_back_to_its_lineage() {
 /// A member must not install a snapshot that arrives while it resubmits its log in a merge. If the
 /// merge is abandoned, the member has to resume from the last entry that it applied.
 #[test]
-fn a_member_that_gives_way_takes_no_snapshot() {
+fn merging_member_refuses_snapshots() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[3, 4, 5], 10);
     let leads = |id: &u8| cluster.nodes[id].status().role == RoleName::Leader;
@@ -164,14 +164,14 @@ fn a_member_that_gives_way_takes_no_snapshot() {
         !matches!(message.body, Body::Resubmit(_))
     }));
     cluster.heal();
-    cluster.until("it gives way", |c| all_of(c, &[member], RoleName::Retired));
+    cluster.until("it yields", |c| all_of(c, &[member], RoleName::Retired));
     let core = cluster.nodes[&member].core.as_ref().unwrap();
     assert!(!core.wants_snapshot(position));
 }
 
 /// The loser of a merge normally waits for the winner to respond. `Recover` ends that wait at once.
 #[test]
-fn a_sealed_lineage_goes_on_at_once_when_told_to() {
+fn recover_resumes_a_sealed_lineage_at_once() {
     let mut cluster = sealed();
     for id in 3..=5 {
         cluster.crash(id);
@@ -182,7 +182,7 @@ fn a_sealed_lineage_goes_on_at_once_when_told_to() {
         c.nodes[&1].status().role == RoleName::Leader
     });
     assert_eq!(cluster.execute(1, "more"), committed(6));
-    cluster.until("the other one comes along", |c| {
+    cluster.until("the other member joins", |c| {
         c.nodes[&1].status().lineage == c.nodes[&2].status().lineage
     });
     cluster.all_applied_by(&[1, 2], 6);
@@ -202,13 +202,13 @@ fn lineages(cluster: &Cluster) -> usize {
 /// Compacted commands cannot be resubmitted, so the compacted lineage wins the merge.
 // Guarantees: G5
 #[test]
-fn a_lineage_that_has_cut_its_log_is_given_way_to() {
+fn compacted_lineage_wins_the_merge() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[1, 2], 5);
     snapshots(&mut cluster, &[1, 2]);
     let winner = cluster.nodes[&1].status().lineage;
     cluster.heal();
-    cluster.until("all are of the smaller lineage", |c| {
+    cluster.until("all have joined the smaller lineage", |c| {
         c.nodes.values().all(|n| n.status().lineage == winner)
     });
     cluster.all_applied(15);
@@ -216,7 +216,7 @@ fn a_lineage_that_has_cut_its_log_is_given_way_to() {
 
 // Guarantees: G5
 #[test]
-fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
+fn two_compacted_lineages_stay_apart_and_lose_nothing() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[1, 2], 5);
     cluster.all_applied_by(&[3, 4, 5], 10);
@@ -230,7 +230,7 @@ fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
         let mut events = n.events.iter();
         events.any(|event| matches!(event, Event::Apart(_)))
     };
-    assert!(cluster.nodes.values().any(apart), "somebody is told");
+    assert!(cluster.nodes.values().any(apart), "no `Apart` event");
     assert_eq!(cluster.execute(1, "here"), committed(6));
     assert_eq!(cluster.execute(4, "there"), committed(11));
 
@@ -248,7 +248,7 @@ fn lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing() {
 /// snapshot, which may be their last copy, until other members have resubmitted them.
 // Guarantees: G5
 #[test]
-fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
+fn compacted_member_waits_for_others_to_resubmit() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[1, 2], 5);
     let leader = [1, 2]
@@ -277,7 +277,7 @@ fn a_member_that_has_cut_its_log_waits_for_others_to_hand_it_over() {
 /// If a different lineage becomes the winner midway through a merge, resubmission must restart from
 /// the first command, because the new winner has not received the earlier ones.
 #[test]
-fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
+fn resubmission_restarts_when_the_winner_changes() {
     let mut cluster = Cluster::new([]);
     for id in 1..=6 {
         let mut config = config(id);
@@ -288,7 +288,7 @@ fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
     }
     cluster.partition(&[1, 2]);
     cluster.partition(&[6]);
-    cluster.until("three sides have founded", |c| {
+    cluster.until("three sides have bootstrapped", |c| {
         lineages(c) == 3 && c.nodes.values().all(|n| n.status().commit >= LogIndex(2))
     });
     for n in 0..5 {
@@ -307,7 +307,7 @@ fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
         cluster.crash(id);
         cluster.start(id);
     }
-    cluster.until("two commands are handed over", |c| {
+    cluster.until("two commands are resubmitted", |c| {
         c.nodes[&4].machine.len() == 12 && all_of(c, &[1, 2], RoleName::Retired)
     });
     for id in 3..=5 {
@@ -325,7 +325,7 @@ fn a_hand_over_that_turns_to_another_lineage_begins_from_the_start() {
 /// A lineage whose only entry was never acknowledged has nothing to lose, so its member joins
 /// another lineage even with `MergePolicy::Refuse`.
 #[test]
-fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
+fn unacknowledged_genesis_is_abandoned_for_any_lineage() {
     let mut cluster = Cluster::new([]);
     cluster.filter = Some(Box::new(|message| {
         message.from.peer.0[0] != 1 || !matches!(message.body, Body::Genesis(_))
@@ -337,7 +337,7 @@ fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
         cluster.cut_silently(&[3]);
     }
     cluster.partition(&[3]);
-    cluster.until("the first has founded for two", |c| {
+    cluster.until("node 1 has bootstrapped with two voters", |c| {
         !c.nodes[&1].status().lineage.is_none()
     });
     cluster.crash(2);
@@ -345,7 +345,7 @@ fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
     cluster.heal();
     cluster.partition(&[1]);
     cluster.start(2);
-    cluster.until("the others have founded too", |c| {
+    cluster.until("the others have bootstrapped too", |c| {
         [2, 3]
             .iter()
             .all(|id| c.nodes[id].status().commit >= LogIndex(2))
@@ -360,7 +360,7 @@ fn a_genesis_that_nobody_took_is_forgotten_for_any_lineage() {
 /// Regression test: a snapshot that finished saving during a merge replaced the previous snapshot
 /// on disk, but the member later offered the deleted snapshot to followers.
 #[test]
-fn a_snapshot_stored_while_giving_way_is_the_one_offered_afterwards() {
+fn snapshot_saved_during_a_merge_is_offered_afterwards() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[1, 2], 5);
     // Compact only the entries before the first command, so that this lineage can still merge.
@@ -406,7 +406,7 @@ fn a_snapshot_stored_while_giving_way_is_the_one_offered_afterwards() {
 /// Regression test: leaderless members with compacted logs kept starting and abandoning merges in
 /// turn, so too few of them were ever present to elect a leader.
 #[test]
-fn members_that_have_cut_their_logs_elect_before_they_give_way() {
+fn compacted_members_elect_a_leader_before_merging() {
     let mut cluster = split(MergePolicy::Resubmit);
     cluster.all_applied_by(&[1, 2], 5);
     cluster.all_applied_by(&[3, 4, 5], 10);
@@ -436,7 +436,7 @@ fn members_that_have_cut_their_logs_elect_before_they_give_way() {
 
 /// Regression test: a command that was resent during a merge was counted once per attempt.
 #[test]
-fn what_is_handed_over_again_is_counted_once() {
+fn resent_commands_are_counted_once() {
     let mut cluster = split(MergePolicy::Resubmit);
     let mut lost = 0;
     cluster.filter = Some(Box::new(move |message| match &message.body {
@@ -462,15 +462,15 @@ fn what_is_handed_over_again_is_counted_once() {
 /// The tests that `mutants.rs` runs against each injected bug.
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = named![
-    lineages_that_have_cut_their_logs_stay_apart_and_lose_nothing,
-    a_lineage_that_has_cut_its_log_is_given_way_to,
+    two_compacted_lineages_stay_apart_and_lose_nothing,
+    compacted_lineage_wins_the_merge,
 ];
 
 /// A lineage must decide a merge by the voter count that it advertised, even after losing a voter.
 /// Otherwise, each lineage could yield to the other.
 // Guarantees: G5
 #[test]
-fn a_side_that_lost_a_voter_does_not_give_way_to_one_that_was_told_of_it() {
+fn merge_is_decided_by_the_advertised_voter_count() {
     let mut cluster = Cluster::formed([1, 2, 3, 4]);
     let leader = cluster.lead();
     let leaver = cluster.others(leader)[0];
@@ -478,7 +478,7 @@ fn a_side_that_lost_a_voter_does_not_give_way_to_one_that_was_told_of_it() {
     cluster.until("a voter has left", |c| {
         c.membership(leader).voters().len() == 3
     });
-    let greet = |cluster: &mut Cluster, voters| {
+    let send_hello = |cluster: &mut Cluster, voters| {
         let member = Member::new(peer(9), 1_000);
         let hello = Hello {
             group: cluster.nodes[&leader].config.group,
@@ -498,8 +498,8 @@ fn a_side_that_lost_a_voter_does_not_give_way_to_one_that_was_told_of_it() {
         cluster.input(leader, Input::Receive(message));
         cluster.nodes[&leader].status().sealed
     };
-    assert!(!greet(&mut cluster, 3));
-    assert!(greet(&mut cluster, 5));
+    assert!(!send_hello(&mut cluster, 3));
+    assert!(send_hello(&mut cluster, 5));
 }
 
 #[test]
@@ -515,7 +515,7 @@ fn a_sealed_lineage_that_loses_the_winner_reports_a_stall() {
 }
 
 #[test]
-fn a_waiting_command_crosses_a_merge_unless_it_may_refer_to_the_old_state() {
+fn pending_proposal_survives_a_merge_unless_configured_to_fail() {
     for must_fail in [false, true] {
         let mut cluster = sealed();
         cluster.crash(2);
@@ -526,7 +526,7 @@ fn a_waiting_command_crosses_a_merge_unless_it_may_refer_to_the_old_state() {
             .config
             .merge_fails_proposals = must_fail;
         cluster.start(2);
-        cluster.until("it hands over again", |c| {
+        cluster.until("the member resumes merging", |c| {
             all_of(c, &[2], RoleName::Retired)
         });
         let proposal = cluster.propose(2, "late");

@@ -7,7 +7,7 @@ use {
 };
 
 /// Returns the second at which a lone node starts a group if its first tick comes at `pause_ms`.
-fn founds_after(inputs: Vec<Input>, pause_ms: u64) -> u64 {
+fn bootstrap_at(inputs: Vec<Input>, pause_ms: u64) -> u64 {
     let config = Config::new(GroupKeyId([9; 32]), peer(1), 1, 1);
     let mut out = Vec::new();
     let mut core = Core::new(config, Restored::default(), Instant::ZERO, &mut out).unwrap();
@@ -18,23 +18,23 @@ fn founds_after(inputs: Vec<Input>, pause_ms: u64) -> u64 {
         core.handle(Instant::from_millis(*ms), Input::Tick, &mut out);
         !core.status().lineage.is_none()
     });
-    founded.expect("nobody can block founding") / 1_000
+    founded.expect("bootstrap must not be blocked") / 1_000
 }
 
 // Guarantees: H1 to H4
 #[test]
 fn a_newcomer_waits_longer_for_slow_peers_and_after_its_own_pause() {
     let listed = || Input::Discovered(vec![peer(2)]);
-    assert_eq!(founds_after(vec![], 0), 3);
-    assert_eq!(founds_after(vec![], 9_500), 12);
-    assert_eq!(founds_after(vec![listed()], 0), 6);
-    assert_eq!(founds_after(vec![listed(), Input::Connecting(true)], 0), 30);
+    assert_eq!(bootstrap_at(vec![], 0), 3);
+    assert_eq!(bootstrap_at(vec![], 9_500), 12);
+    assert_eq!(bootstrap_at(vec![listed()], 0), 6);
+    assert_eq!(bootstrap_at(vec![listed(), Input::Connecting(true)], 0), 30);
 }
 
 /// The new member must stay in the lineage even with an empty log: the leader may already count it
 /// as a voter, and then needs its vote after restarting.
 #[test]
-fn a_durable_member_that_was_admitted_keeps_its_lineage_without_any_entries() {
+fn admitted_durable_member_keeps_its_lineage_with_an_empty_log() {
     let mut cluster = Cluster::formed([1]);
     let lineage = cluster.nodes[&1].status().lineage;
     cluster.add(config(2));

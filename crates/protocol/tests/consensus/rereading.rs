@@ -72,12 +72,12 @@ fn stored(cluster: &Cluster, id: Id, range: (LogIndex, LogIndex)) -> Vec<Entry> 
 
 /// Regression test: an empty read made the driver query its store in a busy loop.
 #[test]
-fn entries_that_the_store_does_not_give_are_not_asked_for_again_at_once() {
+fn empty_fetch_is_not_retried_at_once() {
     let (mut cluster, leader, laggard) = with_a_laggard();
     let last = cluster.nodes[&laggard].status().last;
     let asked = reject(&mut cluster, (leader, laggard), last.index.next(), last);
     let [(from, _)] = asked[..] else {
-        panic!("it reads once: {asked:?}")
+        panic!("expected one fetch: {asked:?}")
     };
     let entries = Vec::new();
     let out = tell(&mut cluster, leader, Input::Fetched { from, entries });
@@ -88,7 +88,7 @@ fn entries_that_the_store_does_not_give_are_not_asked_for_again_at_once() {
 }
 
 #[test]
-fn what_is_to_be_handed_out_is_asked_for_again_after_a_while() {
+fn fetch_of_entries_to_apply_is_retried_after_a_delay() {
     let mut cluster = Cluster::formed([1]);
     let large = "x".repeat(700 << 10);
     for _ in 0..3 {
@@ -108,7 +108,7 @@ fn what_is_to_be_handed_out_is_asked_for_again_after_a_while() {
     let (now, mut out) = (cluster.now, Vec::new());
     let mut core = Core::new(config(1), restored, now, &mut out).unwrap();
     let [(from, _)] = fetches(&out)[..] else {
-        panic!("it reads once: {out:?}")
+        panic!("expected one fetch: {out:?}")
     };
     let mut out = Vec::new();
     let nothing = Input::Fetched {
@@ -132,7 +132,7 @@ fn what_is_to_be_handed_out_is_asked_for_again_after_a_while() {
 /// Regression test: a slow store read returned entries that a later leader had overwritten.
 // Guarantees: G1
 #[test]
-fn a_late_answer_holds_nothing_that_has_been_replaced_since() {
+fn stale_fetch_result_does_not_send_overwritten_entries() {
     let (mut cluster, leader, laggard) = with_a_laggard();
     let others: Vec<_> = cluster.others(leader);
     let others: Vec<_> = others.into_iter().filter(|id| *id != laggard).collect();
@@ -143,7 +143,7 @@ fn a_late_answer_holds_nothing_that_has_been_replaced_since() {
     let last = cluster.nodes[&laggard].status().last;
     let asked = reject(&mut cluster, (leader, laggard), last.index.next(), last);
     let [range] = asked[..] else {
-        panic!("it reads once: {asked:?}")
+        panic!("expected one fetch: {asked:?}")
     };
     let late = stored(&cluster, leader, range);
     assert!(late.len() > 1);

@@ -27,7 +27,7 @@ fn resets(restored: Restored) -> Vec<Position> {
 /// Installing a snapshot can empty the log. If a crash follows, the restart must reset the log to
 /// the snapshot's position, or new entries would get too low an index.
 #[test]
-fn an_empty_log_behind_an_installed_snapshot_is_moved_to_its_end() {
+fn restart_resets_a_log_that_ends_before_the_snapshot() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     for n in 1..=5 {
         cluster.execute(1, &n.to_string());
@@ -53,7 +53,7 @@ fn an_empty_log_behind_an_installed_snapshot_is_moved_to_its_end() {
 /// Recovery persists the hard state before the new single-voter membership. A crash in between
 /// leaves a new lineage whose log still lists the lost voters.
 #[test]
-fn going_on_alone_survives_a_crash_in_the_middle_of_its_write() {
+fn recovery_survives_a_torn_write() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.execute(1, "a");
     cluster.all_applied(1);
@@ -80,7 +80,7 @@ fn going_on_alone_survives_a_crash_in_the_middle_of_its_write() {
 /// A reply to a read from before the crash may arrive after the restart. If read ids were reused,
 /// that reply could complete a new strong read with a stale index.
 #[test]
-fn a_restarted_member_does_not_number_its_reads_as_before() {
+fn read_ids_are_not_reused_after_a_restart() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let follower = cluster.others(leader)[0];
@@ -107,7 +107,7 @@ fn a_restarted_member_does_not_number_its_reads_as_before() {
 
 /// The state machine restarts from the snapshot, but older stored entries stay in the log.
 #[test]
-fn a_log_reaches_back_behind_the_snapshot_after_a_restart() {
+fn entries_before_the_snapshot_survive_a_restart() {
     let mut cluster = Cluster::formed([1]);
     for n in 1..=5 {
         cluster.execute(1, &n.to_string());
@@ -137,7 +137,7 @@ fn a_log_reaches_back_behind_the_snapshot_after_a_restart() {
 /// Regression test: if a group's founder crashed after storing its vote but before storing the
 /// first log entry, it restarted in a group that could never elect a leader.
 #[test]
-fn a_founder_that_lost_its_genesis_founds_again() {
+fn founder_that_lost_its_genesis_bootstraps_again() {
     let mut cluster = Cluster::formed([1]);
     cluster.crash(1);
     let disk = &mut cluster.nodes.get_mut(&1).unwrap().disk;
@@ -154,7 +154,7 @@ fn a_founder_that_lost_its_genesis_founds_again() {
 
 /// The founder is interrupted after its first log entry has reached one of the other three nodes.
 #[test]
-fn a_genesis_reaches_those_it_names_whoever_has_it() {
+fn partly_delivered_genesis_reaches_all_its_voters() {
     let mut cluster = Cluster::new([]);
     cluster.filter = Some(Box::new(|message| match message.body {
         Body::Genesis(_) => message.to.peer.0[0] == 2,
@@ -166,7 +166,7 @@ fn a_genesis_reaches_those_it_names_whoever_has_it() {
         config.min_voters = 3;
         cluster.add(config);
     }
-    cluster.until("one of those named has it", |c| {
+    cluster.until("a second voter has the genesis", |c| {
         [1, 2]
             .iter()
             .all(|id| !c.nodes[id].status().lineage.is_none())
@@ -183,11 +183,11 @@ fn a_genesis_reaches_those_it_names_whoever_has_it() {
 /// After a crash in between, those entries were applied as committed.
 // Guarantees: G1
 #[test]
-fn what_is_stored_as_committed_is_there_whatever_a_crash_leaves() {
+fn stored_commit_index_never_covers_stale_entries_after_a_crash() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let [follower, other] = cluster.others(leader)[..] else {
-        panic!("there are three")
+        panic!("expected three members")
     };
     cluster.filter = Some(Box::new(|_| false));
     let status = cluster.nodes[&follower].status();

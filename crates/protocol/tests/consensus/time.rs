@@ -34,7 +34,7 @@ fn pass(cluster: &mut Cluster, seconds: u64, ahead: u64) {
 
 // Guarantees: G7
 #[test]
-fn time_goes_on_where_the_clock_of_a_new_leader_is_behind() {
+fn commit_time_advances_when_a_new_leaders_clock_is_behind() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.leader().expect("it has formed");
     let clock = UnixMillis(cluster.now.as_millis() + HOUR);

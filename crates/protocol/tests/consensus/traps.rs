@@ -88,7 +88,7 @@ fn a_member_votes_once_a_term_across_a_restart() {
 }
 
 #[test]
-fn a_vote_is_stored_before_it_is_told() {
+fn vote_is_stored_before_it_is_sent() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let term = cluster.nodes[&2].status().term.plus(5);
     let vote = Body::Vote {
@@ -105,11 +105,11 @@ fn a_vote_is_stored_before_it_is_told() {
 /// A follower's acknowledgement of an entry is delayed while its vote is written to disk. If a new
 /// leader replaces the entry meanwhile, the follower must not acknowledge the old entry.
 #[test]
-fn what_is_removed_meanwhile_is_not_confirmed() {
+fn overwritten_entry_is_not_acknowledged() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let [follower, other] = cluster.others(leader)[..] else {
-        panic!("there are three")
+        panic!("expected three members")
     };
     let (term, prev) = (
         cluster.nodes[&leader].status().term,
@@ -166,12 +166,12 @@ fn a_candidate_whose_log_is_behind_gets_no_vote() {
 }
 
 #[test]
-fn a_live_leader_is_an_objection_to_any_vote() {
+fn votes_are_refused_while_the_leader_is_alive() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.run(SECOND);
     let leader = cluster.lead();
     let [a, b] = cluster.others(leader)[..] else {
-        panic!("there are three")
+        panic!("expected three members")
     };
     let before = cluster.nodes[&a].status();
     let position = last(&cluster, a);
@@ -247,7 +247,7 @@ fn a_new_leader_answers_no_strong_read_before_it_has_committed() {
 
 /// A follower's read request confirms leadership only if leader and follower form a majority.
 #[test]
-fn a_leader_without_a_majority_does_not_answer_the_one_who_asks() {
+fn leader_without_a_majority_serves_no_follower_read() {
     let mut cluster = Cluster::formed([1, 2, 3, 4, 5]);
     let old = cluster.lead();
     let asker = cluster.others(old)[0];
@@ -279,7 +279,7 @@ fn a_new_leader_changes_no_membership_before_it_has_committed() {
     );
     assert_eq!(cluster.membership(new).len(), 3);
     cluster.filter = None;
-    cluster.until("it is in", |c| c.membership(new).len() == 4);
+    cluster.until("the member is admitted", |c| c.membership(new).len() == 4);
 }
 
 #[test]
@@ -321,7 +321,7 @@ fn learners_and_observers_are_not_counted() {
 }
 
 #[test]
-fn a_membership_change_waits_for_the_one_before() {
+fn membership_changes_run_one_at_a_time() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let term = cluster.nodes[&leader].status().term;
@@ -338,11 +338,11 @@ fn a_membership_change_waits_for_the_one_before() {
     }
     assert_eq!(cluster.membership(leader).len(), 4);
     cluster.filter = None;
-    cluster.until("both are in", |c| c.membership(leader).len() == 5);
+    cluster.until("both are admitted", |c| c.membership(leader).len() == 5);
 }
 
 #[test]
-fn a_snapshot_carries_what_keeps_retries_from_being_applied_again() {
+fn retries_are_deduplicated_after_a_snapshot_install() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     cluster.partition(&[3]);
     cluster.recorded = Some(Vec::new());
@@ -361,7 +361,7 @@ fn a_snapshot_carries_what_keeps_retries_from_being_applied_again() {
     cluster.all_applied(20);
     let target = cluster.nodes[&3].status().me;
     cluster.input(1, Input::Transfer(Some(target)));
-    cluster.until("it leads and knows what is committed", |c| {
+    cluster.until("the new leader has committed", |c| {
         let status = c.nodes[&3].status();
         status.role == RoleName::Leader && status.commit == status.last.index
     });
@@ -412,7 +412,7 @@ fn leadership_is_not_handed_to_a_member_that_lags() {
 }
 
 #[test]
-fn a_heartbeat_commits_nothing_that_is_not_known_to_be_the_leaders() {
+fn heartbeat_does_not_commit_unmatched_entries() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let old = cluster.lead();
     cluster.cut_silently(&[old]);
@@ -438,7 +438,7 @@ fn a_heartbeat_commits_nothing_that_is_not_known_to_be_the_leaders() {
 }
 
 #[test]
-fn a_fresh_member_takes_one_genesis_only() {
+fn new_member_accepts_only_one_genesis() {
     let mut cluster = Cluster::new([3]);
     let me = cluster.nodes[&3].status().me;
     let mut offer = |id: u8| {
@@ -475,7 +475,7 @@ fn a_fresh_member_takes_one_genesis_only() {
 
 /// A reordered append must not truncate the entries that follow it.
 #[test]
-fn an_append_that_arrives_late_removes_nothing() {
+fn late_append_keeps_later_entries() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let follower = cluster.others(leader)[0];
@@ -498,7 +498,7 @@ fn an_append_that_arrives_late_removes_nothing() {
 }
 
 #[test]
-fn a_late_append_does_not_cut_back_what_is_not_committed_either() {
+fn late_append_keeps_uncommitted_entries() {
     let mut cluster = Cluster::formed([1, 2, 3]);
     let leader = cluster.lead();
     let follower = cluster.others(leader)[0];
@@ -579,22 +579,22 @@ fn messages_to_another_incarnation_or_lineage_change_nothing() {
 /// The tests that `mutants.rs` runs against each injected bug.
 #[cfg(feature = "mutants")]
 pub(crate) const ALL: &[(&str, fn())] = named![
-    a_late_append_does_not_cut_back_what_is_not_committed_either,
+    late_append_keeps_uncommitted_entries,
     an_old_snapshot_does_not_replace_a_newer_log,
     a_member_votes_once_a_term_across_a_restart,
-    a_vote_is_stored_before_it_is_told,
+    vote_is_stored_before_it_is_sent,
     a_candidate_whose_log_is_behind_gets_no_vote,
-    a_live_leader_is_an_objection_to_any_vote,
+    votes_are_refused_while_the_leader_is_alive,
     entries_of_older_terms_are_not_committed_by_counting,
-    a_leader_without_a_majority_does_not_answer_the_one_who_asks,
+    leader_without_a_majority_serves_no_follower_read,
     a_new_leader_answers_no_strong_read_before_it_has_committed,
     a_new_leader_changes_no_membership_before_it_has_committed,
     learners_and_observers_are_not_counted,
-    a_membership_change_waits_for_the_one_before,
-    a_snapshot_carries_what_keeps_retries_from_being_applied_again,
+    membership_changes_run_one_at_a_time,
+    retries_are_deduplicated_after_a_snapshot_install,
     leadership_is_not_handed_to_a_member_that_lags,
-    a_heartbeat_commits_nothing_that_is_not_known_to_be_the_leaders,
-    a_fresh_member_takes_one_genesis_only,
-    an_append_that_arrives_late_removes_nothing,
+    heartbeat_does_not_commit_unmatched_entries,
+    new_member_accepts_only_one_genesis,
+    late_append_keeps_later_entries,
     messages_to_another_incarnation_or_lineage_change_nothing,
 ];

@@ -174,7 +174,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1024))]
 
     #[test]
-    fn selects_what_the_model_selects(model in model(), datum in datum()) {
+    fn matching_agrees_with_the_model(model in model(), datum in datum()) {
         let criteria = model.criteria();
         prop_assert_eq!(criteria.matches_value(&datum), model.matches(&datum), "{}", criteria);
     }
@@ -217,7 +217,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_encodings_are_refused_or_sound(
+    fn damaged_encodings_are_refused_or_valid(
         model in model(), at in any::<prop::sample::Index>(), with in any::<u8>(), datum in datum(),
     ) {
         let mut wire = model.criteria().to_wire().to_vec();
@@ -322,7 +322,7 @@ fn every_kind_of_field_can_be_selected_on() {
 }
 
 #[test]
-fn enums_read_as_their_variant_and_open_into_it() {
+fn enums_match_by_variant_name_and_payload() {
     let estimated = reading(Quality::Estimated { error: 0.5 });
     check(
         &estimated,
@@ -393,7 +393,7 @@ fn large_selections_stay_shallow_and_within_the_limit() {
 }
 
 #[test]
-fn selections_that_cannot_be_met_are_refused() {
+fn overlong_paths_and_invalid_sampling_are_refused() {
     let path = vec!["a"; 33].join(".");
     let long = Criteria::field(&path).eq(1);
     assert_eq!(

@@ -166,7 +166,7 @@ impl Default for Invariants {
                 Box::<formed_once::FormedOnce>::default(),
                 Box::<one_change::OneChange>::default(),
                 Box::<observers::Observers>::default(),
-                Box::<own_place::OwnPlace>::default(),
+                Box::<own_place::NoSelfReplacement>::default(),
                 Box::<stale_reads::StaleReads>::default(),
                 Box::<once::Once>::default(),
                 Box::<gapless_indices::GaplessIndices>::default(),
@@ -212,7 +212,7 @@ mod tests {
     /// A process gets a new member id when it leaves its lineage. Until that id is durable, the
     /// disk belongs to the former member.
     #[test]
-    fn what_is_stored_belongs_to_the_member_that_stored_it() {
+    fn disk_belongs_to_the_member_id_stored_on_it() {
         let key = Node::key(0);
         let config = Config::new(GroupKeyId([1; 32]), key, 1, 1);
         let mut node = Node::new(0, config, 0);

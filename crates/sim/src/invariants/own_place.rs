@@ -8,9 +8,9 @@ use {
 };
 
 #[derive(Default)]
-pub(super) struct OwnPlace;
+pub(super) struct NoSelfReplacement;
 
-impl Invariant for OwnPlace {
+impl Invariant for NoSelfReplacement {
     fn name(&self) -> &'static str {
         "a leader never admits another incarnation of itself"
     }

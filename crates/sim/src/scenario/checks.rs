@@ -23,7 +23,7 @@ fn leaders(stage: &Stage) -> Vec<usize> {
         .collect()
 }
 
-fn tell_leaders(stage: &Stage) -> String {
+fn describe_leaders(stage: &Stage) -> String {
     let names: Vec<char> = leaders(stage).into_iter().map(node_name).collect();
     format!("leaders are {names:?}")
 }
@@ -65,25 +65,25 @@ fn succeeded(stage: &Stage) -> bool {
 pub(super) const CHECKS: &[Check] = &[
     ("{node} leads", |stage, holes| {
         require(leaders(stage).contains(&holes.node(0)), || {
-            tell_leaders(stage)
+            describe_leaders(stage)
         })
     }),
     ("{node} does not lead", |stage, holes| {
         require(!leaders(stage).contains(&holes.node(0)), || {
-            tell_leaders(stage)
+            describe_leaders(stage)
         })
     }),
     ("one of {nodes} leads", |stage, holes| {
         let one = leaders(stage)
             .iter()
             .any(|leader| holes.nodes[0].contains(leader));
-        require(one, || tell_leaders(stage))
+        require(one, || describe_leaders(stage))
     }),
     ("none of {nodes} leads", |stage, holes| {
         let none = !leaders(stage)
             .iter()
             .any(|leader| holes.nodes[0].contains(leader));
-        require(none, || tell_leaders(stage))
+        require(none, || describe_leaders(stage))
     }),
     ("{nodes} report|reports a stall", |stage, holes| {
         let mut cores = holes.nodes[0]
@@ -96,7 +96,7 @@ pub(super) const CHECKS: &[Check] = &[
         require(told, || "no stall cause is reported".to_owned())
     }),
     ("nobody leads", |stage, _| {
-        require(leaders(stage).is_empty(), || tell_leaders(stage))
+        require(leaders(stage).is_empty(), || describe_leaders(stage))
     }),
     ("there is|are {number} lineage|lineages", |stage, holes| {
         let lineages = stage.world.living_lineages();

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_script_is_listed_and_says_what_it_is_about() {
+    fn every_script_is_listed_and_has_a_description() {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
         let mut files: Vec<String> = std::fs::read_dir(folder)
             .unwrap()
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn every_sentence_is_understood() {
+    fn every_statement_parses() {
         for (name, script) in ALL {
             for (line, sentence) in sentences(script) {
                 assert!(

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn holes_take_lists_times_and_keys() {
+    fn placeholders_accept_lists_times_and_keys() {
         let holes = filled(
             "cut {nodes} off from {nodes}",
             "Cut a, b and c off from d and e",

@@ -14,7 +14,7 @@ use {
         story,
     },
     mosaik_protocol::consensus::{
-        CommittedEntry, EntryBody, Event as News, HardState, Input, Lineage, LogIndex, Member,
+        CommittedEntry, EntryBody, Event as CoreEvent, HardState, Input, Lineage, LogIndex, Member,
         Message, Output, Preference, SnapshotMeta, Token, Write,
     },
 };
@@ -80,17 +80,17 @@ impl World {
                 }
                 Output::Proposal(id, outcome) => self.proposal_ended(node, id, outcome)?,
                 Output::Read(id, outcome) => self.read_ended(node, id, outcome)?,
-                Output::Event(news) => self.news(node, &news)?,
+                Output::Event(core_event) => self.handle_core_event(node, &core_event)?,
                 Output::CheckProcess { member, process } => {
                     let other = &self.nodes[crate::node::Node::of_key(member.peer)];
                     if other.host == self.nodes[node].host {
                         let running = other.is_up() && other.config.process == Some(process);
-                        self.tell_later(node, MILLI, Input::Process { member, running });
+                        self.schedule_input(node, MILLI, Input::Process { member, running });
                     }
                 }
-                Output::SetAside => self.tell_later(node, 20 * MILLI, Input::SetAside),
+                Output::SetAside => self.schedule_input(node, 20 * MILLI, Input::SetAside),
                 other => {
-                    return Err(self.failure("the driver knows every output", format!("{other:?}")));
+                    return Err(self.failure("all outputs are handled", format!("{other:?}")));
                 }
             }
         }
@@ -161,7 +161,7 @@ impl World {
     fn send(&mut self, node: usize, message: &Message) -> Result<(), Failure> {
         self.fact(node, &Fact::Sends(message))?;
         let to = crate::node::Node::of_key(message.to.peer);
-        if to == self.key_of(node) && self.had_twins() {
+        if to == self.key_of(node) && self.had_duplicate() {
             // Drop messages to the node's own duplicate: processes with the same key have no link.
             return Ok(());
         }
@@ -345,7 +345,7 @@ impl World {
             3 * MILLI
         };
         let after = self.rng.below(slowest);
-        self.tell_later(node, after, Input::Fetched { from, entries });
+        self.schedule_input(node, after, Input::Fetched { from, entries });
     }
 
     /// Stores a snapshot of a node's state machine, unless the core provides no snapshot metadata.
@@ -463,34 +463,34 @@ impl World {
         self.fact(node, &Fact::Continues { from, applied })
     }
 
-    fn news(&mut self, node: usize, news: &News) -> Result<(), Failure> {
-        let text = format!("{news:?}");
+    fn handle_core_event(&mut self, node: usize, core_event: &CoreEvent) -> Result<(), Failure> {
+        let text = format!("{core_event:?}");
         let key = text
             .bytes()
             .fold(0, |hash, byte| splitmix64(hash ^ u64::from(byte)));
         self.tell(key, || format!("{}: {text}", node_name(node)));
-        self.told.push((node, news.clone()));
-        match news {
-            News::Followed { into, .. } => {
+        self.told.push((node, core_event.clone()));
+        match core_event {
+            CoreEvent::Followed { into, .. } => {
                 self.follow(node, *into)?;
             }
-            News::Left if !self.nodes[node].leaving => self.crash(node, Unsynced::Kept),
-            News::Continued { from, into, .. } => {
+            CoreEvent::Left if !self.nodes[node].leaving => self.crash(node, Unsynced::Kept),
+            CoreEvent::Continued { from, into, .. } => {
                 self.nodes[node].lineage = *into;
                 let (from, applied) = (*from, self.nodes[node].applied);
                 self.chronicle.go_on(from, *into, applied);
                 self.fact(node, &Fact::Continues { from, applied })?;
             }
-            News::Lineage(lineage) if self.nodes[node].lineage == *lineage => {}
-            News::Lineage(lineage) => self.new_machine(node, *lineage)?,
-            News::Merged { dropped, .. } => {
+            CoreEvent::Lineage(lineage) if self.nodes[node].lineage == *lineage => {}
+            CoreEvent::Lineage(lineage) => self.new_machine(node, *lineage)?,
+            CoreEvent::Merged { dropped, .. } => {
                 // Ignore what an observer drops in a merge, as writers resubmit the same commands.
                 if self.nodes[node].config.preference != Preference::Observer {
                     self.dropped += dropped;
                 }
                 self.new_machine(node, Lineage::NONE)?;
             }
-            News::Left => {
+            CoreEvent::Left => {
                 self.end_process(node, Process::Absent);
                 self.crash_disk(node, Unsynced::Kept);
                 // Real drivers may delete or keep their data after leaving, so simulate both.
@@ -498,14 +498,14 @@ impl World {
                     self.lose_disk(node);
                 }
             }
-            News::Stopped(why) if self.nodes[node].process == Process::Running => {
+            CoreEvent::Stopped(why) if self.nodes[node].process == Process::Running => {
                 if self.nodes[node].disk_failed {
                     self.end_process(node, Process::Down);
                 } else {
                     return Err(self.failure("members do not stop by themselves", *why));
                 }
             }
-            News::Violation { peer, what } => {
+            CoreEvent::Violation { peer, what } => {
                 let facts = format!("{} of {peer}: {what}", node_name(node));
                 return Err(self.failure("correct members report no protocol violations", facts));
             }

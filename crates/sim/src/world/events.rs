@@ -148,7 +148,7 @@ impl World {
                 peer,
                 up,
                 serial,
-            } => self.link_news(node, peer, up, serial),
+            } => self.report_link(node, peer, up, serial),
             Event::Discover { node } => self.discover(node),
             Event::Start { node } => self.start(node),
             Event::Resume { node, life } => {
@@ -199,7 +199,7 @@ impl World {
     }
 
     /// Schedules `input` for the node's core after a delay.
-    pub(crate) fn tell_later(&mut self, node: usize, after: Nanos, input: Input) {
+    pub(crate) fn schedule_input(&mut self, node: usize, after: Nanos, input: Input) {
         let life = self.nodes[node].life;
         let at = self.now() + after;
         self.queue.schedule(
@@ -219,7 +219,7 @@ impl World {
         }
         self.nodes[node].process = Process::Running;
         self.tell(20 + node as u64, || {
-            format!("{} goes on", crate::invariants::node_name(node))
+            format!("{} resumes", crate::invariants::node_name(node))
         });
         let sync_time = self.nodes[node].sync_time;
         self.set_sync_time(node, sync_time);
@@ -233,6 +233,6 @@ impl World {
     pub(crate) fn applied_later(&mut self, node: usize, index: LogIndex) {
         let lag = self.habits.apply_lag;
         let after = if lag == 0 { 0 } else { self.rng.below(lag) };
-        self.tell_later(node, after, Input::Applied(index));
+        self.schedule_input(node, after, Input::Applied(index));
     }
 }

@@ -209,7 +209,7 @@ impl World {
         };
         self.crash(node, Unsynced::Kept);
         self.tell(node as u64, || {
-            format!("{} IS PUT BACK to {}", node_name(node), copy.last())
+            format!("{} IS RESTORED to {}", node_name(node), copy.last())
         });
         self.lose_disk(node);
         let state = &mut self.nodes[node];
@@ -245,7 +245,7 @@ impl World {
         let member = self.nodes[node].member;
         // A second process with a node's key will be stopped, so its disk cannot be relied on.
         let stays = |other: &Node| {
-            other.process != Process::Absent && !other.leaving && !self.is_twin(other.id)
+            other.process != Process::Absent && !other.leaving && !self.is_duplicate(other.id)
         };
         let alive = |voter: &Member| {
             let mut nodes = self.nodes.iter();
@@ -298,7 +298,7 @@ impl World {
     fn may_spare(&self, node: usize) -> bool {
         let stays = |other: &&Node| {
             other.id != node
-                && !self.is_twin(other.id)
+                && !self.is_duplicate(other.id)
                 && other.process != Process::Absent
                 && !other.leaving
                 && other.config.preference != Preference::Observer
@@ -446,7 +446,7 @@ impl World {
             }
         }
         self.refresh_links();
-        self.tell(0, || "EVERYTHING WORKS AGAIN".to_owned());
+        self.tell(0, || "ALL FAULTS END".to_owned());
         Ok(())
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct Links {
     /// Whether the link is actually up, indexed by node and peer.
     there: Vec<Vec<bool>>,
     /// Whether the link was last reported as up, indexed by node and peer.
-    told: Vec<Vec<bool>>,
+    reported: Vec<Vec<bool>>,
     serial: u64,
     latest: Vec<Vec<u64>>,
 }
@@ -40,7 +40,7 @@ impl Links {
     pub(crate) fn new(len: usize) -> Self {
         Self {
             there: vec![vec![false; len]; len],
-            told: vec![vec![false; len]; len],
+            reported: vec![vec![false; len]; len],
             serial: 0,
             latest: vec![vec![0; len]; len],
         }
@@ -49,7 +49,7 @@ impl Links {
     /// Adds a process without links.
     pub(crate) fn grow(&mut self) {
         let len = self.there.len() + 1;
-        for rows in [&mut self.there, &mut self.told] {
+        for rows in [&mut self.there, &mut self.reported] {
             rows.resize(len, Vec::new());
             for row in rows {
                 row.resize(len, false);
@@ -62,12 +62,12 @@ impl Links {
     }
 
     pub(crate) fn is_up(&self, node: usize, peer: usize) -> bool {
-        self.told[node][peer]
+        self.reported[node][peer]
     }
 
     /// Clears the link state of a terminated process.
     pub(crate) fn forget(&mut self, node: usize) {
-        self.told[node].fill(false);
+        self.reported[node].fill(false);
         for peer in 0..self.there.len() {
             self.there[node][peer] = false;
             self.latest[node][peer] = 0;
@@ -132,7 +132,7 @@ impl World {
         );
     }
 
-    pub(crate) fn link_news(
+    pub(crate) fn report_link(
         &mut self,
         node: usize,
         peer: usize,
@@ -142,10 +142,10 @@ impl World {
         if self.links.latest[node][peer] != serial || !self.nodes[node].is_up() {
             return Ok(());
         }
-        if self.links.told[node][peer] == up {
+        if self.links.reported[node][peer] == up {
             return Ok(());
         }
-        self.links.told[node][peer] = up;
+        self.links.reported[node][peer] = up;
         let key = u64::from(up) << 8 | peer as u64;
         self.tell(key, || {
             let what = if up {
@@ -182,8 +182,8 @@ impl World {
     pub(crate) fn cut_link(&mut self, node: usize, peer: usize) -> Result<(), Failure> {
         self.links.there[node][peer] = false;
         self.links.latest[node][peer] = 0;
-        if peer != node && self.nodes[node].is_up() && self.links.told[node][peer] {
-            self.links.told[node][peer] = false;
+        if peer != node && self.nodes[node].is_up() && self.links.reported[node][peer] {
+            self.links.reported[node][peer] = false;
             self.input(node, Input::LinkDown(Node::key(peer)))?;
         }
         Ok(())

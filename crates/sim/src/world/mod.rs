@@ -32,7 +32,7 @@ use {
     links::Links,
     mosaik_protocol::consensus::{Lineage, Member, Outputs},
     std::collections::{BTreeMap, BTreeSet},
-    twins::Twin,
+    twins::Duplicate,
 };
 
 /// Settings for the simulated drivers, which connect each core to its disk, clock and links.
@@ -117,7 +117,7 @@ pub struct World {
     pub held: Vec<(usize, usize, Bytes)>,
     pub(crate) links: Links,
     /// An extra process that runs with the same key as one of the nodes, if there is one.
-    pub(crate) twin: Option<Twin>,
+    pub(crate) duplicate: Option<Duplicate>,
     invariants: Invariants,
     seed: u64,
     starts: u64,
@@ -136,7 +136,7 @@ impl World {
             queue: Queue::default(),
             network: Network::new(len),
             links: Links::new(len),
-            twin: None,
+            duplicate: None,
             nodes,
             habits,
             trace,

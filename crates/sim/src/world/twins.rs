@@ -20,7 +20,7 @@ use {
 
 /// A duplicate process, which uses another node's key.
 #[derive(Clone, Debug)]
-pub(crate) struct Twin {
+pub(crate) struct Duplicate {
     /// The duplicate's index in `World::nodes`.
     process: usize,
     /// The index of the original node.
@@ -37,8 +37,8 @@ impl World {
 
     /// Returns the process that `node` reaches when it sends to `key`: the original or a duplicate.
     pub(crate) fn end_of(&self, node: usize, key: usize) -> usize {
-        match &self.twin {
-            Some(twin) if twin.of == key && twin.reached_by[node] => twin.process,
+        match &self.duplicate {
+            Some(copy) if copy.of == key && copy.reached_by[node] => copy.process,
             _ => key,
         }
     }
@@ -48,24 +48,24 @@ impl World {
         peer != self.key_of(node) && !self.nodes[peer].is_duplicate()
     }
 
-    pub(crate) fn is_twin(&self, process: usize) -> bool {
-        self.twin
+    pub(crate) fn is_duplicate(&self, process: usize) -> bool {
+        self.duplicate
             .as_ref()
-            .is_some_and(|twin| twin.process == process)
+            .is_some_and(|duplicate| duplicate.process == process)
     }
 
     /// Returns whether `process` is one of the two processes that currently share a node's key.
     pub(crate) fn runs_twice(&self, process: usize) -> bool {
-        let twin = self.twin.as_ref();
-        twin.is_some_and(|twin| [twin.process, twin.of].contains(&process))
+        let duplicate = self.duplicate.as_ref();
+        duplicate.is_some_and(|duplicate| [duplicate.process, duplicate.of].contains(&process))
     }
 
     /// Returns whether a duplicate currently exists.
     pub fn has_duplicate(&self) -> bool {
-        self.twin.is_some()
+        self.duplicate.is_some()
     }
 
-    pub(crate) fn had_twins(&self) -> bool {
+    pub(crate) fn had_duplicate(&self) -> bool {
         self.nodes.iter().any(Node::is_duplicate)
     }
 
@@ -84,22 +84,22 @@ impl World {
         copies.extend(&original.copies);
         let copy = copies[which % copies.len()].clone();
         let is_possible = original.is_up() && original.durable && !original.is_duplicate();
-        if self.twin.is_some() || !is_possible || copy.hard.member == Member::default() {
+        if self.duplicate.is_some() || !is_possible || copy.hard.member == Member::default() {
             return Ok(false);
         }
         let config = original.config.clone();
         let known = self.nodes.iter().position(Node::is_duplicate);
         let process = known.unwrap_or(self.nodes.len());
-        let mut twin = Node::new(process, config, self.rng.below(1 << 40));
-        twin.disk = Disk::put_back(copy);
-        twin.sync_time = Some(MILLI);
+        let mut duplicate = Node::new(process, config, self.rng.below(1 << 40));
+        duplicate.disk = Disk::put_back(copy);
+        duplicate.sync_time = Some(MILLI);
         // Give the disk a location id that was never used, so that it is recognized as a copy.
-        twin.place = (1 << 32) + (self.starts << 16);
+        duplicate.place = (1 << 32) + (self.starts << 16);
         if known.is_some() {
-            twin.life = self.nodes[process].life;
-            self.nodes[process] = twin;
+            duplicate.life = self.nodes[process].life;
+            self.nodes[process] = duplicate;
         } else {
-            self.nodes.push(twin);
+            self.nodes.push(duplicate);
             self.network.grow();
             self.links.grow();
         }
@@ -108,14 +108,14 @@ impl World {
             None => self.rng.chance(500),
         });
         let reached_by = reached_by.collect();
-        self.twin = Some(Twin {
+        self.duplicate = Some(Duplicate {
             process,
             of: node,
             reached_by,
         });
         self.tell(process as u64, || {
-            let (twin, node) = (node_name(process), node_name(node));
-            format!("{twin} IS A DUPLICATE of {node}")
+            let (duplicate, node) = (node_name(process), node_name(node));
+            format!("{duplicate} IS A DUPLICATE of {node}")
         });
         for peer in 0..self.nodes.len() {
             if self.end_of(peer, node) == process {
@@ -132,11 +132,11 @@ impl World {
         if self.runs_twice(node) {
             return Ok(false);
         }
-        let Some(twin) = &mut self.twin else {
+        let Some(duplicate) = &mut self.duplicate else {
             return Ok(false);
         };
-        twin.reached_by[node] ^= true;
-        let of = twin.of;
+        duplicate.reached_by[node] ^= true;
+        let of = duplicate.of;
         self.cut_link(node, of)?;
         self.refresh_links();
         Ok(true)
@@ -157,16 +157,16 @@ impl World {
     /// Removes the duplicate, and returns whether there was one. If the group needs the duplicate's
     /// data but not the original's, the duplicate replaces the original instead.
     pub fn end_duplicate(&mut self) -> Result<bool, Failure> {
-        let Some(twin) = self.twin.clone() else {
+        let Some(duplicate) = self.duplicate.clone() else {
             return Ok(false);
         };
-        let Twin {
+        let Duplicate {
             process,
             of,
             reached_by,
-        } = twin;
+        } = duplicate;
         self.crash(process, Unsynced::Kept);
-        self.twin = None;
+        self.duplicate = None;
         let is_needed = !self.may_lose(process);
         let ends = if is_needed && self.may_lose(of) {
             self.crash(of, Unsynced::Kept);
@@ -176,7 +176,7 @@ impl World {
         };
         self.tell(ends as u64, || {
             let (of, ends) = (node_name(of), node_name(ends));
-            format!("ONE {of} IS LEFT, {ends} has ended")
+            format!("{of} IS NO LONGER DUPLICATED, {ends} has stopped")
         });
         let image = self.nodes[ends].disk.written().clone();
         self.lose_disk(ends);
@@ -194,10 +194,10 @@ impl World {
             self.acknowledged.retain(|_, by| !is_lost(by));
         }
         if ends == of {
-            let twin = &mut self.nodes[process];
-            let (disk, member) = (core::mem::take(&mut twin.disk), twin.member);
-            let place = twin.place;
-            twin.member = Member::default();
+            let duplicate = &mut self.nodes[process];
+            let (disk, member) = (core::mem::take(&mut duplicate.disk), duplicate.member);
+            let place = duplicate.place;
+            duplicate.member = Member::default();
             let original = &mut self.nodes[of];
             (original.disk, original.place, original.member) = (disk, place, member);
             original.process = Process::Down;

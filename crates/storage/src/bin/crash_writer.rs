@@ -53,7 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             for number in 0.. {
                 println!("backup {number}");
                 let made = store.back_up(backups.join(number.to_string()));
-                made.expect("there is room for a backup");
+                made.expect("the backup succeeds");
             }
         });
     }

@@ -15,9 +15,9 @@ pub type Case<F> = (&'static str, fn(&mut F));
 /// Returns all conformance test cases.
 pub fn cases<F: Fixture>() -> Vec<Case<F>> {
     vec![
-        ("an empty store knows no group", empty),
+        ("an empty store has no groups", empty),
         (
-            "an incarnation is kept as long as the group, and new in a fresh store",
+            "a group keeps its incarnation, and gets a new one in a fresh store",
             incarnation,
         ),
         (
@@ -42,11 +42,8 @@ pub fn cases<F: Fixture>() -> Vec<Case<F>> {
         ),
         ("a batch over the limit is handed back", too_large),
         ("large payloads survive", large_payloads),
-        ("what was acknowledged is there after reopening", durability),
-        (
-            "batches submitted one after the other build on each other",
-            pipelining,
-        ),
+        ("acknowledged batches survive reopening", durability),
+        ("pipelined batches build on each other", pipelining),
     ]
 }
 
@@ -154,7 +151,7 @@ fn ranges<F: Fixture>(fixture: &mut F) {
     assert_eq!(
         read(0..=4, usize::MAX),
         [3, 4],
-        "what is compacted is skipped"
+        "compacted entries are skipped"
     );
     assert_eq!(read(11..=99, usize::MAX), [11, 12]);
     assert_eq!(read(13..=99, usize::MAX), [0; 0]);
@@ -164,7 +161,7 @@ fn ranges<F: Fixture>(fixture: &mut F) {
     )]
     let nothing = read(7..=6, usize::MAX);
     assert_eq!(nothing, [0; 0]);
-    assert_eq!(read(4..=9, 0), [4], "one entry whatever its size");
+    assert_eq!(read(4..=9, 0), [4], "at least one entry is returned");
     let two = entry(4, 1).payload.len() + entry(5, 1).payload.len();
     assert_eq!(read(4..=9, two), [4, 5]);
     let log = log(&mut store, 1);
@@ -298,7 +295,7 @@ fn snapshots<F: Fixture>(fixture: &mut F) {
     assert_eq!(
         store.chunk(group(1), 0),
         Ok(None),
-        "what is staged is not installed"
+        "staging does not install a snapshot"
     );
     write(
         &mut store,
@@ -448,7 +445,7 @@ fn too_large<F: Fixture>(fixture: &mut F) {
             batch,
             reason: StoreError::TooLarge { bytes, limit },
         }) => {
-            assert_eq!(*batch, large, "handed back as it came");
+            assert_eq!(*batch, large, "the batch is returned unchanged");
             assert!(bytes > limit);
         }
         other => panic!(

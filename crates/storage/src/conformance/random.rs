@@ -165,7 +165,7 @@ impl<S: LogStore> Run<S> {
         while completions.len() < self.submitted.len() {
             let missing = self.submitted.iter().map(|&(token, _)| token);
             let mut missing = missing.filter(|token| completions.iter().all(|c| c.token != *token));
-            let missing = missing.next_back().expect("some are missing");
+            let missing = missing.next_back().expect("a completion is outstanding");
             completions.extend(wait_for(self.store(), missing));
         }
         let mut latest = std::collections::BTreeMap::new();
@@ -180,7 +180,7 @@ impl<S: LogStore> Run<S> {
                 .iter()
                 .position(|&(token, _)| token == completion.token);
             let number = number.expect("a batch completes once");
-            let (token, accepted) = self.submitted.remove(number).expect("it was just found");
+            let (token, accepted) = self.submitted.remove(number).expect("found above");
             check_result(completion.result, accepted, &format!("{token:?}"));
         }
         assert!(self.submitted.is_empty(), "every batch completes");
@@ -204,9 +204,9 @@ impl<S: LogStore> Run<S> {
 
 fn check_result(result: Result<(), StoreError>, accepted: bool, what: &str) {
     match result {
-        Ok(()) => assert!(accepted, "accepted against the rules: {what}"),
+        Ok(()) => assert!(accepted, "accepted an invalid batch: {what}"),
         Err(StoreError::Invalid { reason, .. }) => {
-            assert!(!accepted, "refused against the rules, {reason}: {what}");
+            assert!(!accepted, "refused a valid batch, {reason}: {what}");
         }
         Err(other) => panic!("{other}: {what}"),
     }

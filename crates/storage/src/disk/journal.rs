@@ -173,7 +173,7 @@ impl Journal {
     /// Returns the last commit that must be durable in the tables before a frame of `len` bytes is
     /// written, since writing it overwrites the inactive file. 0 if it fits in the active file.
     pub(super) fn must_be_applied(&self, len: u64) -> u64 {
-        match self.next_place(len) {
+        match self.next_position(len) {
             (number, _) if number == self.active => 0,
             (other, _) => self.files[other].last,
         }
@@ -181,13 +181,13 @@ impl Journal {
 
     /// Returns the combined size that the two files would have after writing `len` more bytes.
     pub(super) fn size_with(&self, len: u64) -> u64 {
-        let (number, position) = self.next_place(len);
+        let (number, position) = self.next_position(len);
         let other = self.files[1 - number].len;
         other + self.files[number].len.max(position + len)
     }
 
     /// Returns the file number and offset at which to write a frame of `len` bytes.
-    fn next_place(&self, len: u64) -> (usize, u64) {
+    fn next_position(&self, len: u64) -> (usize, u64) {
         if self.position == 0 || self.position + len <= self.capacity {
             (self.active, self.position)
         } else {
@@ -207,7 +207,7 @@ impl Journal {
         let sequence = self.next;
         let frame = frame.finish(&self.id, sequence);
         let len = frame.len() as u64;
-        let (number, position) = self.next_place(len);
+        let (number, position) = self.next_position(len);
         self.files[number].write(position, frame)?;
         self.files[number].last = sequence;
         (self.active, self.position) = (number, position + len);

@@ -237,7 +237,7 @@ mod tests {
 
     // Guarantees: G6
     #[test]
-    fn a_copy_is_another_place_and_so_is_the_original_once_the_copy_is_written_over_it() {
+    fn copying_or_overwriting_a_directory_changes_its_location_id() {
         let (_temp, original) = directory();
         let number = settle(&original).expect("marked");
         assert_eq!(settle(&original).expect("marked"), number);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn one_file_that_is_put_back_and_a_damaged_or_lost_mark_make_another_place() {
+    fn restored_file_or_damaged_marker_changes_the_location_id() {
         let (_temp, directory) = directory();
         for name in [TABLES, JOURNALS[1], PLACE] {
             let number = settle(&directory).expect("marked");

@@ -338,7 +338,7 @@ impl<'v> Reader<'v> {
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
         self.take(N)
-            .map(|bytes| bytes.try_into().expect("as many bytes as were asked for"))
+            .map(|bytes| bytes.try_into().expect("the slice has N bytes"))
     }
 
     fn u16(&mut self) -> Result<u16, &'static str> {

@@ -141,7 +141,7 @@ mod tests {
     };
 
     #[test]
-    fn a_view_behaves_like_the_file_and_leaves_it_as_it_is() {
+    fn view_behaves_like_the_file_without_modifying_it() {
         let mut rng = SplitMix::new(4);
         let content: Vec<u8> = (0..30_000).map(|_| rng.below(256) as u8).collect();
         let image = [content.clone(), content.clone(), Vec::new()];
@@ -177,6 +177,6 @@ mod tests {
         let len = file.len().expect("the disk works");
         let beyond = view.read(len, &mut [0]).expect_err("nothing is there");
         assert_eq!(beyond.kind(), io::ErrorKind::UnexpectedEof);
-        assert!(disk.image()[0] == content, "the file is what it was");
+        assert!(disk.image()[0] == content, "the file is unchanged");
     }
 }

@@ -35,7 +35,7 @@ fn log(store: &mut DiskStore) -> Result<Vec<Entry>, StoreError> {
 }
 
 #[test]
-fn a_failed_fsync_stops_the_store_and_is_never_tried_again() {
+fn failed_fsync_stops_the_store_and_is_not_retried() {
     let disk = written(3);
     let mut store = open(&disk);
     disk.fail_next_sync();
@@ -60,7 +60,7 @@ fn a_failed_fsync_stops_the_store_and_is_never_tried_again() {
     assert!(matches!(stopped, StoreError::Stopped { .. }), "{stopped}");
     assert!(matches!(store.load(GROUP), Err(StoreError::Stopped { .. })));
     drop(store);
-    assert_eq!(disk.syncs(), syncs, "no later fsync could tell the truth");
+    assert_eq!(disk.syncs(), syncs, "fsync must not be retried");
     assert!(disk.image() == image, "not even closing wrote to the file");
     disk.restore_power();
     let mut store = open(&disk);
@@ -90,12 +90,12 @@ fn a_failed_write_stops_the_store_and_loses_nothing_acknowledged() {
     let log = log(&mut open(&disk)).expect("reads");
     assert!(
         log.len() == 3 || log.len() == 4,
-        "the doubtful batch is there whole or not"
+        "the failed batch must be atomic"
     );
 }
 
 #[test]
-fn a_full_disk_fails_the_batch_and_takes_later_ones_when_there_is_room() {
+fn full_disk_fails_the_batch_and_writes_resume_with_space() {
     let disk = written(3);
     let mut store = open(&disk);
     // Leave space for the tables to grow a little, but not for the large entry.
@@ -113,15 +113,15 @@ fn a_full_disk_fails_the_batch_and_takes_later_ones_when_there_is_room() {
     assert_eq!(
         log(&mut store),
         Ok((1..=3).map(entry).collect()),
-        "reads go on"
+        "reads still work"
     );
     store
         .write(batch().append([entry(4)]))
-        .expect("what fits is taken");
+        .expect("a small batch still fits");
     disk.set_capacity(u64::MAX);
     store
         .write(batch().append([large(5)]))
-        .expect("there is room again");
+        .expect("space is available again");
     drop(store);
     let log = log(&mut open(&disk)).expect("reads");
     assert_eq!(log.len(), 5);
@@ -140,7 +140,7 @@ fn read_damaged(disk: &Arc<SimulatedDisk>, count: u64) -> Result<(), String> {
             assert!(file.starts_with("disk") && !position.is_empty() && !what.is_empty());
             return Err(position);
         }
-        Err(other) => panic!("damage is named as such: {other}"),
+        Err(other) => panic!("expected a corruption error: {other}"),
     };
     let state = match store.load(GROUP) {
         Ok(state) => state.expect("a group does not vanish"),
@@ -153,11 +153,11 @@ fn read_damaged(disk: &Arc<SimulatedDisk>, count: u64) -> Result<(), String> {
             let again = store.write(batch().hard_state("new vote"));
             assert!(
                 again.is_err_and(|error| error.is_fatal()),
-                "a damaged group takes nothing"
+                "a damaged group refuses writes"
             );
             return Err(position);
         }
-        Err(other) => panic!("damage is named as such: {other}"),
+        Err(other) => panic!("expected a corruption error: {other}"),
     };
     assert_eq!(state.last.index, count);
     assert_eq!(state.hard_state, Some("vote".into()));
@@ -166,7 +166,7 @@ fn read_damaged(disk: &Arc<SimulatedDisk>, count: u64) -> Result<(), String> {
 }
 
 #[test]
-fn a_flipped_bit_is_found_or_harmless() {
+fn flipped_bit_is_detected_or_harmless() {
     let count = 400;
     let mut rng = SplitMix::new(3);
     for crashed in [false, true] {
@@ -189,7 +189,7 @@ fn a_flipped_bit_is_found_or_harmless() {
 }
 
 #[test]
-fn damage_of_any_byte_with_which_the_tables_begin_is_named_as_damage() {
+fn damaged_table_header_is_reported_as_corruption() {
     let image = image_of(3, false);
     for offset in 0..16 {
         for bit in 0..8 {
@@ -223,7 +223,7 @@ fn image_of(count: u64, crashed: bool) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn damage_is_named_with_file_and_place_and_is_there_at_every_opening() {
+fn corruption_is_reported_with_its_position_on_every_open() {
     let mut image = written(50).image();
     // Corrupt every copy, because obsolete versions of the page also contain the entry.
     let needle = b"payload of 33";
@@ -242,7 +242,7 @@ fn damage_is_named_with_file_and_place_and_is_there_at_every_opening() {
     }
 }
 
-fn place_of(needle: &[u8], file: &[u8]) -> usize {
+fn offset_of(needle: &[u8], file: &[u8]) -> usize {
     let place = file
         .windows(needle.len())
         .position(|window| window == needle);
@@ -263,24 +263,24 @@ fn journal_ahead(count: u64) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_torn_last_commit_of_the_journal_is_cut_off() {
+fn torn_last_journal_commit_is_discarded() {
     let mut image = journal_ahead(20);
-    let place = place_of(b"payload of 20", &image[1]);
+    let place = offset_of(b"payload of 20", &image[1]);
     image[1][place] ^= 1;
     let disk = Arc::new(SimulatedDisk::with_image(1, &image));
     let mut store = open(&disk);
     assert_eq!(log(&mut store), Ok((1..=19).map(entry).collect()));
     store
         .write(batch().append([entry(20)]))
-        .expect("the store goes on");
+        .expect("the store accepts writes");
     drop(store);
     assert_eq!(log(&mut open(&disk)), Ok((1..=20).map(entry).collect()));
 }
 
 #[test]
-fn a_damaged_commit_inside_the_journal_is_refused_with_its_place() {
+fn damaged_inner_journal_commit_is_refused_with_its_offset() {
     let mut image = journal_ahead(20);
-    let place = place_of(b"payload of 12", &image[1]);
+    let place = offset_of(b"payload of 12", &image[1]);
     image[1][place] ^= 1;
     let disk = Arc::new(SimulatedDisk::with_image(1, &image));
     for _ in 0..2 {
@@ -303,7 +303,7 @@ fn a_damaged_commit_inside_the_journal_is_refused_with_its_place() {
 }
 
 #[test]
-fn an_emptied_shortened_or_missing_file_is_refused_not_started_over() {
+fn empty_truncated_or_missing_file_is_refused() {
     let directory = TempDir::new("shortened");
     let mut store = DiskStore::open(directory.path()).expect("opens");
     store.open(GROUP, Incarnation(1)).expect("creates");
@@ -324,20 +324,20 @@ fn an_emptied_shortened_or_missing_file_is_refused_not_started_over() {
                 Ok(mut store) => store.load(GROUP).map(|_| ()).map_err(OpenError::Store),
                 Err(error) => Err(error),
             };
-            let error = refused.expect_err("a part of a store is no store");
+            let error = refused.expect_err("an incomplete store is refused");
             let named = matches!(&error, OpenError::Store(StoreError::Corrupt { file, .. })
                 if file.ends_with(name));
             assert!(named, "{len:?} bytes: {error}");
         }
         fs::write(&file, &whole).expect("writes");
     }
-    let mut store = DiskStore::open(directory.path()).expect("the whole files are a store again");
+    let mut store = DiskStore::open(directory.path()).expect("the repaired store opens");
     assert_eq!(log(&mut store).expect("reads").len(), 2_000);
 }
 
 // Guarantees: G6
 #[test]
-fn a_store_that_is_set_aside_is_kept_whole_and_makes_room_for_an_empty_one() {
+fn set_aside_preserves_the_store_and_allows_a_new_one() {
     let directory = TempDir::new("set-aside");
     let files = ["groups.redb", "journal-0", "journal-1"];
     for life in 1..=2 {
@@ -359,7 +359,7 @@ fn a_store_that_is_set_aside_is_kept_whole_and_makes_room_for_an_empty_one() {
         );
         let after = files.map(|name| fs::read(kept.join(name)).expect("it is there"));
         assert!(before == after, "nothing was changed");
-        let mut store = DiskStore::open(&kept).expect("it is a store like any other");
+        let mut store = DiskStore::open(&kept).expect("the set-aside store opens");
         let state = store.load(GROUP).expect("loads").expect("it is there");
         assert_eq!(state.incarnation, Incarnation(life));
     }
@@ -367,7 +367,7 @@ fn a_store_that_is_set_aside_is_kept_whole_and_makes_room_for_an_empty_one() {
 
 // Guarantees: G6
 #[test]
-fn a_crash_while_a_store_is_set_aside_leaves_what_is_refused_and_can_be_set_aside_again() {
+fn interrupted_set_aside_fails_to_open_and_can_be_repeated() {
     let directory = TempDir::new("set-aside-twice");
     drop(DiskStore::open(directory.path()).expect("opens"));
     let half = directory.file("damaged-1");
@@ -383,7 +383,7 @@ fn a_crash_while_a_store_is_set_aside_leaves_what_is_refused_and_can_be_set_asid
 }
 
 #[test]
-fn batches_beyond_a_full_disk_are_refused_and_those_acknowledged_are_kept() {
+fn full_disk_refuses_new_batches_and_keeps_acknowledged_ones() {
     let disk = written(0);
     let mut store = open(&disk);
     disk.set_capacity(disk.used());
@@ -402,7 +402,7 @@ fn batches_beyond_a_full_disk_are_refused_and_those_acknowledged_are_kept() {
                 refused += 1;
             }
         }
-        assert!(last < 10_000, "a disk that does not grow is full some time");
+        assert!(last < 10_000, "the disk must fill up eventually");
     }
     disk.set_capacity(u64::MAX);
     let deadline = Instant::now() + Duration::from_mins(1);
@@ -410,7 +410,7 @@ fn batches_beyond_a_full_disk_are_refused_and_those_acknowledged_are_kept() {
         assert!(matches!(error, StoreError::NoSpace { .. }), "{error}");
         assert!(
             Instant::now() < deadline,
-            "the store notices that there is room"
+            "writes must resume once there is space"
         );
         // Writes fail until the store's periodic retry notices that there is space again.
         thread::yield_now();
@@ -422,7 +422,7 @@ fn batches_beyond_a_full_disk_are_refused_and_those_acknowledged_are_kept() {
 }
 
 #[test]
-fn a_directory_is_open_once_at_a_time() {
+fn directory_cannot_be_opened_twice() {
     let directory = TempDir::new("locked");
     let store = DiskStore::open(directory.path()).expect("opens");
     let handle = store.clone();
@@ -437,7 +437,7 @@ fn a_directory_is_open_once_at_a_time() {
 }
 
 #[test]
-fn dropping_the_last_handle_writes_what_was_submitted() {
+fn dropping_the_last_handle_flushes_submitted_batches() {
     let mut fixture = OnDisk::new("dropped");
     let mut store = fixture.fresh();
     store.open(GROUP, Incarnation(1)).expect("creates");
@@ -451,7 +451,7 @@ fn dropping_the_last_handle_writes_what_was_submitted() {
 }
 
 #[test]
-fn what_a_faulty_store_does_follows_from_its_seed() {
+fn faulty_store_is_deterministic_per_seed() {
     let run = |seed| {
         let plan = FaultPlan {
             auto_sync: false,

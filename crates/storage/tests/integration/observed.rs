@@ -11,7 +11,7 @@ use {
 };
 
 #[test]
-fn every_write_that_is_acknowledged_was_preceded_by_a_sync_that_was_observed() {
+fn observer_sees_a_sync_before_each_acknowledgement() {
     let directory = TempDir::new("observed");
     let syncs = Arc::new(AtomicU64::new(0));
     let observer: SyncObserver = {

@@ -55,7 +55,7 @@ fn write_until_power_cut(
             let number = workloads
                 .iter()
                 .position(|workload| workload.group == group);
-            let (acknowledged, _) = &mut ends[number.expect("a group of ours")];
+            let (acknowledged, _) = &mut ends[number.expect("a known group")];
             match result {
                 Ok(()) => *acknowledged += 1,
                 Err(error) => {
@@ -68,7 +68,7 @@ fn write_until_power_cut(
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
+fn acknowledged_batches_survive_crashes_exactly_once() {
     let disk = Arc::new(SimulatedDisk::new(7));
     let mut rng = SplitMix::new(7);
     let workloads: Vec<Workload> = (0..GROUPS)

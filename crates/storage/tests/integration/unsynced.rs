@@ -8,7 +8,7 @@ use {
 
 // Guarantees: G6
 #[test]
-fn what_was_not_synced_is_written_again_before_it_is_believed() {
+fn unsynced_data_is_rewritten_on_open() {
     let directory = TempDir::new("unsynced");
     let mut store = DiskStore::open(directory.path()).expect("opened");
     let entry = Entry {
@@ -25,8 +25,8 @@ fn what_was_not_synced_is_written_again_before_it_is_believed() {
     let device = directory.file("device");
     std::os::unix::fs::symlink("/dev/null", &device).expect("linked");
     let medium = FileMedium::open(&device, false).expect("opened");
-    medium.sync().expect_err("nothing there can be synced");
-    assert!(mark.exists(), "who opens the store next is told");
+    medium.sync().expect_err("the sync fails");
+    assert!(mark.exists(), "a marker records the failed sync");
     drop(medium);
     let before = std::fs::metadata(directory.file("journal-1")).expect("there");
     let mut store = DiskStore::open(directory.path()).expect("opened");
@@ -34,7 +34,7 @@ fn what_was_not_synced_is_written_again_before_it_is_believed() {
     let modified = |of: std::fs::Metadata| of.modified().expect("known");
     assert!(
         modified(after) > modified(before),
-        "all of it is written again"
+        "the journal is rewritten"
     );
     assert!(!mark.exists());
     assert_eq!(store.entries(GROUP, 1..=1, 1_000), Ok(vec![entry]));

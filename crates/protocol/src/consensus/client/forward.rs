@@ -125,7 +125,7 @@ impl Core {
         let time = self.time();
         let first = self.log.end().commands.next();
         let bytes = encode_read_back_commands(time, runs, commands.iter());
-        let body = EntryBody::decode(bytes.clone()).expect("what was encoded can be decoded");
+        let body = EntryBody::decode(bytes.clone()).expect("a freshly encoded entry decodes");
         self.wake();
         let (_, mut cx) = self.leading().expect("only leaders append");
         cx.append(&body, bytes);
@@ -180,11 +180,7 @@ impl Core {
             })
         };
         if forward.first == 0 || count == 0 || forward.first.checked_add(count.into()).is_none() {
-            violation(
-                from.peer,
-                "forwarded operations with impossible numbers",
-                out,
-            );
+            violation(from.peer, "forwarded operations with invalid ids", out);
             return;
         }
         let first = forward.first;

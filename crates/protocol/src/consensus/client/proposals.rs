@@ -124,7 +124,7 @@ impl Proposals {
             .front()
             .is_some_and(|pending| pending.deadline <= now)
         {
-            let pending = self.remove_front().expect("there is one");
+            let pending = self.remove_front().expect("the queue is not empty");
             out.push(Output::Proposal(pending.id, lost(&pending)));
         }
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
@@ -227,7 +227,7 @@ impl Proposals {
                 // member that has a copy of it can resubmit it to another lineage during a merge.
                 Seen::Skipped | Seen::Forgotten => Outcome::Unknown,
             };
-            let pending = self.remove_front().expect("there is one");
+            let pending = self.remove_front().expect("the queue is not empty");
             out.push(Output::Proposal(pending.id, outcome));
         }
     }

@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn retries_are_answered_with_their_index_and_gaps_are_known_never_to_apply() {
+    fn retries_return_their_index_and_gaps_are_skipped() {
         let mut window = Window::default();
         window.record(&run(1, 3), Index(10));
         window.record(&run(4, 2), Index(13));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn cutting_the_log_gives_operations_their_turn_back() {
+    fn truncation_forgets_the_removed_operations() {
         let mut window = Window::default();
         window.record(&run(1, 3), Index(1));
         let before = window.clone();

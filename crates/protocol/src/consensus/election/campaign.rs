@@ -133,7 +133,7 @@ impl Core {
         if !self.is_voter() || self.following.leader.is_none() {
             return;
         }
-        self.ask_whether_leader_lives(out);
+        self.probe_leader(out);
         if self.following.suspect_at.is_some_and(|at| self.now >= at) {
             self.campaign_if_eligible(out);
         }
@@ -147,7 +147,7 @@ impl Core {
         }
     }
 
-    fn ask_whether_leader_lives(&mut self, out: &mut Outputs) {
+    fn probe_leader(&mut self, out: &mut Outputs) {
         let Some(leader) = self.following.leader else {
             return;
         };
@@ -179,7 +179,7 @@ impl Core {
     }
 
     /// Returns whether this member believes that its leader is alive.
-    pub(crate) fn leader_lives(&self) -> bool {
+    pub(crate) fn leader_is_alive(&self) -> bool {
         if mutant!("vote-while-leader-lives") {
             return false;
         }
@@ -407,7 +407,7 @@ impl Core {
             return;
         }
         let term = message.term.next();
-        let lives = self.leader_lives();
+        let lives = self.leader_is_alive();
         let up_to_date = last >= self.log.last() || mutant!("vote-ignores-log");
         let granted = !lives && term > self.storing.hard().term && up_to_date;
         self.send(from, Body::PreVoteAnswer { term, granted }, out);
@@ -476,7 +476,7 @@ impl Core {
             self.send(from, Body::VoteAnswer { granted: false }, out);
             return;
         }
-        if !transfer && self.leader_lives() {
+        if !transfer && self.leader_is_alive() {
             self.defend_leader(from, out);
             return;
         }

@@ -196,7 +196,7 @@ impl Core {
             complete,
         }));
         self.enter_lineage(out);
-        self.greet_everyone(out);
+        self.send_hello_to_all(out);
         let (member, preference) = (self.me(), self.config.preference);
         self.send(contact, Body::Join { member, preference }, out);
     }

@@ -586,6 +586,6 @@ impl Core {
                 self.send(voter, Body::Genesis(genesis.clone()), out);
             }
         }
-        self.greet_everyone(out);
+        self.send_hello_to_all(out);
     }
 }

@@ -107,7 +107,7 @@ impl Core {
         state.look_at = now + interval / 2;
         if now >= state.hello_at {
             state.hello_at = now + interval;
-            self.greet_everyone(out);
+            self.send_hello_to_all(out);
         }
         self.update_survey(out);
         if self.storing.is_busy() {
@@ -123,7 +123,7 @@ impl Core {
         self.report_stall(out);
     }
 
-    pub(crate) fn greet_everyone(&mut self, out: &mut Outputs) {
+    pub(crate) fn send_hello_to_all(&mut self, out: &mut Outputs) {
         for peer in self.links.clone() {
             self.say_hello(Member::new(peer, 0), true, out);
         }

@@ -97,7 +97,7 @@ impl Core {
             .is_some_and(|(index, _)| index <= self.commit)
     }
 
-    pub(crate) fn greet_non_members(&mut self, out: &mut Outputs) {
+    pub(crate) fn send_hello_to_non_members(&mut self, out: &mut Outputs) {
         let interval = self.config.election_timeout / 2;
         let now = self.now;
         let Role::Leader(leader) = &mut self.role else {
@@ -309,7 +309,7 @@ impl Core {
 
     /// As leader of a lineage that lost a merge: steps down to resubmit its commands, once all
     /// followers know that the final entry (the seal) is committed, or after a timeout.
-    pub(crate) fn retire_when_told(&mut self, out: &mut Outputs) {
+    pub(crate) fn retire_once_seal_announced(&mut self, out: &mut Outputs) {
         let emitted = self.emitted;
         let Some((leader, mut cx)) = self.leading() else {
             return;
@@ -331,9 +331,9 @@ impl Core {
             .peers
             .values()
             .all(|progress| progress.matched >= index);
-        if untold(leader) && all_stored && leader.told_seal != Some(leader.round) {
+        if untold(leader) && all_stored && leader.seal_round != Some(leader.round) {
             leader.heartbeat(false, &mut cx, out);
-            leader.told_seal = Some(leader.round);
+            leader.seal_round = Some(leader.round);
         }
         if !untold(leader) || cx.now.since(since) >= cx.config.election_timeout {
             self.retire_sealed(winner, out);

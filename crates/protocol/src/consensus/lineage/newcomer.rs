@@ -28,9 +28,9 @@ impl Core {
     }
 
     pub(crate) fn must_not_bootstrap(&self) -> bool {
-        let is_told_to = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
+        let is_recovering = matches!(&self.role, Role::Fresh(fresh) if fresh.recovering);
         self.refused
-            || !is_told_to && self.holders().next().is_some() && !mutant!("found-beside-state")
+            || !is_recovering && self.holders().next().is_some() && !mutant!("found-beside-state")
     }
 
     /// Returns the most up-to-date lineage among the peers, for this new member to copy. Returns

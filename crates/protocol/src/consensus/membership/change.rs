@@ -189,11 +189,11 @@ impl Leader {
             .is_some_and(|p| p.matched == last);
         // Send `TimeoutNow` only once the hard state is stored. Until then the message would be
         // held back, and the target might have fallen behind again by the time it goes out.
-        if !transfer.told
+        if !transfer.timeout_now_sent
             && cx.storing.hard_stored()
             && (ready || mutant!("transfer-without-catch-up"))
         {
-            transfer.told = true;
+            transfer.timeout_now_sent = true;
             cx.storing.send(transfer.to, Body::TimeoutNow, out);
         }
     }
@@ -213,7 +213,7 @@ impl Leader {
 
 /// Returns whether a join request from `member` is redundant: it is already a voter or learner, or
 /// it is an observer and wants to remain one.
-fn has_place(membership: &Membership, member: &Member, preference: Preference) -> bool {
+fn is_admitted_as(membership: &Membership, member: &Member, preference: Preference) -> bool {
     match membership.standing(member) {
         None => false,
         Some(Standing::Observer) => preference == Preference::Observer,
@@ -232,7 +232,7 @@ impl Core {
         let membership = cx.log.membership();
         leader
             .joins
-            .retain(|(member, preference)| !has_place(membership, member, *preference));
+            .retain(|(member, preference)| !is_admitted_as(membership, member, *preference));
         let Some(next) = leader.next_membership(&cx) else {
             return;
         };
@@ -279,7 +279,7 @@ impl Core {
             self.wake();
         } else if let Role::Leader(leader) = &mut self.role {
             let known = leader.joins.iter().any(|(other, _)| *other == member)
-                || has_place(self.log.membership(), &member, preference);
+                || is_admitted_as(self.log.membership(), &member, preference);
             if !known && leader.joins.len() < limits::MEMBERS {
                 leader.joins.push((member, preference));
             }
@@ -342,7 +342,7 @@ impl Core {
             leader.transfer = Some(Transfer {
                 to,
                 until,
-                told: false,
+                timeout_now_sent: false,
             });
         }
     }

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_takes_a_majority_of_those_before_and_of_those_after() {
+    fn replacement_needs_old_and_new_majorities() {
         let members = [1, 2, 3].map(member).to_vec();
         let before = Membership::new(members, vec![member(4)], vec![]).unwrap();
         let joint = before.replace(member(1), member(4));
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn another_incarnation_is_another_member_and_takes_the_place_of_the_old_one() {
+    fn new_incarnation_replaces_the_old_member() {
         let membership = Membership::new(vec![member(1), member(2)], vec![], vec![]).unwrap();
         let reborn = Member::new(member(2).peer, 9);
         assert_eq!(membership.standing(&reborn), None);

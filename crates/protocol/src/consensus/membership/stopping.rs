@@ -123,18 +123,18 @@ impl Core {
     }
 
     pub(crate) fn left(&mut self, out: &mut Outputs) {
-        self.say_farewell(out);
+        self.send_farewell(out);
         out.push(Output::Event(Event::Left));
         self.stop("left the group", out);
     }
 
     /// Tells the peers that this voter and its state are gone for good, so that they stop waiting.
-    pub(crate) fn say_farewell(&mut self, out: &mut Outputs) {
+    pub(crate) fn send_farewell(&mut self, out: &mut Outputs) {
         let is_last = self.is_leader() && self.log.membership().voters().len() == 1;
-        let for_good = self
+        let is_leaving = self
             .stopping
             .is_some_and(|stopping| stopping.intent == Intent::Leave);
-        if !self.is_voter() || self.config.process.is_none() && !(is_last && for_good) {
+        if !self.is_voter() || self.config.process.is_none() && !(is_last && is_leaving) {
             return;
         }
         let last = if is_last {

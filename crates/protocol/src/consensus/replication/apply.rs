@@ -27,7 +27,7 @@ impl Core {
         }
         assert!(
             commit <= self.log.last_index(),
-            "only entries that are there are committed"
+            "the commit index must be within the log"
         );
         self.commit = commit;
         self.storing.note_commit(commit);
@@ -56,7 +56,7 @@ impl Core {
             {
                 let index = self.emitted.next();
                 let numbered = self.log.numbered(index);
-                let (entry, before, count) = numbered.expect("it is in memory");
+                let (entry, before, count) = numbered.expect("the entry is cached");
                 self.emitted_commands = before.plus(u64::from(count));
                 self.count_unapplied(index, entry.body.len());
                 batch.push(CommittedEntry {

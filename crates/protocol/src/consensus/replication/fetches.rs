@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_from_before_a_lineage_was_left_is_not_taken_for_another() {
+    fn fetch_result_from_a_previous_lineage_is_stale() {
         let mut fetches = Fetches::default();
         assert_eq!(ask(&mut fetches, 5, Purpose::Resubmit), (true, 1));
         fetches.give_up(|_| true);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_store_is_asked_without_answering_is_bounded() {
+    fn pending_fetches_are_bounded() {
         let mut fetches = Fetches::default();
         for from in 0..3 * MAX_PENDING_FETCHES as u64 {
             ask(

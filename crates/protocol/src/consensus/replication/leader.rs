@@ -33,7 +33,7 @@ pub(crate) struct Transfer {
     /// When the transfer times out.
     pub(crate) until: Instant,
     /// Whether `TimeoutNow` was sent to the target.
-    pub(crate) told: bool,
+    pub(crate) timeout_now_sent: bool,
 }
 
 #[derive(Debug)]
@@ -59,14 +59,14 @@ pub(crate) struct Leader {
     pub(crate) quiet: bool,
     /// The group's fault tolerance, as sent to the followers in the latest heartbeat.
     pub(crate) strength: Strength,
-    told_strength: u32,
+    strength_sent: u32,
     /// The log index up to which membership changes were committed at the latest heartbeat.
-    told_members: LogIndex,
+    sent_membership: LogIndex,
     pub(crate) hello_at: Instant,
     /// When the leader began to announce the committed seal, the entry that ends a log for a merge.
     pub(crate) sealed_since: Option<Instant>,
     /// The heartbeat round that told the followers that this log has ended for a merge.
-    pub(crate) told_seal: Option<u64>,
+    pub(crate) seal_round: Option<u64>,
 }
 
 /// The parts of `Core` that the leader borrows.
@@ -132,9 +132,9 @@ pub(crate) fn electorate<'a>(
     }
     match voters {
         Cow::Borrowed(_) => Cow::Borrowed(membership),
-        Cow::Owned(voters) => Cow::Owned(
-            Membership::new(voters, vec![], vec![]).expect("a part of a membership is one"),
-        ),
+        Cow::Owned(voters) => {
+            Cow::Owned(Membership::new(voters, vec![], vec![]).expect("a subset is valid"))
+        }
     }
 }
 
@@ -154,11 +154,11 @@ impl Leader {
             leaves: Vec::new(),
             quiet: false,
             strength: Strength::default(),
-            told_strength: 0,
-            told_members: log.membership_index(),
+            strength_sent: 0,
+            sent_membership: log.membership_index(),
             hello_at: now,
             sealed_since: None,
-            told_seal: None,
+            seal_round: None,
         };
         leader.adopt_membership(log, me, now);
         leader
@@ -200,7 +200,7 @@ impl Leader {
                 progress.heard = now;
             }
         }
-        self.told_strength = 0;
+        self.strength_sent = 0;
         for progress in self.peers.values_mut() {
             progress.quiesced = false;
         }
@@ -286,10 +286,10 @@ impl Leader {
             strength = self.strength;
         }
         if strength != std::mem::replace(&mut self.strength, strength) {
-            self.told_strength = 0;
+            self.strength_sent = 0;
         }
-        self.told_strength = self.told_strength.saturating_add(1);
-        self.told_members = cx.log.membership_index().min(cx.commit);
+        self.strength_sent = self.strength_sent.saturating_add(1);
+        self.sent_membership = cx.log.membership_index().min(cx.commit);
         self.round += 1;
         for (member, progress) in &mut self.peers {
             let commit = if mutant!("commit-beyond-match") {
@@ -343,9 +343,9 @@ impl Leader {
 
     /// Sends a heartbeat as soon as the set of voters is stable again after a failure or a
     /// membership change. Members that wait for this need not wait for the next regular heartbeat.
-    fn tell_when_whole(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
-        let is_told = self.strength.whole && self.told_members >= cx.log.membership_index();
-        if !is_told && !self.quiet && self.strength_now(cx).whole {
+    fn heartbeat_when_whole(&mut self, cx: &mut Cx<'_>, out: &mut Outputs) {
+        let is_announced = self.strength.whole && self.sent_membership >= cx.log.membership_index();
+        if !is_announced && !self.quiet && self.strength_now(cx).whole {
             self.heartbeat(false, cx, out);
         }
     }
@@ -383,11 +383,11 @@ impl Core {
         if let Some((leader, mut cx)) = self.leading() {
             leader.replicate(&mut cx, out);
             leader.hand_over(&mut cx, out);
-            leader.tell_when_whole(&mut cx, out);
+            leader.heartbeat_when_whole(&mut cx, out);
         }
         self.release_leavers(out);
         self.serve_reads(out);
-        self.retire_when_told(out);
+        self.retire_once_seal_announced(out);
     }
 
     fn advance_commit(&mut self, out: &mut Outputs) {
@@ -399,7 +399,7 @@ impl Core {
         self.commit_to(committed, out);
         if becomes_ready && self.storing.hard().continued.is_some() {
             // This leader continues an earlier history. Tell its members that they can now join.
-            self.greet_everyone(out);
+            self.send_hello_to_all(out);
         }
     }
 
@@ -430,8 +430,8 @@ impl Core {
         let idle = may_rest && leader.is_idle(&cx);
         // Followers trust the reported fault tolerance only from the second heartbeat on, so send
         // it twice before pausing heartbeats.
-        let told = leader.told_strength >= 2 && leader.strength == leader.strength_now(&cx);
-        if idle && told && leader.peers.values().all(|progress| progress.quiesced) {
+        let announced = leader.strength_sent >= 2 && leader.strength == leader.strength_now(&cx);
+        if idle && announced && leader.peers.values().all(|progress| progress.quiesced) {
             leader.quiet = true;
             for progress in leader.peers.values_mut() {
                 progress.shrink();
@@ -440,7 +440,7 @@ impl Core {
             return;
         }
         leader.heartbeat(idle, &mut cx, out);
-        self.greet_non_members(out);
+        self.send_hello_to_non_members(out);
     }
 
     pub(crate) fn wake(&mut self) {

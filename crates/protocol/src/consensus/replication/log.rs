@@ -240,7 +240,7 @@ impl Log {
             EntryBody::Recovery(recovery) => {
                 let alone = Membership::new(vec![recovery.survivor], vec![], vec![]);
                 self.memberships
-                    .push((entry.index, alone.expect("one member is a membership")));
+                    .push((entry.index, alone.expect("one voter is valid")));
             }
             EntryBody::Seal(seal) => self.seal = Some((entry.index, seal.clone())),
             EntryBody::Noop => {}
@@ -273,7 +273,7 @@ impl Log {
             .back()
             .is_some_and(|slot| slot.mark.at.index >= from)
         {
-            let slot = self.slots.pop_back().expect("there is a last one");
+            let slot = self.slots.pop_back().expect("the log is not empty");
             self.bytes -= slot.body.len() + ENTRY_OVERHEAD;
         }
         self.memberships.retain(|(index, _)| *index < from);
@@ -320,7 +320,7 @@ impl Log {
     pub(crate) fn compact(&mut self, upto: Mark) {
         assert!(
             upto.at.index >= self.base.at.index,
-            "what was cut off does not come back"
+            "the compaction point must not move back"
         );
         self.evict(upto.at.index, 0);
         self.base = upto;
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_log_implies_is_cut_back_with_it() {
+    fn truncation_rolls_back_derived_state() {
         let mut log = Log::default();
         put(&mut log, commands(1, 1, 1));
         let members = Membership::new(vec![Member::new(PeerKey([1; 32]), 1)], vec![], vec![]);

@@ -91,7 +91,7 @@ mod tests {
 
     // Guarantees: T1
     #[test]
-    fn who_may_only_read_can_neither_write_nor_come_to_lead() {
+    fn readers_cannot_write_or_lead() {
         let (me, other) = (
             Member::new(PeerKey([1; 32]), 1),
             Member::new(PeerKey([2; 32]), 1),

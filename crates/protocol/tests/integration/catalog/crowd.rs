@@ -74,7 +74,7 @@ fn everybody_meets(world: &mut World, within: Duration) -> Duration {
 }
 
 #[test]
-fn a_node_of_a_crowd_knows_its_own_service_and_few_others() {
+fn partial_view_holds_topic_peers_and_few_others() {
     let mut world = crowd(1, 120);
     let took = everybody_meets(&mut world, secs(5));
     world.run_for(secs(10));
@@ -94,7 +94,7 @@ fn a_node_of_a_crowd_knows_its_own_service_and_few_others() {
 }
 
 #[test]
-fn two_nodes_of_a_service_find_each_other_whoever_comes_first() {
+fn topic_peers_find_each_other_in_any_join_order() {
     let mut world = crowd(2, 120);
     world.run_for(secs(10));
     let (first, alone) = join(&mut world, 1_000);
@@ -134,7 +134,7 @@ fn the_rest_stay_connected_when_most_leave_at_once() {
     }
     world.run_for(secs(10));
     let (index, took) = join(&mut world, 6);
-    eprintln!("{} kin met after {took:?}", world.kin(index).len());
+    eprintln!("{} peers after {took:?}", world.kin(index).len());
     assert!(!world.kin(index).is_empty());
 
     // The remaining network is small enough to return to full catalogs.
@@ -145,7 +145,7 @@ fn the_rest_stay_connected_when_most_leave_at_once() {
 }
 
 #[test]
-fn kin_reports_a_death_within_three_seconds() {
+fn topic_peers_report_a_death_within_three_seconds() {
     let mut world = crowd(5, 120);
     world.run_for(secs(20));
     for victim in [31, 62, 93] {
@@ -159,7 +159,7 @@ fn kin_reports_a_death_within_three_seconds() {
                 *at >= killed
                     && matches!(event, Event::Departed { peer, .. } if *peer == key(victim))
             });
-            let took = report.expect("kin reports it").0.since(killed);
+            let took = report.expect("reported").0.since(killed);
             assert!(took <= secs(3), "{took:?}");
         }
     }
@@ -167,7 +167,7 @@ fn kin_reports_a_death_within_three_seconds() {
 }
 
 #[test]
-fn up_to_the_limit_everybody_knows_everybody() {
+fn catalogs_are_complete_up_to_the_limit() {
     let mut world = crowd(6, LIMIT);
     world.run_until_complete(secs(5));
     world.run_for(secs(20));
@@ -178,7 +178,7 @@ fn up_to_the_limit_everybody_knows_everybody() {
 /// Near the size limit, some nodes already track only a subset of peers while others track all.
 /// Early broadcasts are also lost, because their senders have no gossip neighbours yet.
 #[test]
-fn nodes_that_start_at_once_find_their_service_in_networks_about_as_large_as_the_limit() {
+fn simultaneous_starts_find_topic_peers_near_the_limit() {
     let mut slowest = Duration::ZERO;
     for (seed, size) in (LIMIT - 4..3 * LIMIT).step_by(8).enumerate() {
         let mut world = empty(100 + seed as u64);
@@ -196,7 +196,7 @@ fn nodes_that_start_at_once_find_their_service_in_networks_about_as_large_as_the
 
 /// Older versions keep full catalogs and do not answer `CompareShared`.
 #[test]
-fn nodes_of_an_older_version_are_found_and_find_their_service() {
+fn legacy_nodes_and_their_topic_peers_find_each_other() {
     let mut world = crowd(7, 100);
     world.run_for(secs(10));
     world.adds_old = true;
@@ -246,7 +246,7 @@ fn tell(catalog: &mut Catalog<Keys>, index: usize, from: usize) {
 }
 
 #[test]
-fn whoever_floods_a_node_with_peers_gets_no_more_than_its_share_of_the_strangers() {
+fn flooding_does_not_take_over_the_random_sample() {
     let mut catalog = told(400);
     let honest = |catalog: &Catalog<Keys>| {
         let others = catalog.iter().filter(|record| record.peer != key(0));
@@ -261,13 +261,13 @@ fn whoever_floods_a_node_with_peers_gets_no_more_than_its_share_of_the_strangers
         tell(&mut catalog, index, 400);
     }
     let after = honest(&catalog);
-    eprintln!("{before} honest strangers and landmarks before, {after} after");
+    eprintln!("{before} honest sampled peers and landmarks before, {after} after");
     assert!(catalog.len() <= 1 + OTHERS);
     assert!(after * 4 >= before, "half of them on average");
 }
 
 #[test]
-fn a_newcomer_is_given_a_bounded_number_of_strangers() {
+fn joining_node_gets_a_bounded_sample() {
     let mut catalog = told(400);
     let ranges = vec![Range {
         end: None,
@@ -296,7 +296,7 @@ fn a_newcomer_is_given_a_bounded_number_of_strangers() {
 }
 
 #[test]
-fn whoever_claims_that_a_small_network_is_large_is_not_believed() {
+fn false_claim_of_a_large_network_is_ignored() {
     let mut catalog = told(LIMIT);
     let claim = Message::CompareShared {
         topics: vec![service(1)],

@@ -95,7 +95,7 @@ fn check_entry(bytes: Bytes, expected: &[Refusal]) {
 }
 
 #[test]
-fn bad_entries_are_refused_by_name_and_change_nothing() {
+fn bad_entries_are_refused_with_a_reason_and_change_nothing() {
     let good = signed(2, 1, WALL.0, 200);
     let mut tampered = good.to_vec();
     tampered[150] ^= 1;
@@ -110,7 +110,7 @@ fn bad_entries_are_refused_by_name_and_change_nothing() {
 }
 
 #[test]
-fn a_full_catalog_refuses_by_name() {
+fn full_catalog_refuses_with_a_reason() {
     let mut catalog = catalog();
     for index in 2..4 {
         assert_eq!(
@@ -198,7 +198,7 @@ fn forged_statements_are_refused() {
 }
 
 #[test]
-fn strangers_suspect_nobody() {
+fn suspicions_from_unknown_peers_are_refused() {
     let mut catalog = catalog();
     let suspicion = report(&Digest::hash(b"n"), key(1), version(5), 0, key(7));
     let refused = refusals(&mut catalog, gossip(&suspicion));
@@ -296,7 +296,7 @@ fn an_unsigned_claim_about_this_node_does_not_move_its_version() {
 
 // Guarantees: D1
 #[test]
-fn a_node_goes_beyond_whatever_it_signed_while_its_clock_was_ahead() {
+fn own_future_dated_versions_are_superseded() {
     let (peer, network, newer) = (key(0), Digest::hash(b"n"), version(8));
     let digest = Digest::hash(b"it");
     for ahead in [WALL.0 + 60_000, u64::MAX] {
@@ -340,7 +340,7 @@ fn a_node_goes_beyond_whatever_it_signed_while_its_clock_was_ahead() {
 
 // Guarantees: D1
 #[test]
-fn a_peer_that_lies_about_its_clock_fills_no_log_and_holds_nobody_out() {
+fn clock_skew_reports_are_bounded_and_block_no_honest_peer() {
     let mut catalog = catalog();
     let mut reported = Vec::new();
     for round in 0..3 {
@@ -366,7 +366,7 @@ fn a_peer_that_lies_about_its_clock_fills_no_log_and_holds_nobody_out() {
 }
 
 #[test]
-fn a_farewell_is_not_dated_before_the_entry_that_it_ends() {
+fn farewell_is_not_dated_before_its_entry() {
     let ahead = WALL.0 + 40_000;
     let mut catalog = catalog();
     let (_, _) = said(&mut catalog, Input::Publish(signed(0, 2, ahead, 200)));
@@ -564,7 +564,7 @@ fn an_input() -> impl Strategy<Value = Input> + Clone {
 proptest! {
     /// No input sequence may cause a panic, unbounded growth, a busy loop or endless messages.
     #[test]
-    fn nothing_that_peers_send_does_harm(
+    fn arbitrary_input_keeps_the_catalog_within_bounds(
         steps in vec((an_input(), 0u64..3_000), 1..60),
         crowd_above in prop_oneof![Just(1), Just(2), Just(1_024)],
     ) {

@@ -73,7 +73,7 @@ fn receive(
 
 // Guarantees: D1
 #[test]
-fn invented_offers_keep_no_entry_from_being_pulled() {
+fn false_offers_do_not_block_pulls() {
     let mut catalog = catalog();
     let mut now = Instant::from_millis(1);
     for round in 0..10 {
@@ -99,7 +99,7 @@ fn invented_offers_keep_no_entry_from_being_pulled() {
 
 // Guarantees: D1
 #[test]
-fn who_does_not_deliver_what_it_offers_is_not_asked_on() {
+fn source_that_does_not_deliver_gets_no_more_pulls() {
     let mut catalog = catalog();
     let start = Instant::from_millis(1);
     let first = receive(&mut catalog, start, LIAR, &invented(0));
@@ -116,7 +116,7 @@ fn who_does_not_deliver_what_it_offers_is_not_asked_on() {
 
 // Guarantees: D1
 #[test]
-fn a_comparison_does_not_wait_for_what_has_come_another_way() {
+fn sync_completes_when_a_pulled_entry_arrives_by_gossip() {
     let mut catalog = catalog();
     let now = Instant::from_millis(1);
     let mut out = Outputs::new();
@@ -131,7 +131,7 @@ fn a_comparison_does_not_wait_for_what_has_come_another_way() {
     });
     let real = key(100);
     let answer = Message::Compare {
-        session: session.expect("it is opened"),
+        session: session.expect("a sync session is open"),
         opener: false,
         ranges: vec![Range {
             end: None,

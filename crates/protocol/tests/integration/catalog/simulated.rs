@@ -22,7 +22,7 @@ fn network(seed: u64, size: usize, spread: Duration) -> World {
 }
 
 #[test]
-fn nodes_given_one_peer_know_all_within_two_seconds() {
+fn nodes_with_one_seed_peer_converge_within_two_seconds() {
     for (seed, size) in [(1, 2), (2, 5), (3, 100)] {
         let mut world = network(seed, size, Duration::from_millis(500));
         let took = world.run_until_complete(secs(2));
@@ -34,7 +34,7 @@ fn nodes_given_one_peer_know_all_within_two_seconds() {
 /// Checks that 200 nodes all discover each other, and then use at most 20 kbit/s each on average.
 /// The `catalog_figures` example measures 1,000 nodes.
 #[test]
-fn two_hundred_nodes_are_complete_and_frugal() {
+fn two_hundred_nodes_converge_within_the_bandwidth_budget() {
     let mut world = network(4, 200, secs(1));
     let took = world.run_until_complete(secs(10));
     world.run_for(secs(60));
@@ -73,7 +73,7 @@ fn a_killed_node_is_reported_by_all_within_three_seconds() {
 }
 
 #[test]
-fn nobody_alive_is_reported_departed_even_with_a_fifth_of_packets_lost() {
+fn no_false_departures_at_20_percent_packet_loss() {
     for loss in [0.0, 0.05, 0.2] {
         let mut world = network(9, 60, Duration::from_millis(500));
         world.run_until_complete(secs(2));
@@ -103,7 +103,7 @@ fn a_partition_heals() {
 }
 
 #[test]
-fn a_node_that_is_starved_does_not_blame_others() {
+fn paused_nodes_report_no_false_departures() {
     let mut world = network(11, 5, Duration::from_millis(100));
     world.run_until_complete(secs(2));
     world.run_for(secs(5));
@@ -117,7 +117,7 @@ fn a_node_that_is_starved_does_not_blame_others() {
 }
 
 #[test]
-fn a_farewell_is_believed_and_a_restart_is_seen() {
+fn leaves_and_restarts_propagate() {
     let mut world = network(12, 20, Duration::from_millis(100));
     world.run_until_complete(secs(2));
     let left = world.now;
@@ -150,7 +150,7 @@ fn large_entries_arrive_whole() {
 }
 
 #[test]
-fn an_entry_leaves_when_announcements_stop_and_returns_with_the_next() {
+fn entry_expires_without_announcements_and_returns_with_the_next() {
     let mut world = World::new(14, |config| {
         config.purge_after = secs(10);
         config.announce_interval = secs(30);
@@ -174,7 +174,7 @@ fn an_entry_leaves_when_announcements_stop_and_returns_with_the_next() {
 }
 
 #[test]
-fn a_requested_comparison_reports_its_end() {
+fn requested_sync_reports_completion() {
     let mut world = network(15, 30, Duration::from_millis(100));
     world.run_until_complete(secs(2));
     let asked = world.now;
@@ -204,7 +204,7 @@ fn most_of_a_network_may_die_at_once() {
 }
 
 #[test]
-fn a_node_that_stands_still_is_given_up_and_found_again() {
+fn paused_node_is_declared_dead_and_rediscovered() {
     let mut world = network(17, 7, Duration::from_millis(100));
     world.run_until_complete(secs(2));
     world.run_for(secs(5));
@@ -225,7 +225,7 @@ fn a_node_that_stands_still_is_given_up_and_found_again() {
     );
     world.run_for(secs(1));
     let took = world.run_until_complete(secs(6));
-    eprintln!("found again {took:?} after it went on");
+    eprintln!("rediscovered {took:?} after it resumed");
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn a_death_is_noticed_in_spite_of_lost_packets() {
 }
 
 #[test]
-fn many_large_entries_at_once_and_a_newcomer_to_them() {
+fn many_large_entries_propagate_with_bounded_traffic() {
     let mut world = network(19, 30, Duration::from_millis(100));
     world.run_until_complete(secs(2));
     let spent = |world: &World| {
@@ -279,7 +279,7 @@ const YEARS: i64 = 50 * 365 * 24 * 3_600_000;
 
 // Guarantees: D1
 #[test]
-fn a_node_whose_clock_is_set_right_is_known_by_all_within_seconds() {
+fn node_is_discovered_soon_after_its_clock_is_corrected() {
     for (seed, ahead) in [600_000, -600_000, -200_000, 86_400_000, -YEARS, YEARS]
         .into_iter()
         .enumerate()
@@ -288,7 +288,7 @@ fn a_node_whose_clock_is_set_right_is_known_by_all_within_seconds() {
         world.run_until_complete(secs(2));
         let wrong = world.add_with_clock(world.now, ahead);
         world.run_for(secs(40));
-        assert!(!world.is_complete(), "{ahead} ms: it cannot be believed");
+        assert!(!world.is_complete(), "{ahead} ms: must be refused");
         // Peers report only the skewed node's clock as wrong, while that node reports theirs.
         for (index, node) in world.alive() {
             let about: Vec<_> = node.clocks.iter().map(|(peer, _)| *peer).collect();
@@ -304,13 +304,13 @@ fn a_node_whose_clock_is_set_right_is_known_by_all_within_seconds() {
 
         world.set_clock(wrong, 0);
         let took = world.run_until_complete(secs(10));
-        eprintln!("{ahead} ms ahead, then set right: known by all after {took:?}");
+        eprintln!("{ahead} ms ahead, then corrected: known by all after {took:?}");
     }
 }
 
 // Guarantees: D1
 #[test]
-fn a_network_whose_clocks_were_all_wrong_is_whole_again_as_they_are_set_right() {
+fn network_converges_as_all_clocks_are_corrected() {
     for (seed, ahead) in [600_000, -600_000, YEARS].into_iter().enumerate() {
         let mut world = World::new(40 + seed as u64, |_| {});
         for _ in 0..5 {
@@ -335,7 +335,7 @@ fn a_network_whose_clocks_were_all_wrong_is_whole_again_as_they_are_set_right() 
 
 // Guarantees: D1
 #[test]
-fn a_node_that_starts_again_with_an_earlier_clock_is_known_by_all() {
+fn node_restarted_with_an_earlier_clock_is_rediscovered() {
     // Each pair holds the clock's offset before and after the restart, in milliseconds.
     for (seed, (before, after)) in [(40_000, 0), (0, -30_000), (0, -YEARS)]
         .into_iter()

@@ -85,7 +85,7 @@ fn lie_about(seed: u64, size: usize, lies: impl Fn(Version, u64) -> (Version, u6
 
 // Guarantees: D1
 #[test]
-fn a_suspicion_of_a_version_that_never_was_puts_nobody_down() {
+fn suspicion_of_an_invented_version_marks_no_peer_down() {
     lie_about(30, 5, |_, _| (NEVER, 0));
     lie_about(31, 40, |_, _| (NEVER, u64::MAX));
     lie_about(32, 40, |known, round| {
@@ -96,7 +96,7 @@ fn a_suspicion_of_a_version_that_never_was_puts_nobody_down() {
 
 // Guarantees: D1
 #[test]
-fn a_suspicion_of_an_incarnation_that_never_was_puts_nobody_down() {
+fn suspicion_of_an_invented_incarnation_marks_no_peer_down() {
     lie_about(33, 5, |known, _| (known, u64::MAX));
     lie_about(34, 40, |known, _| (known, u64::MAX));
     lie_about(35, 40, |known, round| (known, 1 + round));
@@ -167,7 +167,7 @@ fn is_down(outputs: &[Output], peer: usize) -> bool {
 
 // Guarantees: D1
 #[test]
-fn what_this_node_never_announced_is_not_refuted() {
+fn suspicion_of_an_unannounced_own_version_is_not_refuted() {
     let mut catalog = catalog();
     for (at, (version, incarnation)) in [
         (1, (version(1), 1)),
@@ -196,7 +196,7 @@ fn what_this_node_never_announced_is_not_refuted() {
 }
 
 #[test]
-fn a_report_that_nothing_proves_is_refused_in_the_end() {
+fn unproven_suspicion_is_refused_after_a_timeout() {
     let mut catalog = catalog();
     let lie = message_from(1, &suspected(NEVER, 0, 3, 1));
     let at = Instant::from_millis(1);
@@ -249,7 +249,7 @@ fn announced(peer: usize, of: Version, bytes: &Bytes, incarnation: u64) -> Annou
 /// signed by that peer proves that the version or incarnation exists.
 // Guarantees: D1
 #[test]
-fn a_report_by_one_who_knows_more_counts_once_it_is_proven() {
+fn suspicion_of_a_newer_version_counts_once_proven() {
     let newer = entry(key(3), version(2), WALL, 200);
     let old = entry(key(3), version(1), WALL, 200);
     let refuted = announced(3, version(1), &old, 1);

@@ -188,7 +188,7 @@ fn line(text: &mut String, name: &str, bytes: &[u8]) {
 }
 
 #[test]
-fn the_encodings_are_those_of_version_1() {
+fn encodings_match_the_version_1_fixture() {
     let mut text = String::new();
     for (name, gossip) in statements() {
         let bytes = gossip.to_versioned().unwrap();

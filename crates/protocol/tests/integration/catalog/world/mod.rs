@@ -349,7 +349,7 @@ impl World {
             self.carry_out(index, output);
         }
         let deadline = self.nodes[index].catalog.next_deadline();
-        assert!(deadline > now, "whatever was due has been done");
+        assert!(deadline > now, "no deadline may be overdue");
         if deadline < self.nodes[index].scheduled {
             self.nodes[index].scheduled = deadline;
             self.at(
@@ -424,7 +424,7 @@ impl World {
                 self.publish(index, self.entry_bytes);
             }
             Output::SyncFailed(_) => {}
-            other => panic!("an output this world does not know: {other:?}"),
+            other => panic!("unexpected output: {other:?}"),
         }
     }
 
@@ -497,7 +497,9 @@ impl World {
                 self.nodes[node].cost.sent += 1;
                 let arrival = when + self.reliable();
                 queue.push(Reverse((arrival, next)));
-                if self.hearing < 1.0 && !self.are_kin(origin, next) && self.unit() >= self.hearing
+                if self.hearing < 1.0
+                    && !self.share_topic(origin, next)
+                    && self.unit() >= self.hearing
                 {
                     continue;
                 }
@@ -681,11 +683,11 @@ impl World {
     /// Returns the live nodes that share a topic with `index`.
     pub(crate) fn kin(&self, index: usize) -> Vec<usize> {
         let others = self.alive().map(|(other, _)| other);
-        let kin = others.filter(|other| *other != index && self.are_kin(index, *other));
+        let kin = others.filter(|other| *other != index && self.share_topic(index, *other));
         kin.collect()
     }
 
-    fn are_kin(&self, one: usize, other: usize) -> bool {
+    fn share_topic(&self, one: usize, other: usize) -> bool {
         let topics = &self.nodes[other].topics;
         self.nodes[one]
             .topics
@@ -710,7 +712,7 @@ impl World {
             let took = self.now.since(start);
             assert!(
                 took < within,
-                "{index} has not met its kin within {within:?}"
+                "{index} has not found its topic peers within {within:?}"
             );
             self.run_for(Duration::from_millis(20));
         }
