@@ -108,5 +108,5 @@ async fn main() -> Result<(), Box<dyn Error>> {
             return Ok(());
         }
     }
-    Err("the feed went on without a ticket".into())
+    Err("the feed continued without a ticket".into())
 }

@@ -43,7 +43,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let seen = FeatureFlags::online_reader(&server).await;
     let mut changes = seen.changes();
     if let Some(Update::Content { entries, .. }) = changes.next().await {
-        println!("the server begins with {entries:?}");
+        println!("the server starts with {entries:?}");
     }
     let version = flags
         .write(Flags {
@@ -54,7 +54,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     seen.when().reaches(version).await;
     // Reads come from local memory, so a server can check the flags on every request.
     let now = seen.read().ok_or("there are flags")?;
-    println!("the server goes on with {now:?}");
+    println!("the server continues with {now:?}");
     assert!(now.dark_mode);
 
     server.close().await;

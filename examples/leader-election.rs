@@ -37,7 +37,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("{} leads", first.fmt_short());
 
     let leads = |(network, _): &(Network, _)| network.local().id() == first;
-    let leader = nodes.iter().position(leads).ok_or("nobody leads")?;
+    let leader = nodes.iter().position(leads).ok_or("no leader")?;
     let (network, group) = nodes.swap_remove(leader);
     assert!(group.is_leader());
     let changed = nodes[0].1.when().leader_changed();

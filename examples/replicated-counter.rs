@@ -85,7 +85,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(group.query((), Strong).await?, 111);
 
     let leads = |(_, group): &(Network, Group<Counter>)| group.is_leader();
-    let leader = nodes.iter().position(leads).ok_or("nobody leads")?;
+    let leader = nodes.iter().position(leads).ok_or("no leader")?;
     let (network, group) = nodes.swap_remove(leader);
     drop(group);
     network.close().await;

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_better_price_trades_first_and_at_one_price_who_came_first() {
+    fn orders_match_by_price_then_time() {
         let mut book = Book::default();
         order(&mut book, 1, "late", Side::Sell, 101, 5);
         order(&mut book, 2, "first", Side::Sell, 100, 5);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_cross_waits_until_it_is_cancelled_by_its_trader() {
+    fn an_unmatched_order_rests_until_its_trader_cancels_it() {
         let mut book = Book::default();
         order(&mut book, 1, "a", Side::Buy, 99, 5);
         order(&mut book, 2, "b", Side::Sell, 100, 5);

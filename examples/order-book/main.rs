@@ -63,7 +63,7 @@ fn oversee() -> Result<(), Box<dyn Error>> {
         }
     }
     if reports[0].is_empty() || reports.iter().any(|report| *report != reports[0]) {
-        return Err("the traders do not see the same".into());
+        return Err("the traders' order books differ".into());
     }
     Ok(())
 }

@@ -39,7 +39,7 @@ mod tests {
     use {super::*, serde_json::json};
 
     #[test]
-    fn examples_are_the_programs_below_their_folder() {
+    fn examples_are_the_binaries_in_the_examples_folder() {
         let target = |kind: &str, name: &str| json!({ "kind": [kind], "name": name });
         let metadata = json!({ "workspace_root": "/w", "packages": [
             {

@@ -10,7 +10,7 @@ use {
 };
 
 const TEST: &str =
-    "processes::random::whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again";
+    "processes::random::random_faults_lose_no_acknowledged_write_and_the_group_recovers";
 
 pub(crate) fn run(root: &Path, minutes: f64) -> Result<()> {
     let status = soak::extend_timeouts(&mut cargo_test(root))

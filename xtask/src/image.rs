@@ -132,7 +132,7 @@ fn next_release(directory: &Path) -> Result<Option<PathBuf>> {
         .output()?;
     let mirrors = String::from_utf8_lossy(&output.stdout);
     let Some(mirror) = mirrors.lines().next() else {
-        let why = "apt knows no source of Debian 12 whose mirror would have a newer kernel";
+        let why = "apt has no Debian 12 mirror to fetch a newer kernel from";
         return Err(Error::other(format!(
             "{why}: apt-get update, or name one in {SOURCES}"
         )));
@@ -224,7 +224,7 @@ impl Guest {
         ended.map_err(|_| Error::other("the console's reader failed"))?;
         found.ok_or_else(|| {
             let last = seen[seen.len().saturating_sub(40)..].join("\n");
-            Error::other(format!("the guest did not tell its peer id:\n{last}"))
+            Error::other(format!("the guest did not print its peer id:\n{last}"))
         })
     }
 }

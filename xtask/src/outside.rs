@@ -71,7 +71,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
             ));
         }
         if said.lines().any(is_our_warning) {
-            return Err("users with these features see warnings of ours".to_owned());
+            return Err("mosaik emits warnings with these features".to_owned());
         }
     }
     Ok(())
@@ -105,7 +105,8 @@ fn manifest(root: &Path, outside: &Path) -> Result<String, String> {
             let line = format!("{package} = {{ path = \"{path}\", default-features = false }}\n");
             manifest.push_str(&line);
         } else {
-            writeln!(patches, "{package} = {{ path = \"{path}\" }}").expect("a string takes it");
+            writeln!(patches, "{package} = {{ path = \"{path}\" }}")
+                .expect("writing to a String cannot fail");
         }
     }
     Ok(manifest + &patches)
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_programs_are_found_and_parts_are_not() {
+    fn only_complete_programs_are_extracted() {
         let page =
             "a\n```rust\nfn main() {}\n```\n```rust\nlet x = 1;\n```\n```sh\nfn main(\n```\n";
         assert_eq!(programs(page), ["fn main() {}\n"]);

@@ -26,10 +26,10 @@ const SYSTEM: &str = "/sys/kernel/config/tsm/report";
 #[non_exhaustive]
 pub enum Error {
     /// The program does not run in a confidential virtual machine, or the kernel lacks support.
-    #[error("this machine cannot attest what it runs ({0})")]
+    #[error("this machine does not support attestation ({0})")]
     Unsupported(io::Error),
     /// The program lacks permission to request evidence.
-    #[error("only root may ask the processor for evidence ({0})")]
+    #[error("requesting evidence requires root ({0})")]
     NotPermitted(io::Error),
     /// The kernel reports a platform that this crate does not support.
     #[error("evidence of {0:?} is not supported")]
@@ -38,7 +38,7 @@ pub enum Error {
     #[error("this machine has {0}")]
     OtherPlatform(Platform),
     /// The kernel or the hardware has failed.
-    #[error("the kernel gave no evidence ({step}: {source})")]
+    #[error("the kernel returned no evidence ({step}: {source})")]
     Failed {
         /// The name of the file on which the operation failed.
         step: &'static str,
@@ -46,7 +46,7 @@ pub enum Error {
         source: io::Error,
     },
     /// Another program wrote to the same request concurrently.
-    #[error("another program has used the same request")]
+    #[error("another process modified the evidence request")]
     Disturbed,
     /// The returned evidence is malformed or too large.
     #[error("the processor's answer is unusable: {0}")]
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn evidence_is_asked_for_as_the_kernel_wants_it() {
+    fn evidence_requests_follow_the_kernel_interface() {
         let kernel = Kernel::new("good");
         let (platform, evidence) = kernel.answer(&[7; 64], |asked| asked.repeat(2)).unwrap();
         assert_eq!((platform, evidence), (Platform::Tdx, vec![7; 128]));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_answers_are_refused() {
+    fn oversized_evidence_is_refused() {
         let kernel = Kernel::new("endless");
         let refused = kernel
             .answer(&[7; 64], |_| vec![0; 10 * MAX_EVIDENCE])
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_without_the_hardware_say_so() {
+    fn missing_or_unknown_hardware_is_reported() {
         let refused = Reader::at("/nowhere").platform().unwrap_err();
         assert!(matches!(refused, Error::Unsupported(_)), "{refused}");
         let kernel = Kernel::new("other");

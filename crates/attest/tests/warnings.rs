@@ -37,7 +37,7 @@ impl Log {
 }
 
 #[test]
-fn the_log_warns_of_test_roots_and_of_policies_that_name_the_firmware_only() {
+fn test_roots_and_firmware_only_policies_log_a_warning() {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone());

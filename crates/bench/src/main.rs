@@ -131,7 +131,7 @@ fn main() -> ExitCode {
     };
     let figures = suite::select(&arguments.only);
     if figures.is_empty() {
-        eprintln!("no figure has such a name; --list prints them");
+        eprintln!("no figure matches that name; see --list");
         return ExitCode::from(2);
     }
     if arguments.list {
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_that_make_no_sense_are_refused() {
+    fn invalid_arguments_are_refused() {
         for line in [
             "--seconds",
             "--seconds x",
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_chosen_by_the_beginning_of_their_names() {
+    fn benchmarks_are_selected_by_name_prefix() {
         let all = parse("").unwrap();
         assert!(suite::select(&all.only).len() > 3);
         let some = parse("--only raw --seconds 0.5 --json").unwrap();

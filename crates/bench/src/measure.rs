@@ -122,14 +122,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle_of_what_was_measured() {
+    fn median_is_the_middle_sample() {
         let mut samples = [9, 1, 5].map(Duration::from_micros);
         assert!((median(&mut samples) - 5.0).abs() < 1e-9);
         assert!((median_of(&mut [3.0, 1.0, 2.0]) - 2.0).abs() < f64::EPSILON);
     }
 
     #[test]
-    fn processor_time_grows_where_it_is_told() {
+    fn cpu_ticks_advance_where_available() {
         let Some(before) = processor_ticks() else {
             return;
         };

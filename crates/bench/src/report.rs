@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_goal_that_is_missed_is_said_to_be() {
+    fn a_missed_goal_is_reported() {
         let line = Line::new(&FIGURE, &[Outcome::against(1.0, 4.0)]);
         assert_eq!(line.met, Some(false));
         let report = Report {

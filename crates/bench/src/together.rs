@@ -55,7 +55,7 @@ impl Stage {
         let handler = nodes[0].functions().handler_of(ECHO);
         let handler = handler.serve(|request, _| async move { Ok(request) });
         let consensus = ConsensusConfig::builder().with_min_voters(3).build();
-        let consensus = consensus.expect("the settings go together");
+        let consensus = consensus.expect("the configuration is valid");
         let config = CollectionConfig::default().with_consensus(consensus);
         let map = |node| Map::writer_with_config(node, "mosaik-bench/together", config.clone());
         let this = Self {

@@ -70,7 +70,7 @@ impl FromStr for Peer {
         };
         let id = id
             .parse()
-            .map_err(|error| format!("`{id}` is not a peer's id: {error}"))?;
+            .map_err(|error| format!("`{id}` is not a valid peer id: {error}"))?;
         Ok(Self {
             id,
             address: address.map(parse_host).transpose()?,
@@ -129,7 +129,7 @@ pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
     if (0.0..=1e9).contains(&all) {
         Ok(Duration::from_secs_f64(all))
     } else {
-        Err("a time is a number of seconds, or one with its unit: 10, 0.5, 500ms, 2m, 1h30m")
+        Err("expected seconds or a duration with a unit: 10, 0.5, 500ms, 2m, 1h30m")
     }
 }
 
@@ -154,7 +154,7 @@ fn preset() -> impl TypedValueParser<Value = Preset> {
 fn parse_relay(text: &str) -> Result<RelayUrl, &'static str> {
     let url: Option<RelayUrl> = text.trim().parse().ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.host().is_some());
-    url.ok_or("a relay has a URL such as https://relay.example.com")
+    url.ok_or("expected a relay URL such as https://relay.example.com")
 }
 
 #[cfg(test)]
@@ -170,12 +170,12 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_is_sound() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn frames_may_have_a_size() {
+    fn frames_option_takes_an_optional_size() {
         let frames = |line: &str| match parse(line) {
             Ok(Command::Pub(args)) => Ok((args.frames, args.stream)),
             Ok(_) => unreachable!("it is a pub"),
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_selection_points_at_the_place() {
+    fn a_selection_error_points_at_its_column() {
         let error = parse("mosaik|sub|-n|a|s|--where|n > ")
             .unwrap_err()
             .to_string();
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_once_called_otherwise_still_works() {
+    fn old_option_names_still_work() {
         for old in [
             "mosaik|sub|-n|a|--secret|text|s",
             "mosaik|sub|-n|a|-s|text|s",
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_empty_is_refused() {
+    fn empty_values_are_refused() {
         for wrong in [
             "mosaik|sub|-n||s",
             "mosaik|sub|-n|a| ",
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_may_have_a_unit() {
+    fn durations_take_an_optional_unit() {
         for (text, millis) in [
             ("2", 2_000),
             ("0.5", 500),

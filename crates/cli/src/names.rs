@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_shown_for_the_id_that_it_hashes_to_and_no_other() {
+    fn a_name_is_shown_only_for_its_own_id() {
         let mut names = Names::default();
         let id = UniqueId::from("readings");
         names.learn(["readings".to_owned(), id.to_string(), "ab".repeat(32)]);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_name_holds_it_is_one_text_in_a_line() {
+    fn unusual_names_are_quoted_escaped_and_truncated() {
         assert_eq!(shown("weather.readings-2"), "weather.readings-2");
         assert_eq!(shown("größe"), "größe");
         for (name, expected) in [
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_nothing_are_refused_and_odd_ones_are_told() {
+    fn blank_names_are_refused_and_odd_ones_are_reported() {
         for empty in ["", " ", "\t\n", "\u{a0}", "\u{feff}"] {
             assert!(parse(empty).is_err(), "{empty:?}");
         }

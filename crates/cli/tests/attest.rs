@@ -31,7 +31,7 @@ fn json(arguments: &[&str]) -> Value {
 }
 
 #[test]
-fn registers_of_a_log_are_those_of_its_quote() {
+fn event_log_registers_match_the_quote() {
     let quote = file("attestation/tdx-quote-with-log.bin");
     let log = file("attestation/tdx-event-log.json");
     let quote = json(&["inspect", text(&quote)]);
@@ -43,7 +43,7 @@ fn registers_of_a_log_are_those_of_its_quote() {
 }
 
 #[test]
-fn a_quote_is_genuine_at_its_time_and_no_later() {
+fn a_quote_verifies_until_its_collateral_expires() {
     let [quote, collateral] = ["tdx_quote", "tdx_quote_collateral.json"].map(tdx_sample);
     let verify = ["verify", text(&quote), "--collateral", text(&collateral)];
     let verdict = json(&[&verify[..], &["--at", VALID_AT]].concat());
@@ -59,7 +59,7 @@ fn a_quote_is_genuine_at_its_time_and_no_later() {
 }
 
 #[test]
-fn a_kernel_needs_the_host_that_loads_it() {
+fn measuring_a_kernel_requires_a_host_profile() {
     let output = attest(&["measure", "--kernel", "vmlinuz", "--initrd", "files"]);
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("--profile"));

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digests_are_found_as_people_save_them() {
+    fn checksum_files_are_parsed_in_common_formats() {
         let digest = "AB".repeat(32);
         let lists = [
             format!("\u{feff}{digest}  root.tar.gz\r\n"),

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn files_go_where_links_lead() {
+    fn paths_are_resolved_through_symlinks() {
         let mut files = Files::default();
         files
             .add("lib", 0o777, Node::Link("usr/lib".into()))
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_that_cannot_be_are_refused() {
+    fn invalid_paths_are_refused() {
         let mut files = Files::default();
         files.add("a", 0o777, Node::Link("b".into())).unwrap();
         files.add("b", 0o777, Node::Link("a".into())).unwrap();

@@ -79,7 +79,7 @@ mod tests {
     use {super::*, std::process::Command};
 
     #[test]
-    fn the_program_gets_its_arguments_as_they_were_given() {
+    fn arguments_reach_the_program_verbatim() {
         let texts = ["", "a b", "it's", "$HOME `id` \\ \"x\"", "line\nline", "*"];
         let call = Call {
             arguments: texts.map(str::to_owned).into(),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_need_a_name() {
+    fn invalid_variable_names_are_refused() {
         for name in ["", "1A", "A-B", "A=B", "A;id"] {
             let call = Call {
                 environment: vec![(name.into(), String::new())],

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kernel_is_found_where_packages_of_any_age_have_it() {
+    fn the_kernel_is_found_in_old_and_new_package_layouts() {
         let places = [
             ("boot/vmlinuz-6.12", "boot/config-6.12"),
             ("lib/modules/6.12/vmlinuz", "lib/modules/6.12/config"),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn modules_come_after_those_that_they_need() {
+    fn modules_load_after_their_dependencies() {
         let modules = [
             ("virt/tdx-guest.ko.gz", "tsm"),
             ("net/virtio_net.ko.gz", "net-failover"),

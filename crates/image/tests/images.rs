@@ -138,7 +138,7 @@ fn content(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn the_same_input_gives_the_same_bytes_and_another_program_another_measurement() {
+fn builds_are_reproducible_and_arguments_change_the_measurement() {
     let shop = Workshop::open("same");
     let image = |output: &str| {
         shop.fit(debian(), output)
@@ -176,7 +176,7 @@ fn a_guest_has_the_program_its_libraries_and_a_distributions_files() {
 }
 
 #[test]
-fn what_was_downloaded_needs_its_published_digest() {
+fn downloads_must_match_their_published_digest() {
     let shop = Workshop::open("digest");
     let name = "ubuntu-base-24.04.4-base-amd64.tar.gz";
     let image = || shop.fit(ubuntu(), "ubuntu").with_downloads(shop.0.path());
@@ -270,7 +270,7 @@ fn packages_are_downloaded_once_and_checked() {
 }
 
 #[test]
-fn the_scripts_give_qemu_the_files_and_the_command_line_that_was_measured() {
+fn launch_scripts_pass_qemu_the_measured_files_and_command_line() {
     let shop = Workshop::open("scripts");
     let image = shop
         .fit(debian(), "it's an image")
@@ -315,7 +315,7 @@ fn the_scripts_give_qemu_the_files_and_the_command_line_that_was_measured() {
 }
 
 #[test]
-fn settings_that_cannot_be_are_named() {
+fn invalid_settings_are_named_in_the_error() {
     let shop = Workshop::open("settings");
     let image = || {
         shop.fit(debian(), "out")

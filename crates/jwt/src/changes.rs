@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_who_listen_are_told_of_each_change_and_only_while_they_listen() {
+    fn listeners_are_notified_of_each_change_until_dropped() {
         let (one, other) = (Changes::new(), Changes::new());
         let both = one.and(&other);
         let told = Arc::new(AtomicU64::new(0));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_listen_no_more_are_forgotten() {
+    fn dropped_listeners_are_pruned() {
         let changes = Changes::new();
         for _ in 0..1_000 {
             let listener: Arc<Listener> = Arc::new(|| {});

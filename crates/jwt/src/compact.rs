@@ -106,7 +106,7 @@ pub fn sign(key: &SigningKey, claims: &Map<String, Value>) -> String {
         header["kid"] = id.into();
     }
     let part = |text: &str| BASE64.encode(text.as_bytes());
-    let claims = serde_json::to_string(claims).expect("JSON can be written as text");
+    let claims = serde_json::to_string(claims).expect("serializing JSON cannot fail");
     let mut token = format!("{}.{}", part(&header.to_string()), part(&claims));
     let signature = key.sign(token.as_bytes());
     token.push('.');

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stands_once_at_every_depth() {
+    fn duplicate_keys_are_refused_at_any_depth() {
         let text = br#"{"a": [1, -1, 0.5, null, true, "x", {"a": {}}], "b": {"a": 1}}"#;
         let read = object(text).expect("names may come again elsewhere");
         assert_eq!(

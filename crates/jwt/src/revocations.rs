@@ -204,7 +204,7 @@ impl Revocations {
 
     /// Adds a revocation, replacing any entry with the same target. Returns `false` if the list is
     /// full.
-    #[must_use = "a revocation for which there was no room has no effect"]
+    #[must_use = "revocation ignored: the list is full"]
     pub fn add(&self, revocation: Revocation) -> bool {
         let Revocation {
             what,

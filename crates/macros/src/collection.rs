@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_declaration_is_refused_by_name() {
+    fn invalid_declarations_give_specific_errors() {
         for (input, text) in [
             (
                 quote!(C = Map<u8, u8>, "id", colour: 1),

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_declaration_is_refused_by_name() {
+    fn invalid_declarations_give_specific_errors() {
         for (input, text) in [
             (
                 quote!(F = u8 -> u8, colour: 1),

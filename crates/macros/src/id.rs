@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn only_64_hex_characters_are_decoded() {
+    fn only_64_digit_hex_strings_are_decoded() {
         let hex = "0123456789abcdefABCDEF0123456789ffffffffffffffffffffffffffffffff";
         assert_eq!(bytes_of(hex)[..4], [0x01, 0x23, 0x45, 0x67]);
         assert_eq!(

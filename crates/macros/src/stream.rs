@@ -78,7 +78,7 @@ fn implementation(stream: &Declaration<Type>, side: Side) -> TokenStream {
                 async move {
                     #when.online().await;
                     ::std::sync::Mutex::into_inner(#opened)
-                        .expect("nothing has locked it")
+                        .expect("the mutex was never locked")
                 }
             }
         }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_stands_before_the_keys_and_once() {
+    fn the_id_must_appear_once_before_the_keys() {
         assert!(!error(&quote!(S = u8, buffer_size: 1, "id")).is_empty());
         assert!(!error(&quote!(S = u8, "id", "again")).is_empty());
         assert!(!error(&quote!(S = u8 "id")).is_empty());

@@ -308,7 +308,7 @@ const PLAIN_ID: UniqueId = unique_id!("plain");
 const RAW_ID: Tag = unique_id!("0101010101010101010101010101010101010101010101010101010101010101");
 
 #[test]
-fn ids_are_constants_that_agree_with_text() {
+fn id_constants_match_runtime_digests() {
     assert_eq!(PLAIN_ID, Digest::from("plain"));
     assert_eq!(RAW_ID, Digest::from_bytes([1; 32]));
     assert_eq!(unique_id!("x",), Digest::from("x"));
@@ -343,7 +343,7 @@ stream! {
 }
 
 #[test]
-fn requirements_go_to_the_side_that_must_enforce_them() {
+fn stream_requirements_go_to_the_enforcing_side() {
     let _ = Sided::default();
     let _ = Sided::producer(&Network);
     assert_eq!(
@@ -423,7 +423,7 @@ macro_rules! through_a_macro {
 through_a_macro!(captured, Option<u8>, "captured", 1 + 1);
 
 #[test]
-fn captured_fragments_are_taken() {
+fn captured_macro_fragments_are_accepted() {
     assert_eq!(
         captured::producer(&Network).0,
         Some(Digest::from("captured"))
@@ -439,7 +439,7 @@ stream! {
 stream!(OnlySend = core::cell::Cell<u8>);
 
 #[test]
-fn online_sides_are_futures_of_the_opened_side() {
+fn online_constructors_resolve_to_the_opened_side() {
     fn ready<F: Future + Send + Sync + 'static>(future: F) -> F::Output {
         let mut future = Box::pin(future);
         let waker = core::task::Waker::noop();
@@ -482,7 +482,7 @@ function!(handler Answered = u8 -> u8);
 function!(caller Wanted<T: Send + 'static> = T -> Vec<T>, "wanted");
 
 #[test]
-fn what_a_function_asks_of_a_side_is_known_to_those_who_have_to_know() {
+fn function_options_reach_the_sides_that_need_them() {
     let handler = Asked::handler(&Network, |n, _| async move {
         if n == 0 {
             Err(7_u16)
@@ -521,7 +521,7 @@ fn what_a_function_asks_of_a_side_is_known_to_those_who_have_to_know() {
 }
 
 #[test]
-fn functions_of_one_side_or_without_a_name_are_what_they_say() {
+fn one_sided_and_unnamed_functions_expand_correctly() {
     trait Absent {
         fn caller() {}
     }

@@ -118,7 +118,7 @@ async fn dropped(events: &mut (impl StreamExt<Item = ConsumerEvent> + Unpin)) {
 }
 
 #[tokio::test]
-async fn of_three_peers_only_the_honest_one_gets_in() {
+async fn only_the_genuine_peer_is_admitted() {
     let mut vault = Vault::open().await;
     let honest = vault.guest().await;
     let device = vault.device();
@@ -167,7 +167,7 @@ async fn of_three_peers_only_the_honest_one_gets_in() {
 }
 
 #[tokio::test]
-async fn a_ticket_that_ends_ends_the_subscription_and_a_renewed_one_keeps_it() {
+async fn ticket_expiry_ends_a_subscription_unless_renewed() {
     let mut vault = Vault::open().await;
     let (renewing, ending) = (vault.guest().await, vault.guest().await);
     let lifetime = TimeDelta::from_std(seconds(6)).unwrap();
@@ -207,7 +207,7 @@ fn ends_at(expiration: Expiration) -> chrono::DateTime<Utc> {
 }
 
 #[tokio::test]
-async fn news_that_a_processor_is_revoked_drops_its_peer() {
+async fn revoking_a_processor_disconnects_its_peer() {
     let mut vault = Vault::open().await;
     let guest = vault.guest().await;
     let device = vault.device();
@@ -227,7 +227,7 @@ async fn news_that_a_processor_is_revoked_drops_its_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_processor_on_a_list_that_nodes_share_is_refused_from_then_on() {
+async fn a_processor_on_a_shared_revocation_list_is_disconnected() {
     let vault = Vault::open().await;
     let config = CollectionConfig::default().with_consensus(quick());
     let set = Set::<String>::writer_with_config(&vault.network, "revoked", config);
@@ -367,7 +367,7 @@ impl Source for Relay {
 
 // Guarantees: T1
 #[tokio::test]
-async fn a_machine_with_a_guests_key_and_ticket_and_a_relayed_quote_stays_out_and_the_guest_in() {
+async fn an_impostor_with_a_relayed_quote_is_refused_and_the_guest_stays() {
     let vault = Vault::open().await;
     let policy = || {
         Tdx::new()
@@ -440,7 +440,7 @@ async fn a_machine_with_a_guests_key_and_ticket_and_a_relayed_quote_stays_out_an
 }
 
 #[tokio::test]
-async fn a_peer_can_bring_the_collateral_by_which_it_is_judged() {
+async fn a_peer_can_supply_its_own_collateral() {
     let mut vault = Vault::without_collateral().await;
     let guest = vault.guest().await;
     let device = vault.device();
@@ -464,7 +464,7 @@ async fn a_peer_can_bring_the_collateral_by_which_it_is_judged() {
 }
 
 #[tokio::test]
-async fn a_restart_does_not_forget_how_new_collateral_has_to_be() {
+async fn collateral_rollback_protection_survives_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("collateral.json");
     let vendor = Vendor::new();
@@ -494,7 +494,7 @@ async fn a_restart_does_not_forget_how_new_collateral_has_to_be() {
 }
 
 #[tokio::test]
-async fn a_ticket_says_whose_it_is() {
+async fn a_ticket_is_bound_to_its_peer() {
     let vault = Vault::open().await;
     let network = &vault.network;
     let tdx = network.tdx().with_source(vault.device());
@@ -526,7 +526,7 @@ async fn a_ticket_says_whose_it_is() {
 
 /// Uses a nonexistent path, so that the test also passes on TDX hardware.
 #[tokio::test]
-async fn machines_without_the_hardware_say_so() {
+async fn missing_hardware_is_reported() {
     let network = node(network_id()).await;
     let reader = mosaik::tee::tsm::Reader::at("/nowhere");
     let tdx = network.tdx().with_source(reader);
@@ -540,7 +540,7 @@ async fn machines_without_the_hardware_say_so() {
     clippy::no_effect_underscore_binding,
     reason = "that they have these types is the test"
 )]
-fn names_and_texts_are_those_of_the_contract() {
+fn names_and_messages_match_the_contract() {
     const ONE: Measurement = Measurement::new([1; 48]);
     const CRITERIA: MeasurementsCriteria = MeasurementsCriteria::new()
         .require_mrtd(ONE)

@@ -70,7 +70,7 @@ async fn churn(staying: &Network) {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn memory_returns_to_where_it_was_after_churn() {
+async fn memory_returns_to_baseline_after_churn() {
     let metrics = tokio::runtime::Handle::current().metrics();
     let staying = node(network_id()).await;
     for _ in 0..WARMUP_ROUNDS {

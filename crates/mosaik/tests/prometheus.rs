@@ -105,7 +105,7 @@ async fn metrics_are_served_and_count_what_happened() {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_network_that_did_not_start_leaves_its_metrics_address_to_the_next_attempt() {
+async fn a_failed_start_releases_the_metrics_address() {
     let id = network_id();
     let directory = TempDir::new("data");
     let holder = start_node(isolated(id).with_data_dir(directory.path())).await;
@@ -397,8 +397,8 @@ async fn networks_that_started_before_the_first_exporter_are_counted_from_their_
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_installs_its_own_recorder_whenever_it_likes() {
-    if !is_alone("a_program_installs_its_own_recorder_whenever_it_likes") {
+async fn a_program_can_install_its_own_recorder_at_any_time() {
+    if !is_alone("a_program_can_install_its_own_recorder_at_any_time") {
         return;
     }
     let id = network_id();
@@ -418,8 +418,8 @@ async fn a_program_installs_its_own_recorder_whenever_it_likes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn collections_show_how_large_they_are() {
-    if !is_alone("collections_show_how_large_they_are") {
+async fn collections_report_their_size() {
+    if !is_alone("collections_report_their_size") {
         return;
     }
     let (id, address) = (network_id(), free_address());

@@ -108,7 +108,7 @@ mod tests {
     const PEER: [u8; 32] = [7; 32];
 
     #[test]
-    fn a_network_is_let_in_by_its_name_and_kept_apart_from_others() {
+    fn networks_are_admitted_by_their_pass_and_isolated() {
         let (ours, theirs) = (Digest::from("ours"), Digest::from("theirs"));
         let (our_pass, their_pass) = (
             relay::pass(&ours).to_string(),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_good_for_its_peer_its_network_and_its_time() {
+    fn a_ticket_is_valid_only_for_its_peer_network_and_lifetime() {
         let key = EdDsaSigningKey::random();
         let now = Utc::now();
         let end = now + TimeDelta::hours(1);

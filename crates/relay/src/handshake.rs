@@ -93,7 +93,7 @@ pub(crate) async fn handshake(
     let changes = shared.access.changes().count();
     let admitted = shared.admit(token.as_deref(), &peer).and_then(|admission| {
         let share = shared.quotas.enter(admission.network);
-        let share = share.ok_or("this relay serves too many nodes of the network already")?;
+        let share = share.ok_or("too many clients of this network on this relay")?;
         Ok((admission, share))
     });
     match admitted {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_version_is_the_newest_that_both_know() {
+    fn the_newest_common_version_is_chosen() {
         let all = "iroh-relay-v3, iroh-relay-v2,iroh-relay-v1";
         assert_eq!(Version::choose(all, false), Some(Version::Two));
         assert_eq!(Version::choose(all, true), Some(Version::Three));

@@ -74,7 +74,7 @@ pub(crate) fn text(status: StatusCode, kind: &'static str) -> Builder {
 
 pub(crate) fn with(response: Builder, body: impl Into<Bytes>) -> Response<Body> {
     let response = response.body(Full::new(body.into()));
-    response.expect("headers are checked where they come from a request")
+    response.expect("header values from requests are already validated")
 }
 
 /// Echoes the client's challenge to show that no captive portal intercepted the request.
@@ -114,7 +114,7 @@ impl UpgradeRequest {
             .collect();
         let version = Version::choose(&offered.join(","), has_urls).ok_or((
             StatusCode::UPGRADE_REQUIRED,
-            "this relay speaks another version of the protocol",
+            "unsupported relay protocol version",
         ))?;
         let mut hash = digest::Context::new(&digest::SHA1_FOR_LEGACY_USE_ONLY);
         hash.update(key.as_bytes());

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_in_the_long_run_is_what_is_allowed() {
+    fn long_run_throughput_matches_the_rate() {
         let start = Instant::now();
         let mut bucket = TokenBucket::new(NonZeroU32::new(1_000).unwrap(), start);
         let mut now = start;

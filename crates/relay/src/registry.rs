@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_reaches_the_last_connection_of_its_name_and_no_other_network() {
+    async fn messages_go_to_the_newest_connection_within_the_network() {
         let (registry, metrics) = (Arc::new(Registry::default()), Metrics::default());
         let mut first = registry.enter(name("a", 1));
         let mut other = registry.enter(name("b", 1));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_takes_nothing_holds_a_bounded_number_of_bytes() {
+    fn a_stalled_clients_queue_is_bounded() {
         let (registry, metrics) = (Arc::new(Registry::default()), Metrics::default());
         let mut registration = registry.enter(name("a", 1));
         let message = Bytes::from(vec![0; 60_000]);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_connects_again_and_again_has_a_few_connections() {
+    async fn reconnecting_evicts_a_clients_oldest_connections() {
         let registry = Arc::new(Registry::default());
         let mut registrations: Vec<_> = (0..10).map(|_| registry.enter(name("a", 1))).collect();
         let (old, new) = registrations.split_at_mut(10 - MAX_CONNECTIONS_PER_CLIENT);

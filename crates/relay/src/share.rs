@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_has_a_bounded_number_of_clients_whatever_others_have() {
+    fn the_client_limit_applies_per_network() {
         let quotas = quotas();
         let (one, two) = (quotas.enter("a".into()), quotas.enter("a".into()));
         assert!(one.is_some() && quotas.enter("a".into()).is_none());
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clients_of_a_network_together_send_what_is_allowed() {
+    fn clients_of_a_network_share_its_rate_limit() {
         let quotas = quotas();
         let clients: Vec<_> = (0..2).filter_map(|_| quotas.enter("a".into())).collect();
         let start = Instant::now();

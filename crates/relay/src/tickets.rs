@@ -81,7 +81,7 @@ mod tests {
     use {super::*, chrono::TimeDelta, iroh_base::SecretKey};
 
     #[test]
-    fn as_many_are_kept_as_there_is_room_for_and_those_that_end_last() {
+    fn a_full_store_keeps_the_tickets_that_expire_last() {
         let (tickets, now) = (Tickets::new(2), Utc::now());
         let keep = |client: u8, seconds| {
             let until = now + TimeDelta::seconds(seconds);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_taken_from_its_owner_only() {
+    fn a_ticket_is_accepted_only_from_its_owner() {
         let key = SecretKey::from_bytes(&[3; 32]);
         let signature = key.sign(relay::ticket("a.b.c").as_bytes()).to_bytes();
         let proof = [&key.public().as_bytes()[..], &signature[..]].concat();

@@ -176,7 +176,7 @@ async fn members_of_a_network_reach_each_other_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn what_is_not_of_the_protocol_is_counted_and_hurts_nobody() {
+async fn malformed_frames_are_counted_and_ignored() {
     let relay = start(Access::Everyone).await;
     let mut client = Client::connect(&relay, 1, None).await.unwrap();
     for garbage in [
@@ -226,7 +226,7 @@ fn ticket(key: &EdDsaSigningKey, seed: u8, lifetime: u64) -> String {
 }
 
 #[tokio::test]
-async fn a_client_stays_as_long_as_its_ticket_is_good() {
+async fn a_client_stays_connected_while_its_ticket_is_valid() {
     let key = EdDsaSigningKey::random();
     let revocations = Revocations::new();
     let policy = Jwt::with_key(key.verifying_key()).with_revocations(revocations.clone());
@@ -263,7 +263,7 @@ async fn a_client_stays_as_long_as_its_ticket_is_good() {
 }
 
 #[tokio::test]
-async fn a_client_that_shows_a_new_ticket_in_time_stays_and_may_come_again() {
+async fn a_client_that_renews_its_ticket_stays_and_can_reconnect() {
     let key = EdDsaSigningKey::random();
     let relay = start(Access::Tickets {
         policy: Box::new(Jwt::with_key(key.verifying_key())),
@@ -293,7 +293,7 @@ async fn a_client_that_shows_a_new_ticket_in_time_stays_and_may_come_again() {
 }
 
 #[tokio::test]
-async fn one_network_does_not_take_what_others_need() {
+async fn one_network_cannot_starve_others() {
     let mut config = Config::default();
     config.limits.connections_per_network = Some(2);
     config.limits.bytes_per_second_per_network = NonZeroU32::new(100_000);
@@ -332,7 +332,7 @@ async fn one_network_does_not_take_what_others_need() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_too_much_is_read_more_slowly() {
+async fn a_client_over_its_rate_limit_is_throttled() {
     let mut config = Config::default();
     config.limits.bytes_per_second = NonZeroU32::new(100_000);
     let relay = Relay::start(config).await.unwrap();

@@ -79,7 +79,7 @@ impl Router {
                 address(*from).ip(),
                 address(*to).ip()
             )
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         }
         let done = self.hub.run(&["ip", "-batch", "-"], &commands);
         done.expect("the router can be reconfigured");

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_the_same_however_it_was_saved() {
+    fn a_secret_decodes_the_same_from_utf_8_and_utf_16() {
         let text = "sésame\r\n";
         let marked = || "\u{feff}sésame\r\n".encode_utf16();
         let saved = [

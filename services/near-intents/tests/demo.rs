@@ -39,7 +39,7 @@ fn no_intent_is_lost_or_settled_twice_while_leaders_are_killed() {
 }
 
 #[test]
-fn what_it_does_not_know_is_refused_by_name() {
+fn invalid_arguments_are_named_in_the_error() {
     for (args, named) in [
         (&["frobnicate"][..], "frobnicate"),
         (&[], "Usage: near-intents"),

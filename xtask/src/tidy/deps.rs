@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn arrows_point_one_way() {
+    fn forbidden_dependencies_are_reported() {
         for (from, to) in [
             ("mosaik-protocol", "tokio"),
             ("mosaik-storage", "iroh"),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn packages_that_no_feature_builds_are_passed_over() {
+    fn packages_that_no_feature_builds_are_skipped() {
         let metadata = json!({ "packages": [theirs("mosaik")] });
         let found = check_packages(&metadata, "serde v1.0.0\nmosaik v2.0.0\n");
         assert_eq!(found, Ok(vec![]));

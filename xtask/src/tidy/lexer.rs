@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn raw_strings_and_characters_end_where_they_end() {
+    fn raw_strings_and_char_literals_are_delimited_correctly() {
         let views =
             split("let r = r#\"a \"b\" { \"#; let c = '{'; let d = '\\''; let e = b\"{\"; end");
         assert!(!views.code.contains('{'), "{}", views.code);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_stay_where_they_are() {
+    fn line_numbers_are_preserved() {
         let source = "a\n/* b\nc */ d\n\"e\nf\" g\n";
         let views = split(source);
         assert_eq!(views.code.lines().count(), source.lines().count());
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn unfinished_source_is_split_to_its_end() {
+    fn unterminated_source_keeps_its_length() {
         for source in ["\"abc", "/* abc", "r#\"abc", "'\\", "r#", "b"] {
             assert_eq!(split(source).code.chars().count(), source.chars().count());
         }

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_says_which_authorities_are_good_for_as_long_as_it_is_valid() {
+    fn revocation_list_applies_only_while_it_is_valid() {
         let (now, end) = ("2026-06-01T00:00:00Z", at("2027-01-01T00:00:00Z"));
         assert_eq!(validate(EMPTY, now), Ok(end));
         assert_eq!(validate(REVOKED, now), Err(Refusal::AuthorityRevoked));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_lists_and_those_of_others_are_refused() {
+    fn tampered_and_foreign_lists_are_refused() {
         // Locate the signed DER element. It starts at byte 4 with a 3-byte header, whose last byte
         // (byte 6 of the file) is the length of its content.
         let signed = 4..4 + 3 + usize::from(REVOKED[6]);

@@ -116,7 +116,7 @@ impl Collateral {
 
     /// Serializes the collateral in the format that [`Collateral::from_json`] reads.
     pub fn to_json(&self) -> String {
-        serde_json::to_string(&self.source).expect("text and bytes can always be written")
+        serde_json::to_string(&self.source).expect("serializing text and bytes cannot fail")
     }
 
     /// Returns the processor family (FMSPC), in hexadecimal.

@@ -105,7 +105,7 @@ fn check_enclave(
 ) -> Result<(), Refusal> {
     let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, processor.key());
     key.verify(&signatures.qe_report, &signatures.qe_report_signature)
-        .map_err(|_| Refusal::QuotingEnclave("the processor does not vouch for it"))?;
+        .map_err(|_| Refusal::QuotingEnclave("its report is not signed by the processor"))?;
     let enclave = EnclaveReport::decode(&mut &signatures.qe_report[..])
         .map_err(|_| Refusal::QuotingEnclave("its report cannot be read"))?;
     let mut named = signatures.ecdsa_attestation_key.to_vec();

@@ -45,7 +45,7 @@ impl Quote {
         let parsed = parse(&bytes)?;
         let header = &parsed.header;
         if header.tee_type != TDX || ![4, 5].contains(&header.version) {
-            return Err(malformed("the quote is not about a TDX guest"));
+            return Err(malformed("the quote is not from a TDX guest"));
         }
         if header.attestation_key_type != P256 {
             return Err(malformed("the quote has a signature of an unknown kind"));
@@ -56,7 +56,7 @@ impl Quote {
             ));
         }
         let body = parsed.report.as_td10().copied();
-        let body = body.ok_or_else(|| malformed("the quote is not about a TDX guest"))?;
+        let body = body.ok_or_else(|| malformed("the quote is not from a TDX guest"))?;
         let rtmr = [body.rt_mr0, body.rt_mr1, body.rt_mr2, body.rt_mr3];
         let measurements = Measurements::new(body.mr_td.into(), rtmr.map(Measurement::new));
         Ok(Self {

@@ -129,7 +129,7 @@ mod tests {
     };
 
     #[test]
-    fn a_signature_is_good_for_its_key_and_message_only_however_often_it_was_checked() {
+    fn cached_signature_is_valid_only_for_its_key_and_message() {
         let random = SystemRandom::new();
         let keys = [0, 1].map(|_| {
             let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_use_is_remembered_and_the_rest_is_bounded() {
+    fn cache_is_bounded_and_keeps_entries_in_use() {
         let mut cache = Cache::default();
         cache.add(digest([b"collateral", b"", b""]));
         for number in 0..10 * GENERATION_SIZE {

@@ -216,7 +216,7 @@ impl CollateralStore {
             seen: state.seen.clone(),
             collateral: state.newest.values().map(|one| one.to_json()).collect(),
         };
-        serde_json::to_string(&saved).expect("names and numbers can always be written")
+        serde_json::to_string(&saved).expect("serializing names and numbers cannot fail")
     }
 
     /// Restores the output of [`CollateralStore::save`]. Expired collateral is skipped, but its

@@ -47,10 +47,10 @@ pub struct Device {
 
 impl Device {
     pub(super) fn new(vendor: Vendor, serial: u64) -> Self {
-        let key =
-            KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the system has random numbers");
-        let enclave_key =
-            KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the system has random numbers");
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+            .expect("the operating system provides entropy");
+        let enclave_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+            .expect("the operating system provides entropy");
         let mut id = [0; 16];
         id[8..].copy_from_slice(&serial.to_be_bytes());
         let processor = Processor {

@@ -78,7 +78,7 @@ impl Publication {
 }
 
 /// Panic message for key and certificate generation, which fails only without system entropy.
-const WORKS: &str = "certificates of our own can be made";
+const WORKS: &str = "test certificates can be generated";
 
 fn named(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
@@ -188,7 +188,7 @@ impl Vendor {
             qe_identity: enclave,
             pck_certificate_chain: None,
         };
-        Collateral::new(published).expect("what we publish can be read")
+        Collateral::new(published).expect("the test collateral parses")
     }
 }
 

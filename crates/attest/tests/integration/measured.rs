@@ -10,7 +10,7 @@ use {
 
 /// Follows the example in Intel's documentation, in which a register starts as zeros.
 #[test]
-fn a_register_holds_the_hash_of_what_it_held_and_the_event() {
+fn extending_a_register_hashes_its_value_with_the_event() {
     let digest = Measurement::of(b"event");
     let zeros = [0; 48];
     let expected = Measurement::of(&[&zeros[..], digest.as_bytes()].concat());
@@ -41,7 +41,7 @@ fn mrtd_follows_from_the_firmware_and_the_hosts_page_order() {
 }
 
 #[test]
-fn images_that_do_not_describe_themselves_are_refused() {
+fn firmware_with_invalid_metadata_is_refused() {
     let image = firmware();
     let refused = |image: &[u8]| {
         let why = predict_mrtd(image, PageOrder::OnePass).unwrap_err();

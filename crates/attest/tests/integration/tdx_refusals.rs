@@ -78,7 +78,7 @@ fn advisories() -> Vec<String> {
 }
 
 #[test]
-fn a_device_in_order_is_accepted() {
+fn an_up_to_date_device_is_accepted() {
     let world = World::with_device(|device| device.with_mrtd([1; 48]).with_rtmr(2, [3; 48]));
     let claims = world.validate(|_| ()).unwrap();
     assert_eq!(claims.report_data, [7; 64]);
@@ -88,7 +88,7 @@ fn a_device_in_order_is_accepted() {
 }
 
 #[test]
-fn only_the_trusted_root_counts() {
+fn only_the_trusted_root_is_accepted() {
     let (ours, theirs) = (World::new(), World::new());
     let publication = Publication::at(now());
     let (our_collateral, their_collateral) = (
@@ -117,7 +117,7 @@ fn only_the_trusted_root_counts() {
 }
 
 #[test]
-fn guests_that_others_can_read_or_move_are_refused() {
+fn guests_with_unsafe_attributes_are_refused() {
     let refused = |attributes| {
         World::with_device(|device| device.with_attributes(attributes)).refused(|_| ())
     };
@@ -133,7 +133,7 @@ fn guests_that_others_can_read_or_move_are_refused() {
 }
 
 #[test]
-fn only_the_vendors_quoting_enclave_counts() {
+fn foreign_or_outdated_quoting_enclaves_are_refused() {
     let (signer, version) = Device::genuine_enclave();
     let other = World::with_device(|device| device.with_enclave([1; 32], version));
     let refused = other.refused(|_| ());
@@ -161,7 +161,7 @@ fn revoked_certificates_are_refused() {
 }
 
 #[test]
-fn processors_that_are_not_in_order_are_refused() {
+fn processors_with_a_bad_tcb_status_are_refused() {
     assert_eq!(
         refused_in(TcbStatus::OutOfDate),
         Refusal::OutOfDate(advisories())
@@ -176,7 +176,7 @@ fn processors_that_are_not_in_order_are_refused() {
 }
 
 #[test]
-fn collateral_counts_only_in_its_time() {
+fn collateral_is_refused_outside_its_validity_period() {
     let world = World::new();
     let (yesterday, tomorrow) = (now() - TimeDelta::days(1), now() + TimeDelta::days(1));
     let refused = world.refused(|published| {
@@ -203,7 +203,7 @@ fn changed_report_data_are_refused() {
 }
 
 #[test]
-fn exceptions_are_made_by_name() {
+fn tcb_statuses_must_be_allowed_explicitly() {
     let World { vendor, device } = World::new();
     let quote = device.quote(&[7; 64]);
     let validate = |status, requirements| {

@@ -58,7 +58,7 @@ fn check(policy: &Tdx, ticket: &[u8]) -> Result<Admission, Refusal> {
 }
 
 #[test]
-fn a_ticket_admits_its_peer_until_it_ends() {
+fn a_ticket_admits_its_peer_until_it_expires() {
     let (device, store) = world();
     let policy = Tdx::new()
         .require_rtmr1(KERNEL)
@@ -124,7 +124,7 @@ fn no_byte_of_the_statement_can_be_changed() {
 }
 
 #[test]
-fn bytes_that_are_no_ticket_are_refused() {
+fn malformed_and_oversized_tickets_are_refused() {
     let policy = Tdx::any_genuine();
     let (device, _) = world();
     let whole = ticket(&device, statement(PEER));
@@ -142,7 +142,7 @@ fn bytes_that_are_no_ticket_are_refused() {
 }
 
 #[test]
-fn only_the_programs_that_are_named_are_admitted() {
+fn only_allowed_measurements_are_admitted() {
     let (device, store) = world();
     let ticket = ticket(&device, statement(PEER));
     let validate = |policy: Tdx| check(&policy.with_collateral(store.clone()), &ticket).err();
@@ -183,7 +183,7 @@ fn only_the_programs_that_are_named_are_admitted() {
 }
 
 #[test]
-fn policies_that_trust_different_roots_are_never_the_same() {
+fn different_policies_have_different_signatures() {
     let (_, store) = world();
     let policy = || Tdx::new().require_rtmr1(KERNEL);
     assert_eq!(policy().signature(), policy().signature());
@@ -215,7 +215,7 @@ fn policies_that_trust_different_roots_are_never_the_same() {
 
 /// Collateral is valid for a month, so replaying older collateral could hide a new revocation.
 #[test]
-fn older_collateral_is_refused_after_newer_was_seen_and_after_a_restart() {
+fn collateral_rollback_is_refused_even_after_a_restart() {
     let vendor = Vendor::new();
     let device = vendor.device();
     let ticket = ticket(&device, statement(PEER));
@@ -263,7 +263,7 @@ fn older_collateral_is_refused_after_newer_was_seen_and_after_a_restart() {
 }
 
 #[test]
-fn a_store_takes_only_what_its_own_vendor_has_signed() {
+fn a_store_accepts_only_collateral_signed_by_its_vendor() {
     let (ours, theirs) = (Vendor::new(), Vendor::new());
     let store = CollateralStore::new(ours.anchor());
     let published = theirs.publish(&Publication::at(now()));

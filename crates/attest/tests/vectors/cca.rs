@@ -29,7 +29,7 @@ fn a_token_of_a_known_platform_is_accepted() {
 }
 
 #[test]
-fn only_known_platforms_count() {
+fn tokens_of_unknown_platforms_are_refused() {
     assert_eq!(verify(&cca_token(), &[]), Err(Refusal::QuoteIssuer));
     let other = PlatformKey {
         implementation: [1; 32],

@@ -23,7 +23,7 @@ fn the_replay_of_a_real_log_gives_the_registers_of_its_quote() {
 }
 
 #[test]
-fn a_real_table_is_read_to_its_end() {
+fn a_real_ccel_table_is_parsed_completely() {
     let table = read(&file(CCEL));
     let log = EventLog::from_ccel(&table).unwrap();
     // The firmware's last event is the hand-over to the kernel.
@@ -58,7 +58,7 @@ fn damaged_logs_are_refused_or_give_other_registers() {
 }
 
 #[test]
-fn a_real_guest_measures_the_events_that_are_predicted_after_its_kernel() {
+fn real_events_after_the_kernel_match_the_prediction() {
     let log = EventLog::from_json(&read(&file(EVENTS))).unwrap();
     let events = log.events().iter().filter(|event| event.register == 1);
     let events: Vec<_> = events.skip(1).map(|event| event.digest).collect();

@@ -56,7 +56,7 @@ fn every_flipped_bit_and_every_truncation_is_refused() {
 }
 
 #[test]
-fn firmware_older_than_asked_for_is_refused() {
+fn firmware_below_the_required_version_is_refused() {
     let now = "2026-01-01T00:00:00Z".parse().unwrap();
     let report = Report::parse(&snp_evidence()).unwrap();
     let with_microcode = |microcode| {

@@ -68,7 +68,7 @@ fn validate(bytes: &[u8], collateral: &Collateral, now: DateTime<Utc>) -> Result
 }
 
 #[test]
-fn genuine_machines_are_accepted_while_their_collateral_is_good() {
+fn genuine_machines_are_accepted_while_their_collateral_is_valid() {
     for sample in [V4, V5, WITH_LOG] {
         let claims = sample.validate(&sample.quote(), sample.at()).unwrap();
         assert_eq!(claims.advisories, [""; 0]);
@@ -88,7 +88,7 @@ fn genuine_machines_are_accepted_while_their_collateral_is_good() {
 }
 
 #[test]
-fn a_machine_below_every_level_is_refused() {
+fn a_machine_below_every_tcb_level_is_refused() {
     let collateral = OUTDATED.collateral();
     let refused = validate(&OUTDATED.quote(), &collateral, collateral.ends()).unwrap_err();
     assert_eq!(refused, Refusal::BelowAllLevels);

@@ -38,7 +38,7 @@ fn config(writers: usize) -> CollectionConfig {
         .with_forward_timeout(TIMEOUT)
         .with_query_timeout(TIMEOUT)
         .build()
-        .expect("a configuration that works");
+        .expect("the configuration is valid");
     CollectionConfig::default().with_consensus(consensus)
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn restarting() -> f64 {
     assert_ne!(
         said.expect("the child's stdout is readable"),
         0,
-        "the nodes have ended"
+        "the child process exited early"
     );
     keeper.kill().await.expect("killed");
     let started = Instant::now();

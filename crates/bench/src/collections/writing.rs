@@ -108,7 +108,7 @@ pub(super) async fn watched(window: Duration) -> Outcome {
                     match update {
                         Update::Changed { changes, .. } => told.add(changes.len()),
                         Update::Content { has_missed, .. } => {
-                            assert!(!has_missed, "a watcher was left behind");
+                            assert!(!has_missed, "a watcher missed changes");
                         }
                         other => unreachable!("{other:?}"),
                     }
@@ -119,7 +119,7 @@ pub(super) async fn watched(window: Duration) -> Outcome {
     let writing = Writing::start(&maps.maps, CONCURRENCY, 1, u64::MAX);
     let watched = writing.counter.rate(window).await;
     writing.stop().await;
-    assert_ne!(told.get(), 0, "watchers are told");
+    assert_ne!(told.get(), 0, "no watcher received a change");
     abort(watchers).await;
     maps.close().await;
     Outcome::rates(watched, alone)

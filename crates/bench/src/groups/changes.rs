@@ -92,7 +92,7 @@ pub(super) async fn killed() -> f64 {
     assert_ne!(
         leads.expect("the child's stdout is readable"),
         0,
-        "the leader has ended"
+        "the leader process exited early"
     );
     let mut members = Members {
         groups: nodes.iter().map(|node| join(node, "bench")).collect(),

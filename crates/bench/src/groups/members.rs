@@ -69,7 +69,7 @@ pub(super) fn join(node: &Network, key: &str) -> Group<Count> {
         .with_forward_timeout(TIMEOUT)
         .with_query_timeout(TIMEOUT)
         .build()
-        .expect("a configuration that works");
+        .expect("the configuration is valid");
     node.groups()
         .with_key(key)
         .with_state_machine(Count::default())

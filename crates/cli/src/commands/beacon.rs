@@ -69,9 +69,7 @@ pub(crate) async fn run(args: BeaconArgs) -> Result<(), Failure> {
         return Err(error.into());
     }
     if matches!(preset, Preset::Isolated | Preset::Local) {
-        say!(
-            "only processes of this machine can join here; --preset lan or internet reach further"
-        );
+        say!("only local processes can join; use --preset lan or internet for other machines");
     }
     if args.network.identity.is_none() || (args.port.is_none() && args.listen.is_empty()) {
         say!("the --peer value changes at every start, unless --identity and --port are given");

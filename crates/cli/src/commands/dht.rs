@@ -103,7 +103,7 @@ async fn list(network: &Network, args: &DhtArgs) -> Result<(), Failure> {
             args.timeout
         ))),
         (None, true) => {
-            say!("nobody has published itself under this name in the last two hours");
+            say!("no node was published under this name in the last two hours");
             Ok(())
         }
         _ => Ok(()),

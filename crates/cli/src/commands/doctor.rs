@@ -641,7 +641,7 @@ mod tests {
     }
 
     #[test]
-    fn the_conclusion_tells_the_causes_apart() {
+    fn diagnosis_distinguishes_the_causes() {
         concludes(&facts(), &["no peer was found in the network weather"]);
         let mut blocked = facts();
         blocked.dht.problem = Some("no DHT node answers".to_owned());
@@ -685,7 +685,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_well_when_those_who_are_wanted_are_reached() {
+    fn diagnosis_is_healthy_when_all_wanted_peers_are_reached() {
         let mut facts = facts();
         facts.reached.insert(peer(1));
         assert!(diagnose(&facts).is_healthy);
@@ -696,7 +696,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_nearly_right_is_noticed() {
+    fn similar_network_names_are_reported() {
         for (given, used) in [
             ("Weather", "weather"),
             ("weather", "Weather"),

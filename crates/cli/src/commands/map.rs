@@ -31,7 +31,7 @@ use {
 type JsonMap = Map<String, Value>;
 
 pub(crate) const HELP: &str = "\
-A map lives as long as somebody keeps it. In one terminal, or as a service:
+A map exists while a keeper hosts it. Run one in a terminal or as a service:
   mosaik map keep --network shop prices
 Anywhere else:
   mosaik map set --network shop prices apple 45
@@ -323,7 +323,7 @@ fn describe(event: &Event) -> Option<String> {
             "the map was reset to the content of other keepers; commands dropped here: {dropped}"
         ),
         Event::Merged { resubmitted, .. } => {
-            format!("the map existed twice and was merged; commands handed over: {resubmitted}")
+            format!("two copies of the map were merged; commands resubmitted: {resubmitted}")
         }
         Event::Displaced { writes } => {
             format!("writes that conflicted in a merge and were not applied: {writes}")

@@ -74,7 +74,7 @@ async fn list(network: &Network, args: &PeersArgs) -> io::Result<()> {
     out.flush()?;
     drop(out);
     if catalog.peers_count() == 0 && !args.watch {
-        say!("nobody else is in this network, as far as can be seen from here");
+        say!("no other peers found in this network");
     }
     if args.watch {
         watch(events, args.json, names).await

@@ -128,8 +128,8 @@ async fn publish<I: Datum>(
             }
             let subscribed = producer.when().subscribed().minimum_of(args.wait);
             let standstill = || match args.wait {
-                1 => "no subscriber came".to_owned(),
-                wait => format!("fewer than {wait} subscribers came"),
+                1 => "no subscriber connected".to_owned(),
+                wait => format!("fewer than {wait} subscribers connected"),
             };
             args.timeout.bound(subscribed, || 0, standstill).await?;
         }

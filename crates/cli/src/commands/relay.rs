@@ -34,7 +34,7 @@ On this machine, to try it:
   mosaik relay
 On a server, for the members of two networks:
   mosaik relay --cert chain.pem --key key.pem --url https://relay.example.com -n weather -n shop
-Only for those who have a ticket (`mosaik ticket`), until it expires:
+Only for nodes with a ticket (`mosaik ticket`), until it expires:
   mosaik relay --cert chain.pem --key key.pem --tickets office.jwks -n weather
   mosaik ticket issue --key office.key --peer ID --audience weather
 

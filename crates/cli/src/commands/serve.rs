@@ -27,7 +27,7 @@ writes to its standard output is the answer. If it fails, the caller gets what i
 standard error.
   mosaik serve -n office upper -- tr a-z A-Z
   mosaik call -n office upper 'hello'
-The command is started as it is, without a shell. Everybody who knows the network's name can call it.";
+The command runs directly, without a shell. Anyone who knows the network's name can call it.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ServeArgs {
@@ -73,7 +73,7 @@ pub(crate) async fn run(args: ServeArgs) -> Result<(), Failure> {
     match cut {
         0 => Ok(()),
         cut => Err(Failure::lost(format!(
-            "{cut} calls took too long, and were not answered"
+            "{cut} calls timed out without an answer"
         ))),
     }
 }
@@ -85,7 +85,7 @@ async fn answer(
     context: &CallContext,
 ) -> Result<String, String> {
     let Some((program, args)) = command.split_first() else {
-        return Err("there is no command".to_owned());
+        return Err("no command given".to_owned());
     };
     let failed = |error| format!("{}: {error}", program.display());
     let mut child = Command::new(program)

@@ -138,7 +138,7 @@ async fn copy(
                 consumer.recv().await
             }
         };
-        let standstill = || "nothing came".to_owned();
+        let standstill = || "no item was received".to_owned();
         let first = match args.timeout.bound(next, || 0, standstill).await? {
             Some(first) => first.written(args.json),
             None if args.until_end => return Ok(()),

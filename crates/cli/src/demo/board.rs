@@ -278,7 +278,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn rates_are_of_the_last_second() {
+    fn rates_cover_the_last_second() {
         let board = board(5, 41);
         assert!(
             (board.arriving().0 - 4_000.0).abs() < 1e-6,

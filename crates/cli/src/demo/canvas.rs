@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_cut_and_filled_to_their_width() {
+    fn lines_are_truncated_and_padded_to_their_width() {
         let line = Line::default()
             .with(Style::Bold, "größe")
             .with(Style::Plain, "12");
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_broken_between_words() {
+    fn text_wraps_between_words() {
         assert_eq!(wrapped("one two three", 7), ["one two", "three"]);
         assert_eq!(wrapped("one two three", 1), ["one", "two", "three"]);
     }

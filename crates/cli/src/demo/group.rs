@@ -224,7 +224,7 @@ impl Counting {
         let in_time = timeout(STEP_TIMEOUT, all_counted).await.is_ok();
         let counts = member.group.query((), Strong).await;
         let fault = match &counts {
-            _ if !in_time => Some("not everything was counted in time".to_owned()),
+            _ if !in_time => Some("timed out waiting for the final count".to_owned()),
             Ok(counts) => self.fault(counts),
             Err(error) => Some(error.to_string()),
         };
@@ -249,7 +249,7 @@ impl Counting {
                 received
             };
             let fits = (least..=received.max(least)).contains(&counted);
-            (!fits).then(|| format!("{counted} counted where {least} to {received} are right"))
+            (!fits).then(|| format!("{counted} readings counted, expected {least} to {received}"))
         })
     }
 
@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_never_go_back() {
+    fn counts_never_decrease() {
         struct Nowhere(UniqueId);
 
         impl ApplyContext for Nowhere {

@@ -162,7 +162,7 @@ fn conclude(board: &Board, report: &Report) -> Result<(), Failure> {
     let count_fault = report.group.as_ref().and_then(|group| group.fault.as_ref());
     match (faults, known == pairs, sent > 0) {
         (0, ..) if count_fault.is_some() => Err(Failure::lost("counts were lost")),
-        (0, ..) if report.map.fault.is_some() => Err(Failure::lost("the map is not the same")),
+        (0, ..) if report.map.fault.is_some() => Err(Failure::lost("map replicas differ")),
         (0, true, true) => Ok(()),
         (0, false, _) => Err(Failure::new("not all nodes found each other")),
         (0, true, false) => Err(Failure::new("nothing was sent")),

@@ -83,9 +83,9 @@ impl Audit {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OutOfOrder { due, came } => write!(f, "reading {came} came where {due} was due"),
+            Self::OutOfOrder { due, came } => write!(f, "expected reading {due}, received {came}"),
             Self::Damaged { sequence } => write!(f, "reading {sequence} is not what was sent"),
-            Self::Incomplete { received, sent } => write!(f, "{received} of {sent} readings came"),
+            Self::Incomplete { received, sent } => write!(f, "got {received} of {sent} readings"),
         }
     }
 }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn all_in_order_is_the_only_thing_that_passes() {
+    fn audit_passes_only_complete_ordered_readings() {
         assert_eq!(audit((0..100).map(Reading::nth)).verdict(100), Ok(()));
         assert_eq!(
             audit((0..99).map(Reading::nth)).verdict(100),

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wide_terminal_shows_who_knows_whom_beside_the_nodes() {
+    fn a_wide_terminal_shows_the_peer_matrix_beside_the_nodes() {
         let screen = screen(5, 110, 24);
         has(
             &screen,
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_usual_terminal_shows_it_below() {
+    fn a_standard_terminal_also_shows_the_peer_matrix() {
         has(
             &screen(5, 80, 24),
             &[
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_terminal_shows_less_and_cuts_no_number() {
+    fn a_small_terminal_shows_less_without_truncating_numbers() {
         for (width, height) in [(60, 15), (50, 12), (40, 10), (30, 8), (20, 12)] {
             let screen = screen(5, width, height);
             has(&screen, &["node0", "of 10 s", "q  stop"]);

@@ -170,7 +170,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_item_is_the_text_of_a_line_however_it_was_saved() {
+    fn line_endings_and_byte_order_marks_are_stripped() {
         let expected = [&b"one"[..], b"", b"", "fünf".as_bytes(), b"no end"];
         for input in [
             "one\n\n\nfünf\nno end",
@@ -186,13 +186,13 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn of_what_is_no_text_only_line_feeds_are_taken() {
+    fn binary_lines_lose_only_their_line_feeds() {
         let input = b"\0\r\n\xef\xbb\xbf\xff\r\n\r";
         assert_eq!(lines(input, 1_000).join(&b'\n'), input);
     }
 
     #[test]
-    fn frames_have_their_size_but_the_last() {
+    fn all_frames_but_the_last_are_full() {
         let input: Vec<u8> = (0..=255).cycle().take(1_000).collect();
         for (size, step) in [(1, 10), (7, 3), (300, 1_000), (1_000, 13), (5_000, 1)] {
             let frames = items(&input, step, Framing::Frames(size));
@@ -203,7 +203,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_an_error_before_memory_ends() {
+    fn an_endless_line_fails_before_memory_runs_out() {
         let mut batches = read(io::repeat(b'x'), Framing::Lines).expect("a thread");
         let error = batches.blocking_recv().expect("an answer").unwrap_err();
         assert!(error.to_string().contains("--frames"), "{error}");

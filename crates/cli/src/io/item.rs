@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn json_lines_show_their_fields() {
+    fn selections_match_fields_of_json_lines() {
         let line = br#" {"n": 4, "at": {"x": [1, {"deep": "a\u00e9"}]}, "on": true, "off": null} "#;
         for selection in [
             "n > 3 and n < 4.5",
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn other_lines_are_text_and_the_rest_is_bytes() {
+    fn non_json_lines_match_as_text_or_bytes() {
         assert!(selects(". == 'plain text'", b"plain text"));
         assert!(selects(". == '{\"broken\": '", b"{\"broken\": "));
         assert!(!selects("broken != null", b"{\"broken\": "));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn on_the_wire_a_line_is_a_text_and_a_frame_is_bytes() {
+    fn lines_encode_as_strings_and_frames_as_bytes() {
         let line = Line::new(Bytes::from_static("größe".as_bytes()));
         let encoded = line.encode().expect("encodes");
         assert_eq!(encoded, "größe".to_owned().encode().expect("encodes"));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_json_is_counted_once() {
+    fn non_json_lines_are_counted_as_opaque() {
         let before = opaque_lines();
         let criteria: Criteria = "n > 3".parse().expect("a selection");
         let lines = ["1;2", "{\"n\": 4}", "n: 4"].map(|line| Line::new(line.into()));

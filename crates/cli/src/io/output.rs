@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_is_written_when_it_finishes() {
+    async fn finish_flushes_all_output() {
         let written = Shared::default();
         let output = Output::to(written.clone()).expect("a thread");
         for batch in 0..100u8 {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_that_left_is_noticed_and_no_failure() {
+    async fn a_closed_reader_is_detected_and_is_not_an_error() {
         let output = Output::to(Gone).expect("a thread");
         assert!(output.put(vec![Bytes::from(vec![0; 100_000])]).await);
         output.failed().await;

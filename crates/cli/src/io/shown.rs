@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_a_line_and_everything_else_is_json() {
+    fn strings_print_as_lines_and_other_values_as_json() {
         assert_eq!(shown(r#""plain \"text\"""#, false), "plain \"text\"\n");
         assert_eq!(
             shown(r#""plain \"text\"""#, true),
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_a_key_becomes_a_text() {
+    fn map_keys_are_converted_to_strings() {
         let members = [((1u8, 2u8), "pair"), ((3, 4), "other")];
         let members = members.map(|((a, b), value)| (vec![a, b], value));
         let members = value::MapDeserializer::<_, value::Error>::new(members.into_iter());
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn no_command_to_a_terminal_gets_through_json() {
+    fn json_output_escapes_terminal_control_characters() {
         let json = serde_json::to_string(&["\u{1b}[2J \u{7f}\u{9b}2J \u{202e}é"]).expect("JSON");
         assert_eq!(
             shown(&json, false),

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_marked_as_utf_16_is_read_as_it_however_it_arrives() {
+    fn utf_16_with_a_bom_is_decoded_in_any_chunk_size() {
         let text = "{\"site\": \"Zürich 🏔\"}\r\n€\n";
         for order in [u16::to_le_bytes, u16::to_be_bytes] {
             for (step, times) in [(1, 1), (3, 2), (CHUNK_BYTES - 1, 20_000)] {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_passes_unchanged() {
+    fn input_without_a_utf_16_bom_passes_unchanged() {
         for input in [
             &b""[..],
             b"\xff",
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_begins_as_utf_16_is_refused_with_the_place() {
+    fn invalid_utf_16_is_refused_with_its_offset() {
         let mut input = utf16("ab", u16::to_le_bytes);
         input.push(b'\n');
         let error = read(&input, 1).expect_err("half a unit").to_string();

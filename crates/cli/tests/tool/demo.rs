@@ -7,7 +7,7 @@ use {
 };
 
 #[test]
-fn the_demo_proves_that_everything_arrived_and_was_counted_though_the_leader_was_killed() {
+fn demo_delivers_and_counts_everything_despite_a_killed_leader() {
     let place = Place::new();
     let args = ["demo", "--nodes", "5", "--seconds", "3", "--rate", "2000"];
     let mut demo = place.run(&args);
@@ -115,7 +115,7 @@ fn a_peer_given_by_address_is_enough_without_a_rendezvous() {
 }
 
 #[test]
-fn a_beacon_that_was_restarted_is_where_it_was() {
+fn a_restarted_beacon_keeps_its_id_and_address() {
     let place = Place::new();
     let port = {
         let free = std::net::UdpSocket::bind(("127.0.0.1", 0)).expect("a free port");
@@ -146,7 +146,7 @@ fn a_beacon_that_was_restarted_is_where_it_was() {
 }
 
 #[test]
-fn a_shell_can_read_its_completions() {
+fn bash_completions_work() {
     let place = Place::new();
     let script = place.file("script");
     let mut command = place.command(&["completions", "bash"]);
@@ -165,7 +165,7 @@ fn a_shell_can_read_its_completions() {
 }
 
 #[test]
-fn wrong_arguments_are_told_apart_from_failures() {
+fn usage_errors_exit_with_code_2() {
     let place = Place::new();
     for args in [
         &["sub", "-n", "a"][..],

@@ -145,7 +145,7 @@ fn a_killed_publisher_is_reported_and_the_others_go_on() {
 }
 
 #[test]
-fn a_process_that_is_asked_to_end_says_good_bye() {
+fn a_terminated_process_announces_its_departure() {
     let mut five = Five::start();
     let leaving = wait_id(&five.subscribers[0]);
     five.subscribers[0].terminate();
@@ -157,7 +157,7 @@ fn a_process_that_is_asked_to_end_says_good_bye() {
 
 // Guarantees: S1
 #[test]
-fn a_publisher_that_dies_or_is_interrupted_is_no_end_that_everything_came_before() {
+fn until_end_fails_when_a_publisher_is_killed_or_interrupted() {
     for signal in ["KILL", "TERM"] {
         let place = Place::new();
         let mut subscriber = place.run(&["sub", "-n", "dies", "lines", "--until-end"]);
@@ -186,7 +186,7 @@ fn a_publisher_that_dies_or_is_interrupted_is_no_end_that_everything_came_before
 
 // Guarantees: S1
 #[test]
-fn a_publisher_fails_when_a_subscriber_it_served_lacks_something() {
+fn a_publisher_fails_when_a_subscriber_dies_with_unread_items() {
     let place = Place::new();
     let mut subscriber = place.run(&["sub", "-n", "lacks", "lines"]);
     let mut command = place.command(&["pub", "-n", "lacks", "lines"]);
@@ -210,7 +210,7 @@ fn a_publisher_fails_when_a_subscriber_it_served_lacks_something() {
 }
 
 #[test]
-fn exit_codes_tell_what_became_of_a_command() {
+fn exit_codes_distinguish_timeouts_and_interruptions() {
     let place = Place::new();
     let timeout = ["--timeout", "300ms"];
     for args in [

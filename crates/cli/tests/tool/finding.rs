@@ -42,7 +42,7 @@ async fn program(discovery: ConfigBuilder) -> (Network, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_doctor_says_what_differs_between_two_names() {
+async fn doctor_reports_mismatched_network_names() {
     let place = Place::new();
     let beacon = place.run(&["beacon", "-n", "living room"]);
     beacon.wait_lines(1);
@@ -67,7 +67,7 @@ async fn the_doctor_says_what_differs_between_two_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_doctor_says_why_a_peer_is_not_reached() {
+async fn doctor_explains_why_a_peer_is_unreachable() {
     let (open, open_peer) = program(Config::builder()).await;
     let jwt = Jwt::with_key(mosaik::tickets::Hs256::new([7; 32]));
     let (closed, closed_peer) = program(Config::builder().require_ticket(jwt)).await;
@@ -98,7 +98,7 @@ async fn the_doctor_says_why_a_peer_is_not_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_doctor_asks_others_where_a_peer_is_that_is_named_by_its_id() {
+async fn doctor_resolves_a_peer_id_through_other_peers() {
     let (known, address) = program(Config::builder()).await;
     let config = Config::builder().with_bootstrap(known.local().addr());
     let (wanted, _) = program(config).await;
@@ -114,7 +114,7 @@ async fn the_doctor_asks_others_where_a_peer_is_that_is_named_by_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_published_in_a_dht_is_listed_and_reached() {
+async fn peers_published_in_a_dht_are_listed_and_reached() {
     let dht = Testnet::new(20).await.expect("a DHT on loopback");
     let node = &dht.bootstrap[0];
     let (network, _) = program(Config::builder().with_private_dht([node])).await;

@@ -84,7 +84,7 @@ async fn live(directory: PathBuf) {
         .groups()
         .with_key("operators")
         .with_state_machine(Numbers::default())
-        .with_consensus_config(consensus.build().expect("a configuration that works"))
+        .with_consensus_config(consensus.build().expect("the configuration is valid"))
         .join();
     if std::env::var_os(WRITES).is_none() {
         group.ended().await;
@@ -216,7 +216,7 @@ impl Members {
 
 // Guarantees: G6
 #[test]
-fn a_group_that_lost_all_its_data_goes_on_from_backups_taken_while_it_worked() {
+fn a_group_is_restored_from_live_backups_after_total_data_loss() {
     let mut members = Members::start();
     let acknowledged = members.wrote(None);
     // Use a relative path with a trailing slash, as shell completion produces.
@@ -262,7 +262,7 @@ fn a_group_that_lost_all_its_data_goes_on_from_backups_taken_while_it_worked() {
 
 // Guarantees: G6
 #[test]
-fn a_lost_majority_is_given_up_on_purpose_only() {
+fn recovery_from_a_lost_majority_requires_confirmation() {
     let mut members = Members::start();
     let node = members.status("node 0");
     let id = &node["groups"][0]["id"].as_str().expect("an id")[..10];
@@ -303,7 +303,7 @@ fn a_lost_majority_is_given_up_on_purpose_only() {
 }
 
 #[test]
-fn a_directory_that_holds_no_data_is_named_with_what_it_is() {
+fn an_invalid_data_directory_is_reported_with_its_path() {
     let place = Place::new();
     fs::write(place.file("file"), "text").expect("written");
     fs::create_dir(place.file("empty")).expect("made");

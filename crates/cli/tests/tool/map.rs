@@ -102,7 +102,7 @@ fn recovery_args(tool: &Process) -> String {
 }
 
 #[test]
-fn scripts_share_a_map_that_somebody_keeps() {
+fn scripts_share_a_map_through_a_keeper() {
     let place = Place::new();
     let data = place.file("data");
     let data = data.to_str().expect("a path");
@@ -150,7 +150,7 @@ fn scripts_share_a_map_that_somebody_keeps() {
 }
 
 #[test]
-fn a_map_is_founded_by_as_many_keepers_as_it_takes() {
+fn a_map_waits_for_min_keepers_before_bootstrapping() {
     let place = Place::new();
     let on = |command: &str, rest: &[&str]| {
         let args = ["map", command, "-n", "two", "prices", "--min-keepers", "2"];

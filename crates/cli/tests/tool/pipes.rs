@@ -40,7 +40,7 @@ fn a_large_file_reaches_three_subscribers_byte_for_byte() {
 }
 
 #[test]
-fn lines_of_any_bytes_arrive_as_they_are_and_every_one_has_an_end() {
+fn binary_lines_arrive_unchanged_and_newline_terminated() {
     // Use random lines of 256 bytes on average, and leave the last one unterminated.
     let mut bytes = noise(2_000_000);
     bytes.extend_from_slice(b"\n\n\r\nno end");
@@ -50,7 +50,7 @@ fn lines_of_any_bytes_arrive_as_they_are_and_every_one_has_an_end() {
 
 // Guarantees: S1
 #[test]
-fn who_subscribed_first_gets_all_that_any_publisher_sends_in_whole_lines() {
+fn early_subscribers_get_every_line_of_every_publisher() {
     const LINES: usize = 5_000;
     let place = Place::new();
     let subscribe = || place.run(&["sub", "-n", "many", "lines", "--until-end"]);
@@ -104,7 +104,7 @@ fn saved(text: &str) -> [(&'static str, Vec<u8>); 4] {
 }
 
 #[test]
-fn a_selection_finds_the_same_lines_however_they_were_saved() {
+fn selections_are_independent_of_the_input_encoding() {
     let place = Place::new();
     let lines = [
         r#"{"site": "Zürich", "celsius": 31}"#,
@@ -140,7 +140,7 @@ fn a_selection_finds_the_same_lines_however_they_were_saved() {
 }
 
 #[test]
-fn only_selected_lines_are_sent_and_a_count_ends_it() {
+fn subscribers_get_only_selected_lines_and_stop_at_count() {
     let place = Place::new();
     let mut warm = place.run(&[
         "sub",
@@ -216,7 +216,7 @@ fn late_subscribers_get_the_last_items() {
 }
 
 #[test]
-fn whoever_writes_ends_quietly_when_its_reader_leaves_though_nothing_more_comes() {
+fn commands_exit_quietly_when_stdout_is_closed() {
     let place = Place::new();
     for args in [
         &["sub", "-n", "head", "lines"][..],

@@ -22,7 +22,7 @@ fn get(address: &str, path: &str) -> String {
 }
 
 #[test]
-fn a_relay_runs_until_it_is_told_to_end_and_says_what_is_wrong_with_its_files() {
+fn relay_runs_until_terminated_and_reports_invalid_options() {
     let place = Place::new();
     let keys = place.file("office.jwks");
     let mut made = place.run(&[

@@ -75,7 +75,7 @@ macro_rules! ecdsa {
             /// Panics if the scalar is zero or not less than the order of the curve.
             pub fn from_bytes(bytes: [u8; $scalar]) -> Self {
                 let key = Self::from_secret(&bytes);
-                key.expect("a secret key is more than zero and less than the curve's order")
+                key.expect("a secret key must be nonzero and below the curve's order")
             }
 
             /// Creates a key from a secret scalar, or returns `None` if the scalar is invalid.

@@ -154,7 +154,7 @@ const fn hex<const N: usize>(text: &str) -> [u8; N] {
             b'0'..=b'9' => byte - b'0',
             b'a'..=b'f' => byte - b'a' + 10,
             b'A'..=b'F' => byte - b'A' + 10,
-            _ => panic!("a key has hexadecimal digits only"),
+            _ => panic!("a key must contain only hexadecimal digits"),
         }
     }
     let text = text.as_bytes();

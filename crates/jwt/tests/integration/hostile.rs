@@ -108,7 +108,7 @@ macro_rules! refused {
 }
 
 #[test]
-fn the_good_token_gets_in() {
+fn a_valid_token_is_accepted() {
     assert!(check(&good()).is_ok_and(|until| until.is_some()));
     assert!(
         check(&signed(
@@ -234,7 +234,7 @@ fn public() -> EdDsaBytes {
 
 /// A low-order public key must reject all tokens, because anyone can forge its signatures.
 #[test]
-fn a_weak_key_checks_nothing() {
+fn a_low_order_key_rejects_forged_signatures() {
     let neutral = {
         let mut point = [0; 32];
         point[0] = 1;
@@ -247,7 +247,7 @@ fn a_weak_key_checks_nothing() {
 }
 
 #[test]
-fn a_key_that_is_no_point_checks_nothing() {
+fn an_invalid_curve_point_rejects_signatures() {
     let key = mosaik_jwt::Es256::new([0xff; 33]);
     let token = signed_by(
         &Es256SigningKey::random(),
@@ -260,7 +260,7 @@ fn a_key_that_is_no_point_checks_nothing() {
 
 /// A token's key id can only select one of the configured keys.
 #[test]
-fn a_key_id_cannot_lead_elsewhere() {
+fn a_key_id_selects_only_configured_keys() {
     let x = BASE64.encode(&public().0);
     let key = |id: &str| json!({ "kty": "OKP", "crv": "Ed25519", "kid": id, "x": x });
     let keys = json!({ "keys": [key("a")] }).to_string();

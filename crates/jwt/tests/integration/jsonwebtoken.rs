@@ -43,7 +43,7 @@ fn both_ways(
 }
 
 #[test]
-fn each_reads_what_the_other_has_signed() {
+fn tokens_interoperate_with_jsonwebtoken() {
     let (secret, hs256, hs384, hs512) = (
         [5; 64],
         Hs256::new([5; 32]),

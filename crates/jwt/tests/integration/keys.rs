@@ -32,7 +32,7 @@ fn belong_together(secret: &SigningKey, public: VerifyingKey) -> bool {
 }
 
 #[test]
-fn keys_are_read_as_people_save_them() {
+fn keys_are_parsed_in_common_formats() {
     let secret = |text: &str| SigningKey::from_text(text).expect("a secret key");
     let public = |text: &str| VerifyingKey::from_text(text).expect("a public key");
     let hex = "d4ee72dbf913584ad5b6d8f1f769f8ad3afe7c28cbf1d4fbe097a88f44755842";
@@ -57,7 +57,7 @@ fn keys_are_read_as_people_save_them() {
 }
 
 #[test]
-fn what_is_no_key_is_refused_without_a_word_of_it() {
+fn invalid_keys_are_refused_without_leaking_their_content() {
     let key = EdDsaSigningKey::random();
     let (own, other) = (key.to_secret_jwk("a"), EdDsaSigningKey::random());
     let other = other.verifying_key().to_jwk("a");

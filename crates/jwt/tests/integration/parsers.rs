@@ -33,7 +33,7 @@ fn parsers() -> [(Parser, Vec<u8>); 4] {
 }
 
 #[test]
-fn what_is_right_is_accepted() {
+fn valid_inputs_are_accepted() {
     for (parse, text) in parsers() {
         assert!(parse(&text), "{}", String::from_utf8_lossy(&text));
     }

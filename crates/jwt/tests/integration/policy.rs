@@ -32,7 +32,7 @@ fn token(key: impl Into<SigningKey>, seconds: i64) -> String {
 }
 
 #[test]
-fn every_kind_of_key_checks_what_it_has_signed_and_nothing_else() {
+fn every_key_type_verifies_only_its_own_signatures() {
     let (ed, es256, es256k) = (
         EdDsaSigningKey::random(),
         Es256SigningKey::random(),
@@ -70,7 +70,7 @@ fn every_kind_of_key_checks_what_it_has_signed_and_nothing_else() {
 }
 
 #[test]
-fn a_token_ends_when_it_says_but_for_what_clocks_may_differ() {
+fn expiry_honours_clock_leeway_and_age_limits() {
     let key = EdDsaSigningKey::random();
     let policy = Jwt::with_key(key.verifying_key());
     let until = |policy: &Jwt, seconds, now| {
@@ -109,7 +109,7 @@ fn a_token_ends_when_it_says_but_for_what_clocks_may_differ() {
 }
 
 #[test]
-fn a_token_without_an_end_or_a_peer_needs_a_word_of_the_policy() {
+fn non_expiring_and_bearer_tokens_need_an_opt_in() {
     let key = EdDsaSigningKey::random();
     let policy = Jwt::with_key(key.verifying_key());
     let check = |policy: &Jwt, claims| {
@@ -146,7 +146,7 @@ fn public(key: &EdDsaSigningKey, id: &str) -> Value {
 
 /// Verifiers get the new key first, then signers use it, and finally the old key is removed.
 #[test]
-fn keys_are_replaced_without_an_interruption() {
+fn keys_rotate_without_interruption() {
     let (old, new) = (EdDsaSigningKey::random(), EdDsaSigningKey::random());
     let text = |keys: &[Value]| json!({ "keys": keys }).to_string();
     let (of_old, of_new) = (public(&old, "2026"), public(&new, "2027"));
@@ -174,7 +174,7 @@ fn keys_are_replaced_without_an_interruption() {
 }
 
 #[test]
-fn policies_are_the_same_when_they_ask_for_the_same() {
+fn only_equivalent_policies_share_a_signature() {
     let (one, other) = (Hs256::new([1; 32]), Hs256::new([2; 32]));
     let base = || Jwt::with_key(one);
     let keys = |name| {
@@ -214,7 +214,7 @@ fn policies_are_the_same_when_they_ask_for_the_same() {
 }
 
 #[test]
-fn key_sets_are_taken_as_they_are_saved_or_refused_by_what_is_wrong() {
+fn key_sets_are_parsed_or_refused_with_a_reason() {
     let key = public(&EdDsaSigningKey::random(), "a");
     let with = |changes: Value| {
         let mut key = key.clone();

@@ -16,7 +16,7 @@ fn at(seconds: i64) -> DateTime<Utc> {
 }
 
 #[test]
-fn a_list_is_read_as_editors_save_it() {
+fn lists_may_have_comments_a_bom_and_crlf() {
     let peer = "07".repeat(32);
     let text = format!(
         "\u{feff}# Left in November\r\n\r\npeer {peer}\r\n  token  a b  \r\n\
@@ -37,7 +37,7 @@ fn a_list_is_read_as_editors_save_it() {
 }
 
 #[test]
-fn a_line_that_is_no_revocation_is_named() {
+fn an_invalid_line_is_reported_by_number() {
     for wrong in [
         "token",
         "peer 1234",
@@ -64,7 +64,7 @@ fn a_line_that_is_no_revocation_is_named() {
 }
 
 #[test]
-fn a_revoked_token_admits_nobody_and_one_that_was_issued_later_does() {
+fn revocation_rejects_a_token_but_not_later_ones() {
     let key = EdDsaSigningKey::random();
     let secret = SigningKey::from(key.clone());
     let token = |issued: Option<i64>| {

@@ -24,7 +24,7 @@ fn only_this(key: &Value, token: &str) -> Result<Value, Refusal> {
 }
 
 #[test]
-fn the_examples_of_the_rfcs_are_read() {
+fn rfc_example_tokens_are_parsed() {
     let joe = json!({ "iss": "joe", "exp": 1_300_819_380, "http://example.com/is_root": true });
     // RFC 7515, appendix A.1
     let secret = json!({
@@ -48,7 +48,7 @@ fn the_examples_of_the_rfcs_are_read() {
 
 /// These examples have valid signatures, but their payloads are not JSON claims.
 #[test]
-fn the_signatures_of_the_rfcs_are_checked() {
+fn rfc_example_signatures_verify() {
     // RFC 7515, appendix A.4
     let p521 = json!({
         "kty": "EC", "crv": "P-521",
@@ -71,7 +71,7 @@ fn the_signatures_of_the_rfcs_are_checked() {
 }
 
 #[test]
-fn tokens_of_another_library_are_read_whatever_their_algorithm() {
+fn third_party_tokens_verify_with_every_algorithm() {
     let there: Value =
         serde_json::from_str(include_str!("../issued_elsewhere.json")).expect("JSON");
     let keys = KeySet::new("all", &there.to_string()).expect("keys");
@@ -86,6 +86,6 @@ fn tokens_of_another_library_are_read_whatever_their_algorithm() {
 }
 
 #[test]
-fn the_class_is_that_of_the_published_interface() {
+fn ticket_class_matches_the_public_api() {
     assert_eq!(Jwt::CLASS, Digest::from("mosaik.tickets.jwt.v1"));
 }

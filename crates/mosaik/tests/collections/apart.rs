@@ -24,7 +24,7 @@ use {
 
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_maps_that_began_apart_become_one_with_the_entries_of_both() {
+async fn independently_created_maps_merge_their_entries() {
     let network = network_id();
     let (first, second) = (node(network).await, node(network).await);
     let open = |node| Map::<u8, char>::writer_with_config(node, "map", alone());
@@ -224,7 +224,7 @@ async fn finished_jobs_stay_finished_and_claims_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn removals_from_sets_and_vectors_spare_the_values_of_the_winner() {
+async fn merged_set_and_vector_removals_keep_the_winners_values() {
     let nodes = strangers().await;
     let sets = twice!(Set<u8>, nodes);
     let lists = twice!(mosaik::collections::Vec<u8>, nodes);
@@ -289,7 +289,7 @@ async fn a_lock_of_the_losing_side_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recovered_queue_waits_out_claims_and_merges_across_a_compacted_past() {
+async fn a_recovered_queue_waits_for_claims_and_merges_after_compaction() {
     const LEASE: Duration = Duration::from_secs(2);
     type Jobs = PriorityQueue<u8, char, String>;
     let (network, directories) = (network_id(), data_dirs::<3>());

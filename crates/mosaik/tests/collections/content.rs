@@ -11,7 +11,7 @@ use {
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ranges_are_in_order_and_up_to_date_whatever_is_written() {
+async fn ranges_stay_ordered_and_current_under_random_writes() {
     let node = node(network_id()).await;
     let map = Map::<i32, u32>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;
@@ -59,7 +59,7 @@ async fn ranges_are_in_order_and_up_to_date_whatever_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_begins_alike_is_found_together() {
+async fn prefix_queries_return_matching_keys() {
     let node = node(network_id()).await;
     let map = Map::<String, u8>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;
@@ -84,7 +84,7 @@ async fn what_begins_alike_is_found_together() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_watches_some_keys_is_told_of_these_only() {
+async fn filtered_watchers_see_only_their_keys() {
     let node = node(network_id()).await;
     let map = Map::<String, u8>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;

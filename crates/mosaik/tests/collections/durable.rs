@@ -10,7 +10,7 @@ use {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_is_there_after_all_nodes_were_down_and_logs_are_cut() {
+async fn acknowledged_writes_survive_full_restarts_and_compaction() {
     const ROUNDS: u64 = 3;
     let network = network_id();
     let directories = data_dirs::<3>();

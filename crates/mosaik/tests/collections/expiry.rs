@@ -13,7 +13,7 @@ use {
 
 // Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_end_everywhere_though_nobody_writes_and_watchers_are_told_why() {
+async fn entries_expire_without_writes_and_watchers_are_notified() {
     const SHORT: Duration = Duration::from_millis(800);
     let nodes = nodes(network_id(), 3).await;
     let sessions: Vec<_> = nodes
@@ -62,7 +62,7 @@ async fn entries_end_everywhere_though_nobody_writes_and_watchers_are_told_why()
 
 // Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_renews_a_value_in_time_keeps_it_and_nobody_else_can_add_it() {
+async fn a_value_renewed_in_time_stays_reserved() {
     const TTL: Duration = Duration::from_millis(1_500);
     let node = node(network_id()).await;
     let seats = Set::<u32>::writer_with_config(&node, "seats", alone());
@@ -92,7 +92,7 @@ async fn who_renews_a_value_in_time_keeps_it_and_nobody_else_can_add_it() {
 
 // Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_time_for_which_all_nodes_were_down_does_not_count() {
+async fn downtime_does_not_count_towards_a_ttl() {
     const TTL: Duration = Duration::from_secs(2);
     let (network, directory) = (network_id(), TempDir::new("data"));
     let open = async || {
@@ -114,7 +114,7 @@ async fn the_time_for_which_all_nodes_were_down_does_not_count() {
 
 // Guarantees: G7
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_ends_soon_does_not_wait_for_what_was_there_before() {
+async fn a_short_ttl_expires_before_an_earlier_long_one() {
     let node = node(network_id()).await;
     let map = Map::<u8, char>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;

@@ -10,7 +10,7 @@ use {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_write_returns_can_be_waited_for_and_read_everywhere() {
+async fn a_write_version_can_be_awaited_and_read_on_every_node() {
     let nodes = nodes(network_id(), 3).await;
     let maps: Vec<_> = nodes
         .iter()
@@ -68,7 +68,7 @@ async fn a_late_reader_gets_everything_and_never_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_opened_before_its_writer_on_the_same_node_founds() {
+async fn a_writer_bootstraps_after_a_reader_on_the_same_node() {
     let node = node(network_id()).await;
     let reader: MapReader<u8, u8> = Map::<u8, u8>::reader_with_config(&node, "map", alone());
     let other = Map::<u8, u8>::reader_with_config(&node, "map", alone());

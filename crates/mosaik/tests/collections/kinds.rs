@@ -118,7 +118,7 @@ async fn cells_are_written_and_read() {
 
 // Guarantees: G2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_written_once_stays() {
+async fn once_keeps_its_first_value() {
     let node = node(network_id()).await;
     let once = Once::<u64>::new_with_config(&node, "once", alone());
     within("online", once.when().online()).await;

@@ -110,7 +110,7 @@ async fn a_follower_removes_a_voter_that_is_gone() {
 
 // Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stall_reaches_writers_readers_and_watchers_and_recovering_ends_it() {
+async fn a_stall_is_reported_to_all_handles_until_recovery() {
     let directories = data_dirs::<3>();
     let (mut nodes, maps) = keepers(&directories).await;
     assert_eq!(maps[0].recover().await, Err(ManageError::NotStalled));

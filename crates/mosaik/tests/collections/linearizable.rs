@@ -220,7 +220,7 @@ fn config() -> CollectionConfig {
         .with_min_voters(MEMBERS as u32 / 2 + 1)
         .with_digest_interval(NonZero::new(16))
         .build();
-    CollectionConfig::default().with_consensus(consensus.expect("a configuration that works"))
+    CollectionConfig::default().with_consensus(consensus.expect("the configuration is valid"))
 }
 
 /// Entry point of a member's child process. Does nothing unless [`ROLE`] is set.
@@ -750,7 +750,7 @@ impl Members {
 
 // Guarantees: G1, G8
 #[test]
-fn some_order_explains_what_all_clients_are_told_whatever_happens_to_members() {
+fn some_order_explains_all_client_results_under_faults() {
     let setting = |name| std::env::var(name).ok();
     let runs = setting(RUNS).map_or(2, |text| text.parse().expect("a number of runs"));
     let seed = setting(SEED).map_or_else(now, |text| text.parse().expect("a seed"));
@@ -769,7 +769,7 @@ fn some_order_explains_what_all_clients_are_told_whatever_happens_to_members() {
 }
 
 #[test]
-fn what_no_order_explains_is_found() {
+fn checker_detects_non_linearizable_histories() {
     let asked = |call, answer, at, answered| Span {
         call,
         start: at,

@@ -22,7 +22,7 @@ const LEASE: Duration = Duration::from_secs(2);
 
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_all_who_want_the_lock_one_has_it_at_a_time() {
+async fn a_lock_has_one_holder_at_a_time() {
     const TURNS: u32 = 15;
     let nodes = nodes(network_id(), 3).await;
     let (inside, turns) = (Arc::<AtomicU32>::default(), Arc::<AtomicU32>::default());
@@ -66,7 +66,7 @@ async fn of_all_who_want_the_lock_one_has_it_at_a_time() {
 
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
+async fn a_departed_holder_loses_the_lock_and_its_writes_are_fenced() {
     let mut nodes = nodes(network_id(), 3).await;
     let locks: Vec<_> = nodes
         .iter()
@@ -139,7 +139,7 @@ async fn a_holder_that_is_gone_loses_the_lock_and_its_late_writes_do_nothing() {
 
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
+async fn a_disconnected_holder_loses_the_lock_before_another_gets_it() {
     // A disconnected holder gives up the lock `LEASE / 4` before another node can acquire it.
     const LEASE: Duration = Duration::from_secs(4);
     let nodes = nodes(network_id(), 3).await;
@@ -171,7 +171,7 @@ async fn who_is_cut_off_knows_that_the_lock_is_lost_before_another_has_it() {
 
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_stops_waiting_does_not_get_the_lock() {
+async fn a_cancelled_waiter_does_not_get_the_lock() {
     let node = node(network_id()).await;
     let lock = Lock::new_with_config(&node, "lock", alone());
     let guard = succeeds("the lock", lock.acquire()).await;
@@ -190,7 +190,7 @@ async fn who_stops_waiting_does_not_get_the_lock() {
 
 // Guarantees: G8
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_whose_worker_is_too_slow_is_anothers_and_only_that_one_can_end_it() {
+async fn an_expired_claim_passes_the_job_to_another_worker() {
     let nodes = nodes(network_id(), 3).await;
     let queues: Vec<_> = nodes
         .iter()
@@ -237,7 +237,7 @@ async fn a_job_whose_worker_is_too_slow_is_anothers_and_only_that_one_can_end_it
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_and_updates_of_many_at_once_all_count() {
+async fn concurrent_additions_and_updates_are_not_lost() {
     const EACH: u32 = 40;
     let nodes = nodes(network_id(), 3).await;
     let maps: Vec<_> = nodes

@@ -21,7 +21,7 @@ use {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_all_who_want_the_same_one_gets_it_and_all_are_told() {
+async fn exactly_one_concurrent_insert_is_applied() {
     let nodes = nodes(network_id(), 3).await;
     let sets: Vec<_> = nodes
         .iter()
@@ -42,7 +42,7 @@ async fn of_all_who_want_the_same_one_gets_it_and_all_are_told() {
 
 // Guarantees: G2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_several_who_write_once_all_see_the_same() {
+async fn concurrent_once_writers_agree_on_one_value() {
     let nodes = nodes(network_id(), 3).await;
     let all: Vec<_> = nodes
         .iter()
@@ -72,7 +72,7 @@ async fn of_several_who_write_once_all_see_the_same() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_does_not_reach_a_majority_gets_its_value_back() {
+async fn a_write_without_a_majority_returns_its_value() {
     let network = network_id();
     let node = node(network).await;
     let consensus = ConsensusConfig {
@@ -93,7 +93,7 @@ async fn whoever_does_not_reach_a_majority_gets_its_value_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_too_large_is_refused_where_it_is_written() {
+async fn oversized_writes_are_refused_locally() {
     let node = node(network_id()).await;
     let map = Map::<Vec<u8>, Vec<u8>>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;
@@ -141,7 +141,7 @@ impl serde::Serialize for Secret {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_encoded_comes_back() {
+async fn an_unencodable_value_is_returned() {
     let node = node(network_id()).await;
     let once = Once::<Secret>::writer_with_config(&node, "once", alone());
     let error = within("an answer", once.write(Secret(7)))
@@ -151,7 +151,7 @@ async fn what_cannot_be_encoded_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_that_must_be_shared_and_tickets_make_other_collections() {
+async fn shared_settings_and_tickets_change_the_group_id() {
     let node = node(network_id()).await;
     let open = |config: CollectionConfig| {
         *Map::<u8, u8>::reader_with_config(&node, "map", config).group_id()
@@ -168,7 +168,7 @@ async fn settings_that_must_be_shared_and_tickets_make_other_collections() {
 
 // Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_that_came_when_the_log_was_cut_has_all_of_it() {
+async fn a_reader_joining_after_compaction_gets_all_entries() {
     let network = network_id();
     let first = node(network).await;
     let writer = Map::<u64, Vec<u8>>::writer_with_config(&first, "map", alone());

@@ -18,7 +18,7 @@ use {
 mosaik::collection!(Prices = Map<u8, char>, "prices", writer require_ticket: Clerks::only());
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_declaration_says_who_may_write() {
+async fn a_declared_writer_ticket_is_part_of_the_id() {
     let node = node(network_id()).await;
     let open =
         |config: CollectionConfig| Map::<u8, char>::reader_with_config(&node, "prices", config);
@@ -43,7 +43,7 @@ fn short_timeout() -> CollectionConfig {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_no_ticket_to_write_can_only_read_and_is_told_so() {
+async fn a_node_without_a_writer_ticket_is_read_only() {
     let network = network_id();
     let first = node(network).await;
     first.discovery().add_ticket(Clerks::ticket(b"clerk"));
@@ -68,7 +68,7 @@ async fn who_has_no_ticket_to_write_can_only_read_and_is_told_so() {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_node_writes_without_a_ticket_or_after_it_has_expired_is_not_heeded() {
+async fn writes_with_a_missing_or_expired_ticket_are_not_applied() {
     let network = network_id();
     let first = node(network).await;
     first.discovery().add_ticket(Clerks::ticket(b"clerk"));

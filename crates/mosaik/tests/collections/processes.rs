@@ -48,7 +48,7 @@ fn reader() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_process_writes_is_read_in_others() {
+async fn writes_are_visible_in_other_processes() {
     let id = crate::support::network_id();
     let network = crate::support::node(id).await;
     let squares = Map::<String, u64>::writer(&network, "squares");

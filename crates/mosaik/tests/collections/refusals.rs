@@ -64,7 +64,7 @@ async fn a_writer_without_a_ticket_is_not_allowed_and_joins_once_it_has_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_writer_that_founded_alone_is_not_allowed_while_a_member_refuses_it() {
+async fn a_lone_writer_is_blocked_while_a_member_refuses_it() {
     let nodes = nodes(network_id(), 2).await;
     let map = guarded(&nodes[0], alone());
     within("a lone node founds", map.when().online()).await;
@@ -85,7 +85,7 @@ async fn a_writer_that_founded_alone_is_not_allowed_while_a_member_refuses_it() 
 
 // Guarantees: H1 to H4
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_refusal_of_a_peer_without_a_ticket_blocks_nobody() {
+async fn refusals_by_peers_without_a_ticket_do_not_block_writes() {
     let nodes = nodes(network_id(), 2).await;
     let maps = [guarded(&nodes[0], alone()), guarded(&nodes[1], alone())];
     let refused = |event| matches!(event, Event::Refused { by: Side::Peer, .. }).then_some(());

@@ -10,7 +10,7 @@ use {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn money_is_moved_whole_or_not_at_all_whoever_moves_it() {
+async fn concurrent_transfers_are_atomic() {
     const ACCOUNTS: u64 = 4;
     let nodes = nodes(network_id(), 3).await;
     let maps: Vec<_> = nodes

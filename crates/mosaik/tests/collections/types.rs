@@ -33,7 +33,7 @@ struct Station {
 
 // Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_version_of_a_program_opens_the_collection_of_this_one() {
+async fn a_newer_value_type_opens_an_existing_collection() {
     let network = network_id();
     let first = node(network).await;
     let products = Map::<u8, released::Product>::writer_with_config(&first, "shop", alone());
@@ -74,7 +74,7 @@ async fn the_next_version_of_a_program_opens_the_collection_of_this_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_collection_of_another_type_says_so_and_names_both() {
+async fn a_type_mismatch_is_reported_with_both_types() {
     let network = network_id();
     let first = node(network).await;
     let prices = Vec::<released::Product>::writer_with_config(&first, "list", alone());
@@ -100,7 +100,7 @@ async fn a_collection_of_another_type_says_so_and_names_both() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_of_another_sort_learns_what_the_collection_is() {
+async fn a_mismatched_reader_learns_the_collections_type() {
     let network = network_id();
     let first = node(network).await;
     let prices = Map::<String, u64>::writer_with_config(&first, "map", alone());
@@ -115,7 +115,7 @@ async fn a_reader_of_another_sort_learns_what_the_collection_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_whose_encoding_has_names_are_stored_as_well() {
+async fn self_describing_values_are_stored() {
     let node = node(network_id()).await;
     let cell = Cell::<serde_json::Value>::writer_with_config(&node, "json", alone());
     within("online", cell.when().online()).await;

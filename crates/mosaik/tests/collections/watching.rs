@@ -18,7 +18,7 @@ pub async fn next<T: Debug>(changes: &mut Changes<T>) -> Update<T> {
 
 // Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watcher_is_told_the_content_and_then_every_write_in_order() {
+async fn a_watcher_gets_the_content_and_then_every_write_in_order() {
     let node = node(network_id()).await;
     let map = Map::<u8, char>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;
@@ -78,7 +78,7 @@ async fn a_watcher_is_told_the_content_and_then_every_write_in_order() {
 
 // Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_watchers_make_of_the_changes_is_the_content() {
+async fn replaying_watched_changes_reproduces_the_content() {
     let network = network_id();
     let first = node(network).await;
     let list = Vec::<u32>::writer_with_config(&first, "list", alone());
@@ -150,7 +150,7 @@ fn follow(copy: &mut std::vec::Vec<u32>, change: Change<(u64, u32)>) {
 
 // Guarantees: G3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watcher_that_is_too_slow_gets_the_content_again_and_knows_it() {
+async fn a_lagging_watcher_gets_the_content_again_marked_as_missed() {
     let node = node(network_id()).await;
     let map = Map::<u64, std::vec::Vec<u8>>::writer_with_config(&node, "map", alone());
     within("online", map.when().online()).await;

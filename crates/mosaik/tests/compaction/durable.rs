@@ -62,7 +62,7 @@ async fn online(node: &Network, saves: bool) -> Member {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_goes_on_from_its_snapshot_and_what_follows_it() {
+async fn a_member_restarts_from_its_snapshot_and_log_tail() {
     let (network, directory) = (network_id(), TempDir::new("data"));
     for start in 0..3 {
         let node = on_disk(network, directory.path(), None).await;
@@ -81,7 +81,7 @@ async fn a_member_goes_on_from_its_snapshot_and_what_follows_it() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
+async fn a_member_catches_up_after_the_others_compacted() {
     let network = network_id();
     let directories = data_dirs::<3>();
     let mut nodes: Vec<Network> = Vec::new();
@@ -116,7 +116,7 @@ async fn a_member_that_was_away_while_the_others_cut_their_logs_comes_back() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_joiner_puts_what_it_gets_on_its_disk() {
+async fn a_late_joiner_persists_the_state_it_receives() {
     let network = network_id();
     let directories = data_dirs::<2>();
     let first = on_disk(network, directories[0].path(), None).await;
@@ -161,7 +161,7 @@ async fn a_machine_that_cannot_be_saved_keeps_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_cannot_be_saved_says_so_where_it_would_have_to_be() {
+async fn a_durable_joiner_halts_if_its_machine_cannot_be_saved() {
     let network = network_id();
     let nodes = nodes(network, 1).await;
     let members = formed(&nodes, false).await;
@@ -178,7 +178,7 @@ async fn a_machine_that_cannot_be_saved_says_so_where_it_would_have_to_be() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
+async fn a_slow_snapshot_blocks_only_its_own_group() {
     static GATE: Gate = Gate::new();
     let (network, directory) = (network_id(), TempDir::new("data"));
     let node = on_disk(network, directory.path(), None).await;
@@ -212,7 +212,7 @@ async fn a_state_that_takes_long_to_save_holds_up_nothing_but_its_group() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_joined_again_while_its_state_is_still_being_saved_starts_when_that_has_ended() {
+async fn rejoining_waits_for_a_snapshot_in_progress() {
     static GATE: Gate = Gate::new();
     let (network, directory) = (network_id(), TempDir::new("data"));
     let node = on_disk(network, directory.path(), None).await;
@@ -236,7 +236,7 @@ async fn a_group_joined_again_while_its_state_is_still_being_saved_starts_when_t
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_that_could_not_be_saved_is_saved_another_time() {
+async fn a_failed_snapshot_is_retried() {
     static TRIED: AtomicU64 = AtomicU64::new(0);
     let (network, directory) = (network_id(), TempDir::new("data"));
     let node = on_disk(network, directory.path(), None).await;
@@ -279,7 +279,7 @@ async fn a_panic_while_saving_stops_the_group_on_this_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_does_not_restore_what_it_saved_stops_the_group_on_this_node() {
+async fn a_faulty_restore_stops_the_group_on_this_node() {
     let (network, directory) = (network_id(), TempDir::new("data"));
     let node = on_disk(network, directory.path(), None).await;
     let member = online(&node, true).await;
@@ -312,7 +312,7 @@ async fn a_machine_that_does_not_restore_what_it_saved_stops_the_group_on_this_n
 
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_goes_on_alone_says_so_and_keeps_its_state() {
+async fn a_member_that_recovers_alone_keeps_its_state() {
     let (network, directories) = (network_id(), data_dirs::<3>());
     let first = on_disk(network, directories[0].path(), None).await;
     let second = on_disk(network, directories[1].path(), Some(&first)).await;

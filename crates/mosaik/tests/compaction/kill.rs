@@ -132,7 +132,7 @@ fn live(process: &str, place: &Path, mut is_enough: impl FnMut(&str) -> bool) ->
 
 // Guarantees: G1
 #[test]
-fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
+fn a_kill_during_compaction_loses_nothing() {
     let directory = TempDir::new("data");
     let mut acknowledged = None;
     for life in 0..6u64 {
@@ -154,7 +154,7 @@ fn a_member_that_is_killed_while_it_cuts_its_log_has_lost_nothing() {
 
 // Guarantees: G1
 #[test]
-fn a_member_that_is_killed_while_it_catches_up_comes_to_the_same_state() {
+fn a_member_killed_during_catch_up_reaches_the_same_state() {
     let directory = TempDir::new("data");
     let second = directory.file("second");
     for life in 0..4 {

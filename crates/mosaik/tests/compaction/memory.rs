@@ -15,7 +15,7 @@ use {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_joiner_gets_the_state_where_the_log_is_gone_and_the_others_go_on() {
+async fn a_late_joiner_syncs_state_while_the_others_keep_writing() {
     let network = network_id();
     let nodes = nodes(network, 3).await;
     let members = formed(&nodes, false).await;
@@ -57,7 +57,7 @@ async fn the_log_is_bounded_however_much_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_store_of_commands_is_cut_with_the_log() {
+async fn the_command_store_is_compacted_with_the_log() {
     let node = node(network_id()).await;
     let store = SharedStore::<Command>::default();
     let group = node
@@ -83,7 +83,7 @@ async fn the_store_of_commands_is_cut_with_the_log() {
 
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_side_that_has_cut_its_log_is_given_way_to() {
+async fn the_compacted_side_wins_a_merge() {
     let network = network_id();
     let (first, second) = (node(network).await, node(network).await);
     let (one, two) = (
@@ -117,7 +117,7 @@ async fn the_side_that_has_cut_its_log_is_given_way_to() {
 
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_sides_that_have_cut_their_logs_say_so_and_keep_what_they_have() {
+async fn two_compacted_sides_stay_apart_and_report_it() {
     let network = network_id();
     let (first, second) = (node(network).await, node(network).await);
     let (one, two) = (

@@ -82,7 +82,7 @@ fn unpacked(name: &str) -> TempDir {
 
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn directories_of_released_versions_open_whole() {
+async fn directories_of_released_versions_open_without_loss() {
     let _lock = lock_fixture();
     let directory = unpacked("format-1.tgz");
     // The second start checks that the directory still opens after this version has written to it.

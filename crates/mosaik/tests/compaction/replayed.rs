@@ -83,7 +83,7 @@ async fn formed(nodes: &[Network], saves: bool) -> Vec<Member<Replayed>> {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_joins_late_gets_the_state_in_memory_and_on_disk_and_all_are_the_same() {
+async fn late_joiners_in_memory_and_on_disk_reach_the_same_state() {
     let network = network_id();
     let nodes = nodes(network, 2).await;
     let members = formed(&nodes, true).await;

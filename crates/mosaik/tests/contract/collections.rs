@@ -164,7 +164,7 @@ fn queues(
 }
 
 #[tokio::test]
-async fn collections_are_opened_and_used_in_every_way_there_is() {
+async fn collections_open_in_every_supported_way() {
     let node = node(network_id()).await;
     let (prices, read): (WriterOf<Prices>, ReaderOf<Prices>) =
         (Prices::writer(&node), Prices::reader(&node));
@@ -220,7 +220,7 @@ async fn collections_are_opened_and_used_in_every_way_there_is() {
 }
 
 #[test]
-fn what_can_be_stored_is_what_can_be_sent() {
+fn common_types_implement_the_key_and_value_traits() {
     implements!(String: Value);
     implements!(f64: Value);
     implements!(std::vec::Vec<u8>: Key);
@@ -229,7 +229,7 @@ fn what_can_be_stored_is_what_can_be_sent() {
 }
 
 #[test]
-fn errors_say_what_they_did() {
+fn error_messages_are_stable() {
     assert_eq!(Error::Offline(1).to_string(), "Offline");
     assert_eq!(Error::<u8>::NetworkDown.to_string(), "Network is down");
     let error = Error::Encoding(1, EncodeError::SerdeSerCustom);

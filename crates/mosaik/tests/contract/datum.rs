@@ -65,7 +65,7 @@ impl Datum for Price {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_datum_with_an_encoding_of_its_own_travels_through_a_stream() {
+async fn a_custom_encoded_datum_travels_through_a_stream() {
     let id = network_id();
     let a = node(id).await;
     let b = node_knowing(id, &a).await;
@@ -102,7 +102,7 @@ async fn a_datum_with_an_encoding_of_its_own_travels_through_a_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn criteria_do_not_see_into_an_encoding_of_a_program_s_own() {
+async fn field_criteria_never_match_a_custom_encoding() {
     const PRICES: StreamDef<Price> = StreamDef::with_stream_id(mosaik::id!("contract.prices"));
     let id = network_id();
     let a = node(id).await;
@@ -165,7 +165,7 @@ impl StateMachine for Highest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_datum_with_an_encoding_of_its_own_is_a_command() {
+async fn a_custom_encoded_datum_works_as_a_command() {
     let id = network_id();
     let a = node(id).await;
     let b = node_knowing(id, &a).await;
@@ -246,7 +246,7 @@ where
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn types_of_every_kind_arrive_and_versions_read_each_other() {
+async fn serde_types_round_trip_across_type_versions() {
     let tagged = [Tagged::Temp { celsius: 1.5 }, Tagged::Door { open: true }];
     assert_eq!(sent::<_, Tagged>(&tagged).await, tagged);
     let readings = [None, Some("mild".to_owned())].map(|note| Reading {
@@ -271,7 +271,7 @@ async fn types_of_every_kind_arrive_and_versions_read_each_other() {
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_whose_type_is_another_is_told_what_differs_and_never_online() {
+async fn a_mismatched_consumer_gets_the_difference_and_stays_offline() {
     #[derive(Serialize, Deserialize)]
     struct Other {
         celsius: u32,

@@ -105,7 +105,7 @@ fn declarations_have_the_documented_shapes() {
 }
 
 #[tokio::test]
-async fn declarations_open_what_they_say() {
+async fn declarations_open_the_declared_streams() {
     fn later<T>(_: &(impl Future<Output = T> + Send + Sync + 'static)) {}
     let network: Network = node(network_id()).await;
     let whole: ProducerOf<Whole> = Whole::producer(&network);
@@ -133,7 +133,7 @@ async fn declarations_open_what_they_say() {
 }
 
 #[test]
-fn a_glob_brings_the_documented_names() {
+fn a_glob_import_provides_the_documented_names() {
     fn named<T: ?Sized>() {}
     named::<(
         Bytes,

@@ -6,13 +6,13 @@ use {
 };
 
 #[test]
-fn a_handshake_takes_two_seconds_at_most() {
+fn default_handshake_timeout_is_two_seconds() {
     let config = Config::builder().build().expect("the defaults work");
     assert_eq!(config.handshake_timeout, Duration::from_secs(2));
 }
 
 #[test]
-fn replays_are_in_batches_of_two_thousand_for_25_seconds() {
+fn log_replay_defaults_to_2000_entries_and_25_seconds() {
     let said = LogReplaySync::<NoOp>::default()
         .with_batch_size(NonZero::new(2_000).expect("not zero"))
         .with_fetch_timeout(Duration::from_secs(25));
@@ -24,7 +24,7 @@ fn replays_are_in_batches_of_two_thousand_for_25_seconds() {
 }
 
 #[test]
-fn members_stand_for_election_unless_they_say_otherwise() {
+fn default_leadership_preference_is_normal() {
     assert_eq!(
         LeadershipPreference::default(),
         LeadershipPreference::Normal

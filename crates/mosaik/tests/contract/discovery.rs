@@ -154,7 +154,7 @@ async fn two_nodes_see_each_other_change_and_leave() {
 }
 
 #[tokio::test]
-async fn the_local_entry_is_changed_by_the_handle() {
+async fn the_local_entry_is_updated_through_the_handle() {
     let a = node(network_id()).await;
     let discovery = a.discovery();
     let ticket = |class: &str, data: &'static str| Ticket::new(class.into(), data.into());
@@ -178,7 +178,7 @@ async fn the_local_entry_is_changed_by_the_handle() {
 }
 
 #[tokio::test]
-async fn entries_are_put_in_and_taken_out_by_hand() {
+async fn entries_can_be_inserted_and_removed_manually() {
     let id = network_id();
     let (a, b) = (node(id).await, node(id).await);
     let discovery = a.discovery();

@@ -185,7 +185,7 @@ async fn tickets_of_an_entry_are_found_and_validated() {
 }
 
 #[tokio::test]
-async fn predicates_see_a_peer_as_this_node_does() {
+async fn predicates_receive_the_local_view_of_a_peer() {
     fn asked(info: &PeerInfo) -> bool {
         let near: bool = info.rtt_below(Duration::from_millis(5));
         let (whole, tags): (&PeerEntry, &BTreeSet<Tag>) = (info.as_ref(), info.tags());
@@ -200,7 +200,7 @@ async fn predicates_see_a_peer_as_this_node_does() {
 }
 
 #[tokio::test]
-async fn what_discovery_tells_is_shown_short() {
+async fn discovery_types_have_a_short_format() {
     implements!(Short<PeerEntry>: Debug + Display);
     implements!(Short<SignedPeerEntry>: Debug + Display);
     implements!(Short<PeerEntryVersion>: Debug + Display);

@@ -6,7 +6,7 @@ use crate::support::{network_id, node, within};
 mod stock;
 
 #[tokio::test]
-async fn the_state_machine_that_the_documentation_shows_works() {
+async fn the_documented_state_machine_works() {
     let network = node(network_id()).await;
     let left = within("an answer", stock::keep_stock(&network)).await;
     assert_eq!(left.expect("what it does succeeds"), 7);

@@ -45,7 +45,7 @@ fn network_error(error: &NetworkError) -> Option<String> {
 }
 
 #[tokio::test]
-async fn a_network_that_cannot_start_says_why_in_the_documented_words() {
+async fn network_errors_have_the_documented_messages() {
     let taken = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("loopback has a free port");
     let address = taken.local_addr().expect("it is bound");
     let bind = isolated(network_id())
@@ -71,7 +71,7 @@ async fn a_network_that_cannot_start_says_why_in_the_documented_words() {
 }
 
 #[test]
-fn configurations_say_what_is_missing_or_wrong() {
+fn config_errors_name_the_missing_or_invalid_field() {
     let missing = discovery::ConfigBuilderError::UninitializedField("tags");
     let wrong = discovery::ConfigBuilderError::ValidationError("why".into());
     assert_eq!(missing.to_string(), "`tags` must be initialized");
@@ -119,7 +119,7 @@ async fn gossip_error() -> iroh_gossip::api::ApiError {
 }
 
 #[tokio::test]
-async fn discovery_fails_in_the_documented_words() {
+async fn discovery_errors_have_the_documented_messages() {
     let peer = |n: u8| SecretKey::from_bytes(&[n; 32]).public();
     let other: Box<dyn Error + Send + Sync> = "why".into();
     let errors = [
@@ -141,7 +141,7 @@ async fn discovery_fails_in_the_documented_words() {
 }
 
 #[tokio::test]
-async fn a_key_of_another_peer_signs_nothing() {
+async fn an_entry_cannot_be_signed_with_another_peers_key() {
     let network = node(network_id()).await;
     let entry = network.discovery().me().into_unsigned();
     let other = SecretKey::from_bytes(&[3; 32]);
@@ -156,7 +156,7 @@ async fn a_key_of_another_peer_signs_nothing() {
 }
 
 #[tokio::test]
-async fn producers_fail_in_the_documented_words() {
+async fn producer_errors_have_the_documented_messages() {
     let words = [
         (producer::Error::Closed(Some(1u8)), "Producer is closed"),
         (producer::Error::Closed(None), "Producer is closed"),

@@ -76,7 +76,7 @@ mod paths {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn declarations_open_what_they_say() {
+async fn declarations_open_the_declared_functions() {
     fn later<T>(_: &(impl Future<Output = T> + Send + Sync + 'static)) {}
     let nodes = nodes(network_id(), 2).await;
     let (here, there) = (&nodes[0], &nodes[1]);
@@ -156,7 +156,7 @@ impl Function for Shout {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_of_handlers_and_callers_can_be_set() {
+async fn every_handler_and_caller_option_can_be_set() {
     const fn handling(builder: HandlerBuilder<'_, u8, u8, ()>) -> HandlerBuilder<'_, u8, u8, ()> {
         builder.with_max_concurrent(3)
     }
@@ -242,7 +242,7 @@ async fn everything_of_handlers_and_callers_can_be_set() {
 }
 
 #[tokio::test]
-async fn the_configured_timeout_is_what_callers_get() {
+async fn callers_use_the_configured_timeout() {
     implements!(Config: Clone + Debug);
     implements!(ConfigBuilder: Clone + Debug + Default);
     implements!(ConfigBuilderError: Debug + Display + Error + From<String>);
@@ -262,7 +262,7 @@ async fn the_configured_timeout_is_what_callers_get() {
 }
 
 #[tokio::test]
-async fn errors_say_what_programs_look_for() {
+async fn error_messages_are_stable() {
     let other = || -> Box<dyn Error + Send + Sync> { "why".into() };
     let close = ApplicationClose {
         error_code: 11_403u32.into(),

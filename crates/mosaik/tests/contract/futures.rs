@@ -63,7 +63,7 @@ fn of_discovery(discovery: Discovery, peer: EndpointAddr) -> Free {
 }
 
 #[tokio::test]
-async fn futures_outlive_what_they_were_asked_of() {
+async fn futures_outlive_their_handles() {
     let network = Network::builder(mosaik::Digest::random())
         .with_preset(mosaik::network::Preset::Isolated)
         .build()

@@ -132,7 +132,7 @@ async fn a_group_is_set_up_and_used() {
 }
 
 #[tokio::test]
-async fn a_group_that_only_elects_needs_nothing_but_a_key() {
+async fn an_election_only_group_needs_only_a_key() {
     fn shown<T: Display + Debug + Clone + Send + Sync + 'static>(_: &T) {}
     let network = alone().await;
     let group: Group<NoOp> = network

@@ -110,7 +110,7 @@ fn a_machine_can_be_tested_without_a_group() {
 }
 
 #[test]
-fn bounds_hold_for_whatever_can_be_sent() {
+fn serde_types_satisfy_the_message_bounds() {
     fn command<T: Command + StateMachineMessage + StateSyncMessage>() {}
     fn query<T: Query + QueryResult>() {}
     command::<Change>();
@@ -119,7 +119,7 @@ fn bounds_hold_for_whatever_can_be_sent() {
 }
 
 #[test]
-fn a_group_s_configuration_tells_its_id() {
+fn group_config_exposes_the_group_id() {
     let key = GroupKey::from("contract");
     let machine = Counter::default();
     let config = GroupConfig::new(key, ConsensusConfig::default(), &machine, Vec::new());
@@ -176,7 +176,7 @@ impl<C: Command> Storage<C> for Listed<C> {
 }
 
 #[test]
-fn a_store_of_a_program_s_own_starts_over_where_it_can() {
+fn a_custom_store_can_be_reset() {
     let mut store = Listed::default();
     store.append(7u8, Term::one());
     store.append(8, Term::from(2));
@@ -346,7 +346,7 @@ impl StateSyncSession for WholeSession {
 }
 
 #[test]
-fn a_synchronisation_of_a_program_s_own_is_part_of_the_id() {
+fn a_custom_state_sync_gives_a_stable_group_id() {
     fn parts<S: StateSync>(_: &S) -> (Option<Provider<S>>, Option<Session<S>>) {
         (None, None)
     }
@@ -387,7 +387,7 @@ async fn bonds(bonds: &Bonds<Counter>, reason: impl CloseReason, peer: PeerId) {
 }
 
 #[test]
-fn a_group_without_bonds_has_none() {
+fn default_bonds_are_empty() {
     let none = Bonds::<Counter>::default();
     assert!(none.is_empty() && none.iter().next().is_none());
     assert_eq!(format!("{none:?}"), "[]");

@@ -46,7 +46,7 @@ macro_rules! counter {
 }
 
 #[test]
-fn counters_behave_as_numbers_of_their_own() {
+fn index_and_term_behave_as_numbers() {
     counter!(Index);
     counter!(Term);
     implements!(Index: PartialEq<Cursor> + PartialOrd<Cursor>);
@@ -160,7 +160,7 @@ fn explain_group(error: &Error) -> bool {
 }
 
 #[test]
-fn errors_hand_back_what_was_not_taken() {
+fn errors_return_the_rejected_input() {
     implements!(CommandError<NoOp>: Debug + Display + std::error::Error + Send + Sync);
     implements!(QueryError<NoOp>: Debug + Display + std::error::Error + Send + Sync);
     implements!(Error: Debug + Display + std::error::Error);
@@ -170,7 +170,7 @@ fn errors_hand_back_what_was_not_taken() {
 }
 
 #[test]
-fn answers_carry_their_place() {
+fn query_results_carry_their_position() {
     implements!(QueryResultAt<NoOp>: Clone + Debug + PartialEq<()> + Serialize + DeserializeOwned);
     let answer = QueryResultAt::<NoOp> {
         result: (),
@@ -214,7 +214,7 @@ fn conditions(when: &When, peer: PeerId) {
 }
 
 #[test]
-fn the_memory_store_is_a_store() {
+fn the_in_memory_store_implements_storage() {
     implements!(InMemoryLogStore<String>: Debug + Default + Storage<String>);
     let mut store: Box<dyn Storage<String>> = Box::new(InMemoryLogStore::default());
     let index: Index = store.append("one".into(), Term::one());

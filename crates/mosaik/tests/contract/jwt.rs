@@ -20,7 +20,7 @@ const SECRET: Hs256 =
 const NOBODY: EdDsa = EdDsa::new([0; 32]);
 
 #[test]
-fn keys_are_values_that_sign_or_check() {
+fn keys_have_the_documented_constructors_and_traits() {
     implements!(Jwt: Clone + TicketValidator);
     implements!(JwtTicketBuilder: Clone);
     implements!(SigningKey: Clone + From<EdDsaSigningKey> + From<Es256SigningKey>);
@@ -77,7 +77,7 @@ impl VerifyingAlgorithm for Reversed {
 }
 
 #[test]
-fn policies_and_tickets_are_put_together_by_all_their_parts() {
+fn every_policy_and_ticket_option_can_be_set() {
     let key = SigningKey::custom(Reversed, "REV");
     let (now, hour): (DateTime<Utc>, Duration) = (Utc::now(), Duration::hours(1));
     let builder = JwtTicketBuilder::new(key)

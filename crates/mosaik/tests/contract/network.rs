@@ -62,7 +62,7 @@ fn set_up(key: SecretKey) -> NetworkBuilder {
 }
 
 #[tokio::test]
-async fn a_network_is_built_and_says_who_it_is() {
+async fn a_built_network_exposes_its_identity() {
     let key = SecretKey::from_bytes(&[7; 32]);
     let built: Result<Network, network::Error> = set_up(key.clone()).build().await;
     let network = built.expect("a node starts on loopback");
@@ -126,7 +126,7 @@ const fn groups_of(network: &Network) -> &groups::Groups {
 
 /// Checks at compile time that the futures are `Send`. No node is started.
 #[test]
-fn futures_of_a_network_go_anywhere() {
+fn network_futures_are_send() {
     fn starts<F: Future<Output = Result<Network, NetworkError>> + Send>(_: impl FnOnce() -> F) {}
     starts(|| Network::new("contract"));
     starts(|| Network::new(NetworkId::zero()));
@@ -176,7 +176,7 @@ impl PartialEq<ApplicationClose> for Bored {
 impl CloseReason for Bored {}
 
 #[test]
-fn programs_can_close_for_reasons_of_their_own() {
+fn programs_can_define_close_reasons() {
     fn needs<R>(reason: &R) -> ApplicationClose
     where
         R: CloseReason + Error + PartialEq<ApplicationClose> + Clone + Send + Sync + 'static,

@@ -47,7 +47,7 @@ struct Reading {
 }
 
 #[test]
-fn owned_serde_types_are_data() {
+fn owned_serde_types_implement_datum() {
     fn datum<D: Datum<EncodeError = EncodeError, DecodeError = DecodeError>>() {}
     fn bounds<D>()
     where
@@ -74,7 +74,7 @@ fn owned_serde_types_are_data() {
 }
 
 #[test]
-fn encoded_is_what_it_carries() {
+fn encoded_is_a_transparent_wrapper() {
     implements!(Encoded<Reading>: Clone + Debug + Eq + Hash + Serialize + DeserializeOwned);
     implements!(Encoded<u8>: From<u8> + Deref<Target = u8> + DerefMut);
     let mut carried = Encoded(vec![1u8]);
@@ -161,7 +161,7 @@ fn values_are_encoded_and_decoded() {
 }
 
 #[test]
-fn values_are_shown_short_pretty_or_not_at_all() {
+fn values_format_as_short_pretty_or_redacted() {
     implements!(Short<Digest>: Debug + Display);
     implements!(Abbreviated<4, Digest>: Debug + Display);
     implements!(Redacted<String>: Debug + Display);
@@ -192,7 +192,7 @@ fn values_are_shown_short_pretty_or_not_at_all() {
 }
 
 #[test]
-fn one_or_many_are_taken() {
+fn into_iter_or_single_accepts_one_or_many() {
     fn tags<V>(tags: impl IntoIterOrSingle<Tag, V>) -> Vec<Tag> {
         tags.iterator().collect()
     }
@@ -213,7 +213,7 @@ impl Backoff for Steady {
 }
 
 #[test]
-fn backoffs_are_built_and_made_anew() {
+fn backoffs_come_from_builders_and_factories() {
     let chained: ExponentialBackoff = ExponentialBackoffBuilder::new()
         .with_initial_interval(Duration::from_millis(10))
         .with_randomization_factor(0.0)

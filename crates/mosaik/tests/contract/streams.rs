@@ -174,7 +174,7 @@ fn look_at(producer: &Producer<u64>, from: PeerId, to: PeerId) {
 }
 
 #[test]
-fn counts_of_a_program_s_own_start_at_nothing() {
+fn new_stats_start_at_zero() {
     const fn counts(labels: [(&'static str, String); 2]) -> Stats {
         Stats::new(labels)
     }
@@ -239,7 +239,7 @@ fn given_back(error: producer::Error<u64>) -> Option<u64> {
 }
 
 #[test]
-fn what_is_not_sent_is_given_back() {
+fn send_errors_return_the_item() {
     assert_eq!(given_back(producer::Error::Full(1)), Some(1));
     assert_eq!(given_back(producer::Error::Closed(None)), None);
     let _: fn(&Criteria, &u64) -> bool = Criteria::matches;

@@ -53,7 +53,7 @@ const fn bounded(builder: producer::Builder<'_, u64>) -> producer::Builder<'_, u
 }
 
 #[tokio::test]
-async fn everything_of_a_producer_can_be_set() {
+async fn every_producer_option_can_be_set() {
     let network = node(network_id()).await;
     let streams: &Streams = network.streams();
     let (undelivered, _receiver) = mpsc::unbounded_channel::<u64>();
@@ -97,7 +97,7 @@ async fn everything_of_a_producer_can_be_set() {
 }
 
 #[tokio::test]
-async fn everything_of_a_consumer_can_be_set() {
+async fn every_consumer_option_can_be_set() {
     let network = node(network_id()).await;
     let builder: consumer::Builder<'_, u64> = network.streams().consumer();
     let consumer: Consumer<u64> = builder
@@ -158,7 +158,7 @@ fn first_wait(factory: &BackoffFactory) -> Option<Duration> {
 }
 
 #[tokio::test]
-async fn the_configured_backoff_is_what_consumers_get() {
+async fn consumers_use_the_configured_backoff() {
     implements!(Config: Clone + Debug + Send + Sync + 'static);
     implements!(ConfigBuilder: Clone + Debug + Default + Send + 'static);
     implements!(ConfigBuilderError: Debug + Display + Error + From<String>);
@@ -197,7 +197,7 @@ const PRODUCED: ProducerDef<u64> = ProducerDef::new(BY_ID.stream_id);
 const CONSUMED: ConsumerDef<u64> = ConsumerDef::new(None);
 
 #[tokio::test]
-async fn definitions_open_what_they_name() {
+async fn definitions_open_the_named_streams() {
     implements!(StreamDef<u64>: Clone + Copy + Debug + Default + Eq + Hash);
     assert!(BY_TYPE == StreamDef::default() && BY_TYPE != BY_ID);
     let network = node(network_id()).await;

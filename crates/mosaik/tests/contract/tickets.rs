@@ -81,7 +81,7 @@ fn tickets_and_expirations_are_plain_values() {
 }
 
 #[test]
-fn validators_are_used_behind_pointers_and_make_keys() {
+fn validators_work_behind_pointers_and_derive_group_keys() {
     implements!(Arc<dyn TicketValidator>: TicketValidator);
     implements!(Box<Touchy>: TicketValidator);
     let validator = Touchy("good");
@@ -110,7 +110,7 @@ fn join(network: &Network, voters: usize) -> Group<Counter> {
 /// Peers choose their own tickets and tags, so they can trigger panics in user callbacks.
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_panic_of_what_decides_about_a_peer_refuses_that_peer_and_ends_nothing() {
+async fn a_panic_in_an_admission_check_refuses_only_that_peer() {
     let id = network_id();
     let here = node(id).await;
     let (bad, good) = (node_knowing(id, &here).await, node_knowing(id, &here).await);

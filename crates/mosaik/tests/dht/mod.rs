@@ -48,7 +48,7 @@ async fn grow(nodes: &mut Vec<Network>, count: usize, network: Digest, dht: &Tes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_know_only_the_name_are_one_network_and_so_are_their_successors() {
+async fn nodes_and_their_replacements_find_each_other_by_network_name() {
     let dht = dht().await;
     for count in [2, 10, 35] {
         let network = network_id();
@@ -63,7 +63,7 @@ async fn nodes_that_know_only_the_name_are_one_network_and_so_are_their_successo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_nodes_with_the_secret_find_each_other_and_silent_ones_are_not_found() {
+async fn discovery_needs_the_secret_and_skips_non_publishing_nodes() {
     let dht = dht().await;
     let network = network_id();
     let secret = Digest::random();
@@ -101,7 +101,7 @@ async fn only_nodes_with_the_secret_find_each_other_and_silent_ones_are_not_foun
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dht_that_is_gone_keeps_nobody_from_starting_and_is_told() {
+async fn an_unreachable_dht_is_reported_and_does_not_block_startup() {
     // This socket reserves an address that never responds.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let address = silent.local_addr().expect("its address").to_string();

@@ -19,7 +19,7 @@ use {
 const COUNT: FunctionDef<u32, Bytes, String> = FunctionDef::with_function_id(mosaik::id!("count"));
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_arrive_in_order_with_their_end_and_no_faster_than_they_are_taken() {
+async fn streamed_answers_arrive_in_order_with_backpressure() {
     const BYTES: usize = 100_000;
     let nodes = nodes(network_id(), 2).await;
     let made = Arc::new(AtomicUsize::new(0));
@@ -80,7 +80,7 @@ async fn answers_arrive_in_order_with_their_end_and_no_faster_than_they_are_take
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_is_cut_does_not_look_whole() {
+async fn an_interrupted_stream_does_not_look_complete() {
     let nodes = nodes(network_id(), 2).await;
     let handler = nodes[0].functions().handler_of(COUNT);
     let handler = handler

@@ -96,7 +96,7 @@ impl Slow {
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_is_cancelled_when_its_caller_gives_up_or_its_time_is_over() {
+async fn a_handler_is_cancelled_when_its_call_is_dropped_or_times_out() {
     let nodes = nodes(network_id(), 2).await;
     let (slow, mut cancelled) = Slow::new();
     let serving = Arc::clone(&slow);
@@ -136,7 +136,7 @@ async fn a_handler_is_cancelled_when_its_caller_gives_up_or_its_time_is_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_runs_to_completion_does_though_nobody_waits() {
+async fn run_to_completion_outlives_the_caller() {
     let nodes = nodes(network_id(), 2).await;
     let (slow, mut cancelled) = Slow::new();
     let serving = Arc::clone(&slow);
@@ -168,7 +168,7 @@ async fn what_runs_to_completion_does_though_nobody_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_made_to_answer_another_inherits_its_time_and_trace() {
+async fn a_nested_call_inherits_the_deadline_and_trace() {
     let nodes = nodes(network_id(), 3).await;
     let id = "says how long it is waited for, ms, and in which trace";
     let inner = nodes[0]
@@ -212,7 +212,7 @@ async fn a_call_made_to_answer_another_inherits_its_time_and_trace() {
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_with_a_key_is_carried_out_once_and_its_answer_repeated() {
+async fn a_keyed_request_runs_once_and_its_answer_is_replayed() {
     let nodes = nodes(network_id(), 3).await;
     let (slow, _cancelled) = Slow::new();
     let serving = Arc::clone(&slow);
@@ -262,7 +262,7 @@ struct NewOrder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn types_that_grew_are_understood_and_others_refused_before_anything_runs() {
+async fn extended_types_are_accepted_and_incompatible_ones_rejected() {
     let nodes = nodes(network_id(), 2).await;
     let id = "orders";
     let new = nodes[0]
@@ -320,7 +320,7 @@ impl Function for Discount {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_function_that_is_a_type_is_found_by_its_type() {
+async fn a_typed_function_is_found_by_its_signature() {
     let nodes = nodes(network_id(), 2).await;
     let handler = nodes[0]
         .functions()
@@ -349,7 +349,7 @@ async fn a_function_that_is_a_type_is_found_by_its_type() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_closes_ends_its_calls_and_says_so() {
+async fn closing_a_node_fails_its_calls() {
     let (first, second) = two_nodes().await;
     let handler = first.functions().handler::<u32, u32, ()>();
     let _handler = handler.serve(|_, _| std::future::pending()).unwrap();
@@ -381,7 +381,7 @@ async fn small(limits: Limits) -> (Network, Network) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_that_need_more_room_than_there_is_wait_for_it() {
+async fn requests_wait_for_buffer_capacity() {
     let mut limits = Limits::default();
     limits.frame_bytes = 1 << 20;
     let (first, second) = small(limits).await;

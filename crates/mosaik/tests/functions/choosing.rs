@@ -35,7 +35,7 @@ async fn stage(handlers: usize) -> (Vec<Network>, Vec<Handler<u64, usize>>, Call
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_stick_to_their_handlers_and_only_those_of_one_that_is_gone_move() {
+async fn sticky_keys_move_only_when_their_handler_leaves() {
     let (_nodes, mut handlers, caller) = stage(3).await;
     let who = async |key: u64| {
         let sticky = Preference::Sticky(key.to_string().as_str().into());
@@ -66,7 +66,7 @@ async fn keys_stick_to_their_handlers_and_only_those_of_one_that_is_gone_move() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_take_turns_or_are_ranked_or_the_nearest_gets_all() {
+async fn calls_are_routed_round_robin_to_all_or_by_rank() {
     let (nodes, _handlers, caller) = stage(3).await;
     let calls = async |preference: Preference| {
         let mut count = [0; 3];
@@ -90,7 +90,7 @@ async fn handlers_take_turns_or_are_ranked_or_the_nearest_gets_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_busy_with_others_calls_gets_fewer() {
+async fn a_handler_busy_with_other_callers_gets_fewer_calls() {
     static GO: Semaphore = Semaphore::const_new(0);
     let nodes = nodes(network_id(), 4).await;
     let handlers = [0, 1].map(|at| {
@@ -142,7 +142,7 @@ async fn whoever_is_busy_with_others_calls_gets_fewer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_handler_is_overtaken_by_a_second_if_the_function_allows_it() {
+async fn a_slow_idempotent_call_is_hedged_to_a_second_handler() {
     let nodes = nodes(network_id(), 3).await;
     let slow = nodes[1].local().id();
     let handlers = [1, 2].map(|at| {

@@ -32,7 +32,7 @@ fn ended<Res: Debug, E: Debug>(
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_function_s_own_errors_and_panics_end_that_call_only() {
+async fn handler_errors_and_panics_fail_only_that_call() {
     let nodes = nodes(network_id(), 2).await;
     let handler = nodes[0].functions().handler::<u8, u8, String>();
     let handler = handler.serve(|request, _| async move {
@@ -73,7 +73,7 @@ async fn a_function_s_own_errors_and_panics_end_that_call_only() {
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_no_handler_takes_says_why_and_was_not_carried_out() {
+async fn an_unaccepted_call_reports_why_and_has_not_run() {
     let nodes = nodes(network_id(), 2).await;
     let caller = |id: &str| -> Caller<u8, u8> {
         let caller = nodes[1].functions().caller().with_function_id(id);
@@ -188,7 +188,7 @@ impl Datum for Picky {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_encoded_or_decoded_is_told_apart() {
+async fn encoding_and_decoding_failures_are_distinguished() {
     let nodes = nodes(network_id(), 2).await;
     let handler = nodes[0].functions().handler::<Picky, Picky, ()>();
     let handler = handler.serve(|Picky(number), _| async move { Ok(Picky(number * 2)) });
@@ -205,7 +205,7 @@ async fn what_cannot_be_encoded_or_decoded_is_told_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_over_the_limit_of_either_node_is_an_error_of_its_own() {
+async fn an_answer_over_either_nodes_limit_fails_as_too_large() {
     for small in 0..2 {
         let id = network_id();
         let mut limits = [Limits::default(), Limits::default()];

@@ -25,7 +25,7 @@ async fn refused_call(
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_is_no_call_gets_a_reason_and_disturbs_nobody() {
+async fn malformed_calls_are_rejected_without_affecting_others() {
     let id = network_id();
     let nodes = nodes(id, 2).await;
     let handler: Handler<u8, u8> = {

@@ -57,7 +57,7 @@ fn doomed(id: Digest, to: EndpointAddr) -> (Arc<AtomicUsize>, mpsc::Sender<()>) 
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_of_a_handler_that_dies_are_answered_by_the_next_if_they_may_run_twice() {
+async fn idempotent_calls_fail_over_when_their_handler_dies() {
     let id = network_id();
     let first = node(id).await;
     let (begun, die) = doomed(id, first.local().addr());
@@ -91,7 +91,7 @@ async fn calls_of_a_handler_that_dies_are_answered_by_the_next_if_they_may_run_t
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_of_a_handler_that_dies_are_unknown_if_they_may_not_run_twice() {
+async fn non_idempotent_calls_end_as_unknown_when_their_handler_dies() {
     let id = network_id();
     let first = node(id).await;
     let (begun, die) = doomed(id, first.local().addr());
@@ -128,7 +128,7 @@ async fn calls_of_a_handler_that_dies_are_unknown_if_they_may_not_run_twice() {
 
 /// If a handler dies during a request, no other handler may run one with the same idempotency key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_their_keys() {
+async fn a_keyed_request_runs_once_across_handlers_that_share_keys() {
     let nodes = nodes(network_id(), 4).await;
     let runs = Arc::new(AtomicUsize::new(0));
     let consensus = ConsensusConfig::builder()
@@ -184,7 +184,7 @@ async fn a_request_with_a_key_is_carried_out_once_by_all_handlers_that_share_the
 
 // Guarantees: F1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_has_no_room_or_is_gone_costs_a_call_nothing() {
+async fn full_or_departed_handlers_do_not_fail_calls() {
     const LIMIT: usize = 8;
     let nodes = nodes(network_id(), 4).await;
     let running = Arc::new([const { AtomicUsize::new(0) }; 2]);

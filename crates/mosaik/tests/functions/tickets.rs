@@ -39,7 +39,7 @@ fn vault(on: &Network) -> Handler<u8, u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callers_and_handlers_without_their_tickets_have_nothing_to_do_with_each_other() {
+async fn callers_and_handlers_without_tickets_are_refused() {
     let nodes = nodes(network_id(), 3).await;
     let (bank, thief, guest) = (&nodes[0], &nodes[1], &nodes[2]);
     let (real, fake) = (vault(bank), vault(thief));

@@ -72,7 +72,7 @@ where
 
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_side_that_gives_way_starts_over_where_its_machine_can_be_made_anew_or_was_saved() {
+async fn the_losing_side_restarts_from_a_factory_or_saved_state() {
     let made_anew = gives_way_and_goes_on(|group| {
         group
             .with_state_machine_fn(List::<u8>::default)

@@ -60,7 +60,7 @@ async fn bond(group: &Group<Counter>) -> Bond<Counter> {
 /// Regression test: user-defined reasons were reported as `UnexpectedClose`.
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_s_own_reason_reaches_both_ends_of_a_bond_and_the_bond_is_made_anew() {
+async fn a_custom_close_reason_reaches_both_ends_and_the_bond_reconnects() {
     let nodes = nodes(network_id(), 2).await;
     let groups = formed(&nodes).await;
     let (here, there) = (bond(&groups[0]).await, bond(&groups[1]).await);
@@ -90,7 +90,7 @@ async fn a_program_s_own_reason_reaches_both_ends_of_a_bond_and_the_bond_is_made
 
 /// Regression test: a change between reading the bonds and awaiting `changed` was missed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_looks_at_bonds_and_then_waits_misses_none() {
+async fn a_bond_change_between_reading_and_waiting_is_not_missed() {
     let network = network_id();
     let first = node(network).await;
     let group = join(&first);
@@ -119,7 +119,7 @@ async fn whoever_looks_at_bonds_and_then_waits_misses_none() {
 /// Regression test: events were emitted before the state change was visible.
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_told_of_a_group_can_be_seen_by_then() {
+async fn status_is_current_when_an_event_arrives() {
     let nodes = nodes(network_id(), 2).await;
     let join = |node: &Network| join_with(node, together(2));
     let groups: Vec<_> = nodes.iter().map(join).collect();

@@ -19,7 +19,7 @@ use {
 };
 
 #[tokio::test]
-async fn a_weak_query_of_a_group_joined_after_the_network_closed_is_answered() {
+async fn a_weak_query_fails_on_a_group_joined_after_close() {
     let node = node(network_id()).await;
     let groups = node.groups().clone();
     within("closed", node.close()).await;
@@ -38,7 +38,7 @@ async fn a_weak_query_of_a_group_joined_after_the_network_closed_is_answered() {
 
 // Guarantees: N1
 #[test]
-fn nobody_waits_for_a_network_that_was_dropped_outside_its_runtime() {
+fn dropping_a_network_outside_its_runtime_ends_its_groups() {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -153,7 +153,7 @@ async fn commands_for_a_group_that_has_halted_are_handed_back_with_the_reason() 
 /// With a single-threaded runtime, all requests are queued before the driver first runs.
 // Guarantees: G1
 #[tokio::test(flavor = "current_thread")]
-async fn a_group_that_is_left_while_much_is_asked_of_it_and_it_is_starting_is_left() {
+async fn an_overloaded_group_can_be_left_while_starting() {
     let directory = TempDir::new("data");
     let node = on_disk(network_id(), directory.path(), None).await;
     let group = join(&node);
@@ -196,7 +196,7 @@ impl StateMachine for Impostor {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_joined_with_another_machine_of_the_same_name_does_not_wait_for_ever() {
+async fn joining_with_another_machine_of_the_same_name_halts() {
     let node = node(network_id()).await;
     let group = join(&node);
     let other: Group<Impostor> = join_machine(&node, "the key", Impostor, quick());
@@ -217,7 +217,7 @@ async fn a_group_joined_with_another_machine_of_the_same_name_does_not_wait_for_
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_handed_to_a_stranger_stays_where_it_is() {
+async fn leadership_transfer_to_a_non_member_is_ignored() {
     let nodes = nodes(network_id(), 3).await;
     let groups = formed(&nodes).await;
     let (leader, follower) = roles(&groups);
@@ -256,7 +256,7 @@ async fn a_group_joined_while_its_network_closes_ends() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_waits_for_more_to_come_is_proposed_before_its_group_is_left() {
+async fn lingering_commands_are_proposed_before_leaving() {
     let directory = TempDir::new("data");
     let node = on_disk(network_id(), directory.path(), None).await;
     let alone = ConsensusConfig {

@@ -207,7 +207,7 @@ fn hello_with(group: &Digest, nonce: u64, heard: u64, proof: &Digest) -> Vec<u8>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_sends_nonsense_is_cut_off_and_reported() {
+async fn a_member_sending_malformed_messages_is_disconnected_and_reported() {
     let stranger = Stranger::meets_a_group().await;
     let mut events = stranger.groups[0].events();
     let (mut lane, _from, slot) = stranger.is_bonded().await;
@@ -238,7 +238,7 @@ async fn a_member_that_sends_nonsense_is_cut_off_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lanes_with_nonsense_are_cut_and_the_group_goes_on() {
+async fn malformed_lanes_are_stopped_and_the_group_continues() {
     let stranger = Stranger::meets_a_group().await;
     let huge = [&(60u32 << 20).to_be_bytes()[..], &[CORE]].concat();
     let early = [&(1u32 << 20).to_be_bytes()[..], &[CORE]].concat();
@@ -262,7 +262,7 @@ async fn lanes_with_nonsense_are_cut_and_the_group_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_greeting_that_is_none_is_refused() {
+async fn a_malformed_handshake_is_refused() {
     let stranger = Stranger::meets_a_group().await;
     for greeting in [&b""[..], &[9, 9, 9], &[1, 0, 200], &[0; 100]] {
         let (_send, mut recv) = stranger.open(greeting).await;
@@ -274,7 +274,7 @@ async fn a_greeting_that_is_none_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_cannot_prove_the_key_is_refused_and_told_so() {
+async fn an_invalid_key_proof_is_refused_with_a_reason() {
     let stranger = Stranger::meets_a_group().await;
     let group = &stranger.groups[0];
     let mut events = group.events();
@@ -300,7 +300,7 @@ async fn who_cannot_prove_the_key_is_refused_and_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_of_hellos_costs_nobody_else_anything() {
+async fn a_hello_flood_does_not_stall_the_group() {
     let stranger = Stranger::meets_a_group().await;
     let mut lane = stranger.lane().await;
     let id = *stranger.groups[0].id();
@@ -312,7 +312,7 @@ async fn a_flood_of_hellos_costs_nobody_else_anything() {
 /// Regression test: an idle group sub-stream used to stay open forever, and its connection with it.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lane_on_which_nobody_proves_anything_is_closed() {
+async fn an_unauthenticated_lane_is_closed() {
     let network = network_id();
     let config = groups::Config::builder().with_handshake_timeout(Duration::from_millis(100));
     let node = isolated(network).with_groups(config).build().await;

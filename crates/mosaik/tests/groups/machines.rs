@@ -110,7 +110,7 @@ async fn commands_of_one_handle_are_applied_in_the_order_of_the_calls() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_member_sees_the_same_place_and_time_of_every_command() {
+async fn all_members_see_the_same_position_and_time_for_each_command() {
     let nodes = nodes(network_id(), 3).await;
     let groups = formed(&nodes).await;
     let started = SystemTime::now();
@@ -135,7 +135,7 @@ async fn every_member_sees_the_same_place_and_time_of_every_command() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_executed_is_seen_by_its_caller_and_by_strong_queries_everywhere() {
+async fn executed_commands_are_visible_to_the_caller_and_strong_queries() {
     let nodes = nodes(network_id(), 3).await;
     let groups = formed(&nodes).await;
     for (n, group) in groups.iter().cycle().take(15).enumerate() {
@@ -178,7 +178,7 @@ async fn an_observer_follows_and_never_leads() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_taken_is_handed_back_and_was_not_executed() {
+async fn oversized_commands_and_batches_are_returned_unexecuted() {
     let nodes = nodes(network_id(), 1).await;
     let groups = formed(&nodes).await;
     let group = &groups[0];
@@ -200,7 +200,7 @@ async fn what_cannot_be_taken_is_handed_back_and_was_not_executed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_leader_commands_come_back_in_time() {
+async fn commands_time_out_and_are_returned_without_a_leader() {
     let network = network_id();
     let reader = node(network).await;
     let machine = Witness {
@@ -227,7 +227,7 @@ async fn without_a_leader_commands_come_back_in_time() {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_members_with_a_ticket_meet() {
+async fn only_members_with_a_ticket_bond() {
     let nodes = nodes(network_id(), 3).await;
     for (node, text) in nodes.iter().zip([&b"clerk"[..], b"clerk", b"forged"]) {
         node.discovery().add_ticket(Clerks::ticket(text));
@@ -354,7 +354,7 @@ impl StateMachine for Faulty {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_compare_their_states_find_the_one_that_differs() {
+async fn state_digests_detect_a_diverged_member() {
     let nodes = nodes(network_id(), 3).await;
     let consensus = ConsensusConfig {
         digest_interval: NonZero::new(5),

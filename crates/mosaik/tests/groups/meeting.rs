@@ -14,7 +14,7 @@ use {
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn holders_of_a_key_that_run_it_differently_are_told_what_differs() {
+async fn a_configuration_mismatch_is_reported_with_the_difference() {
     assert_mismatch_is_reported(&nodes(network_id(), 2).await).await;
 }
 
@@ -122,7 +122,7 @@ async fn a_peer_without_a_ticket_is_refused_and_both_sides_say_why() {
 
 /// Regression test: connecting before the peer's entry had arrived was reported as a refusal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_is_not_known_yet_is_no_refusal() {
+async fn a_peer_not_yet_discovered_is_not_reported_as_refused() {
     let network = network_id();
     let (known, stranger) = (node(network).await, node(network).await);
     let one = join(&known);

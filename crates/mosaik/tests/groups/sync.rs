@@ -206,7 +206,7 @@ fn join(node: &Network, voters: usize) -> Member {
         // Prevent forks, because this machine cannot start over after losing a merge.
         .with_min_voters(voters as u32)
         .build()
-        .expect("a configuration that works");
+        .expect("the configuration is valid");
     let (trace, store) = (Shared::<Trace>::default(), SharedStore::<u64>::default());
     let machine = Sum {
         total: 0,
@@ -236,7 +236,7 @@ async fn formed(nodes: &[Network]) -> Vec<Member> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_of_the_program_holds_what_is_committed_on_every_member() {
+async fn a_custom_store_holds_the_committed_commands_on_every_member() {
     let nodes = nodes(network_id(), 3).await;
     let members = formed(&nodes).await;
     let mut last = Index::zero();

@@ -87,7 +87,7 @@ async fn a_late_joiner_catches_up() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_durable_group_goes_on_after_all_of_it_was_down() {
+async fn a_durable_group_survives_a_full_restart() {
     let network = network_id();
     let directories = data_dirs::<3>();
     let mut members = Vec::new();
@@ -123,7 +123,7 @@ async fn a_durable_group_goes_on_after_all_of_it_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leaving_for_good_forgets_what_was_stored() {
+async fn leaving_permanently_deletes_stored_state() {
     let network = network_id();
     let directory = TempDir::new("data");
     let first = on_disk(network, directory.path(), None).await;
@@ -203,7 +203,7 @@ async fn a_panic_stops_the_group_on_the_node_and_nothing_else() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_poisoned_command_is_skipped_on_every_member_where_that_is_the_policy() {
+async fn the_skip_policy_skips_a_poisoned_command_on_every_member() {
     let nodes = nodes(network_id(), 3).await;
     let policy = ConsensusConfig {
         panic_policy: PanicPolicy::Skip,
@@ -231,7 +231,7 @@ async fn a_poisoned_command_is_skipped_on_every_member_where_that_is_the_policy(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_that_surely_were_not_executed_come_back() {
+async fn unexecuted_commands_are_returned() {
     let node = node(network_id()).await;
     let alone = ConsensusConfig {
         min_voters: 2,
@@ -316,7 +316,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lost_its_data_comes_back_as_another() {
+async fn a_member_that_lost_its_data_rejoins_and_catches_up() {
     let network = network_id();
     let nodes = nodes(network, 2).await;
     let consensus = together(2);

@@ -69,7 +69,7 @@ const COUNT: usize = 5;
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_sides_that_send_large_commands_at_once_block_neither_each_other_nor_anybody_else() {
+async fn large_commands_in_both_directions_block_no_group() {
     let nodes = nodes(network_id(), 2).await;
     let heavy: Vec<_> = nodes
         .iter()

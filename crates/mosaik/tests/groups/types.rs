@@ -105,7 +105,7 @@ async fn commands_of_any_serde_type_are_applied_everywhere() {
 
 // Guarantees: G1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_that_cannot_be_read_back_is_refused_and_its_group_goes_on() {
+async fn an_undecodable_command_is_refused_and_the_group_continues() {
     let (id, directory) = (network_id(), TempDir::new("data"));
     let number = Wide::Number(u128::MAX);
     for life in 1..=2u64 {

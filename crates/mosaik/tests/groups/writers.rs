@@ -17,7 +17,7 @@ use {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_without_a_ticket_to_write_gets_neither_a_command_nor_a_vote_in() {
+async fn a_member_without_a_writer_ticket_cannot_write_or_vote() {
     let nodes = nodes(network_id(), 3).await;
     for (node, text) in nodes.iter().zip([&b"clerk"[..], b"forged", b"forged"]) {
         node.discovery().add_ticket(Clerks::ticket(text));

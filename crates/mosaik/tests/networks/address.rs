@@ -23,7 +23,7 @@ fn wait_reconnected(receiver: &Process, since: Instant) {
 
 // Guarantees: N1
 #[test]
-fn timed_a_machine_that_gets_another_address_goes_on_and_loses_nothing() {
+fn timed_an_address_change_loses_no_items() {
     let Some(pair) = pair([Site::Public, Site::Nat], 1) else {
         return;
     };
@@ -40,7 +40,7 @@ fn timed_a_machine_that_gets_another_address_goes_on_and_loses_nothing() {
 }
 
 #[test]
-fn timed_a_machine_that_was_off_the_network_for_long_is_back_soon() {
+fn timed_a_machine_reconnects_soon_after_a_long_outage() {
     let Some(pair) = pair([Site::Nat, Site::Public], 1) else {
         return;
     };
@@ -56,7 +56,7 @@ fn timed_a_machine_that_was_off_the_network_for_long_is_back_soon() {
 
 // Guarantees: N1
 #[test]
-fn timed_a_process_that_stood_still_as_in_sleep_is_back_soon() {
+fn timed_a_suspended_process_reconnects_soon_after_resuming() {
     let Some(pair) = pair([Site::Nat, Site::Public], 1) else {
         return;
     };

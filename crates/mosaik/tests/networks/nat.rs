@@ -95,12 +95,12 @@ fn a_node_behind_nat_is_reached_directly_from_a_public_address() {
 
 // Guarantees: N1
 #[test]
-fn nodes_that_are_both_behind_nat_move_from_the_relay_to_a_direct_path_and_lose_nothing() {
+fn two_nodes_behind_nat_upgrade_to_a_direct_path_without_loss() {
     moves_to_a_direct_path([Site::Nat, Site::Nat]);
 }
 
 #[test]
-fn where_nat_lets_nobody_through_the_relay_carries_everything_and_the_status_says_why() {
+fn symmetric_nat_uses_the_relay_and_the_status_says_why() {
     let Some(pair) = pair([Site::SymmetricNat; 2], 1) else {
         return;
     };
@@ -116,7 +116,7 @@ fn where_nat_lets_nobody_through_the_relay_carries_everything_and_the_status_say
 }
 
 #[test]
-fn lines_that_lose_and_delay_packets_cost_time_and_no_item() {
+fn packet_loss_and_delay_lose_no_items() {
     let Some(pair) = pair([Site::Nat, Site::Public], 1) else {
         return;
     };

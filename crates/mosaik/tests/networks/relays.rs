@@ -62,13 +62,13 @@ fn check_failover(faults: &[RelayFault]) {
 
 // Guarantees: N1
 #[test]
-fn when_the_process_of_a_relay_ends_nodes_go_on_through_another_and_back() {
+fn nodes_fail_over_and_back_when_a_relay_process_dies() {
     check_failover(&[RelayFault::Process; 3]);
 }
 
 // Guarantees: N1
 #[test]
-fn when_the_machine_of_a_relay_vanishes_nodes_go_on_through_another_and_back() {
+fn nodes_fail_over_and_back_when_a_relay_machine_vanishes() {
     check_failover(&[
         RelayFault::Machine,
         RelayFault::Process,
@@ -77,7 +77,7 @@ fn when_the_machine_of_a_relay_vanishes_nodes_go_on_through_another_and_back() {
 }
 
 #[test]
-fn a_relay_with_a_wrong_certificate_holds_up_no_other() {
+fn a_relay_with_a_wrong_certificate_does_not_block_others() {
     // Start three relays. They share a certificate that is not valid for the third.
     let Some(pair) = pair([Site::SymmetricNat; 2], 3) else {
         return;
@@ -94,7 +94,7 @@ fn a_relay_with_a_wrong_certificate_holds_up_no_other() {
 }
 
 #[test]
-fn a_relay_that_is_started_again_is_used_again_at_once() {
+fn a_restarted_relay_is_reused_promptly() {
     let Some(mut pair) = pair([Site::SymmetricNat; 2], 1) else {
         return;
     };
@@ -110,7 +110,7 @@ fn a_relay_that_is_started_again_is_used_again_at_once() {
 }
 
 #[test]
-fn a_relay_that_ends_disturbs_nobody_who_is_reached_directly() {
+fn losing_a_relay_does_not_affect_direct_paths() {
     let Some(mut pair) = pair([Site::Nat, Site::Public], 2) else {
         return;
     };

@@ -47,7 +47,7 @@ async fn wait(network: &Network, what: &str, accept: impl Fn(&RelayHealth) -> bo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_shows_a_new_ticket_in_time_stays_with_its_relay_and_comes_back_to_it() {
+async fn a_renewed_ticket_keeps_the_relay_session_and_allows_reconnecting() {
     let (key, peer) = (EdDsaSigningKey::random(), SecretKey::generate());
     let first = relay(&key, ([127, 0, 0, 1], 0).into()).await;
     let address = first.address();

@@ -170,7 +170,7 @@ async fn a_consumer_admits_its_producers_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_freed_place_goes_to_the_next_consumer() {
+async fn a_freed_slot_goes_to_the_next_consumer() {
     let id = network_id();
     let a = node(id).await;
     let producer = a
@@ -197,7 +197,7 @@ async fn a_freed_place_goes_to_the_next_consumer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn conditions_count_connected_channels_of_a_kind() {
+async fn conditions_count_matching_connected_channels() {
     let id = network_id();
     let a = node(id).await;
     let producer = a

@@ -105,7 +105,7 @@ fn contents(directory: &Path) -> Vec<Option<Vec<u8>>> {
 
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damaged_data_is_refused_by_name_and_left_as_it_is() {
+async fn damaged_data_is_reported_and_left_unchanged() {
     let network = network_id();
     let good = used(network).await;
     let cut = |path: PathBuf| {
@@ -157,7 +157,7 @@ async fn damaged_data_is_refused_by_name_and_left_as_it_is() {
 
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() {
+async fn a_member_sets_damaged_data_aside_and_rejoins_as_a_new_incarnation() {
     let network = network_id();
     let directories = data_dirs::<3>();
     let mut nodes: Vec<Network> = Vec::new();
@@ -212,7 +212,7 @@ async fn a_member_sets_its_damaged_data_aside_and_comes_back_as_its_next_life() 
 
 // Guarantees: G6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_below_what_a_crash_cut_short_is_refused_and_can_be_set_aside() {
+async fn damage_before_a_torn_tail_is_refused_and_can_be_set_aside() {
     let network = network_id();
     let (alive, crashed) = (TempDir::new("data"), TempDir::new("data"));
     let node = start(network, alive.path(), DamagedData::Refuse, None).await;

@@ -65,7 +65,7 @@ async fn opening_a_producer_twice_hands_out_the_existing_one() {
 }
 
 #[tokio::test]
-async fn one_sided_declarations_meet() {
+async fn one_sided_declarations_connect() {
     let (a, b) = two_nodes().await;
     let consumer = tokio::spawn({
         let online = OnlyConsumer::online_consumer(&b);
@@ -80,7 +80,7 @@ async fn one_sided_declarations_meet() {
 }
 
 #[tokio::test]
-async fn what_the_consumer_must_satisfy_is_enforced_by_the_producer() {
+async fn the_producer_enforces_consumer_requirements() {
     let (a, b) = two_nodes().await;
     let mut producer = Narrow::producer(&a);
     // `Open` is `Narrow` without its requirement, so any refusal must come from the producer.

@@ -58,7 +58,7 @@ async fn count(consumer: &mut Consumer<u64>) -> u64 {
 const ITEMS: u64 = 1_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_that_sends_and_returns_has_sent() {
+async fn items_sent_just_before_a_program_exits_are_delivered() {
     for ending in [Ending::Returns, Ending::Outlives, Ending::LeavesTask] {
         let id = network_id();
         let here = node(id).await;

@@ -123,7 +123,7 @@ async fn a_stranger_without_an_entry_cannot_subscribe() {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_says_nothing_is_closed_after_the_handshake_timeout() {
+async fn a_silent_peer_is_closed_after_the_handshake_timeout() {
     let network = network_id();
     let mut limits = Limits::default();
     limits.handshake_timeout = Duration::from_millis(500);
@@ -152,7 +152,7 @@ async fn refusal_or_closed(mut answer: RecvStream) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silent_peers_stop_nobody_elses_discovery_or_streams() {
+async fn silent_peers_do_not_block_discovery_or_streams() {
     let network = network_id();
     let first = node(network).await;
     let stranger = stranger().await;

@@ -218,7 +218,7 @@ async fn all_strangers_together_hold_no_more_connections_than_the_limit() {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gossip_connection_on_which_nothing_is_said_is_closed() {
+async fn a_silent_gossip_connection_is_closed() {
     let id = counted_network();
     let mut limits = Limits::default();
     limits.handshake_timeout = Duration::from_millis(500);
@@ -232,7 +232,7 @@ async fn a_gossip_connection_on_which_nothing_is_said_is_closed() {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_is_refused_is_counted_by_its_reason() {
+async fn refusals_are_counted_by_reason() {
     let id = counted_network();
     let first = node(id).await;
     let stranger = stranger().await;
@@ -287,7 +287,7 @@ async fn whatever_is_refused_is_counted_by_its_reason() {
 
 // Guarantees: N1
 #[tokio::test]
-async fn a_network_does_not_start_with_bounds_that_cannot_hold() {
+async fn inconsistent_limits_fail_at_startup() {
     let id = counted_network();
     let mut limits = Limits::default();
     limits.substream_window_bytes *= 2;

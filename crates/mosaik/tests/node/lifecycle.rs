@@ -18,7 +18,7 @@ use {
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn starting_waits_for_nothing_outside() {
+async fn startup_does_not_wait_for_external_services() {
     // Warm up, so that one-time initialization is not measured.
     node(network_id()).await.close().await;
     let mut fastest = Duration::MAX;
@@ -33,7 +33,7 @@ async fn starting_waits_for_nothing_outside() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn configurations_that_cannot_work_are_errors() {
+async fn invalid_configurations_are_errors() {
     let id = network_id();
     let missing = mosaik::network::NetworkBuilder::default().with_preset(Preset::Isolated);
     assert!(matches!(
@@ -98,7 +98,7 @@ async fn a_node_keeps_its_id_and_its_network() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dialling_by_id_needs_nothing_but_the_process() {
+async fn nodes_in_one_process_dial_each_other_by_id() {
     let id = network_id();
     let (a, b) = (node(id).await, node(id).await);
     let bare = mosaik::iroh::EndpointAddr::new(a.local().id());
@@ -108,7 +108,7 @@ async fn dialling_by_id_needs_nothing_but_the_process() {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_started_again_with_its_key_can_be_dialled_by_id_when_what_it_was_has_ended() {
+async fn a_restarted_node_is_dialable_by_id_after_its_old_instance_closes() {
     let id = network_id();
     let key = SecretKey::generate();
     let start = || isolated(id).with_secret_key(key.clone()).build();
@@ -156,7 +156,7 @@ async fn simultaneous_dials_lose_no_subscription() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handles_that_outlive_their_network_answer_that_it_is_closed() {
+async fn handles_report_closed_after_their_network_ends() {
     let (a, b) = two_nodes().await;
     let mut producer = a.streams().produce::<u32>();
     let mut consumer = b.streams().consume::<u32>();

@@ -90,7 +90,7 @@ fn machines() -> Result<[Namespace; 3], String> {
 
 // Guarantees: N1
 #[test]
-fn the_default_preset_finds_who_is_near_without_an_internet_and_logs_no_storm() {
+fn the_default_preset_finds_local_peers_offline_without_log_spam() {
     let Some([alone, one, other]) = or_skip("network namespaces", machines()) else {
         return;
     };

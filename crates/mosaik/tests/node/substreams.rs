@@ -55,7 +55,7 @@ async fn answer(mut answer: RecvStream) -> Vec<u8> {
 /// Opening a unidirectional QUIC stream is a protocol violation, since a node never reads one.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
+async fn opening_a_one_way_stream_closes_the_link() {
     let first = node(network_id()).await;
     let stranger = stranger_using(QuicTransportConfig::default()).await;
     let link = connect(&stranger, first.local().addr(), MOSAIK).await;
@@ -70,7 +70,7 @@ async fn a_link_on_which_a_one_way_stream_is_opened_is_closed() {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_take() {
+async fn substreams_with_unread_answers_end_at_the_handshake_timeout() {
     let id = network_id();
     let quick = with_handshake_timeout(id, Duration::from_secs(2)).build();
     let quick = quick.await.unwrap();
@@ -97,7 +97,7 @@ async fn who_takes_in_no_answer_holds_no_substream_longer_than_a_handshake_may_t
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() {
+async fn substreams_beyond_the_concurrency_limit_are_all_answered() {
     let id = network_id();
     let first = node(id).await;
     let stranger = stranger_using(QuicTransportConfig::default()).await;
@@ -116,7 +116,7 @@ async fn more_substreams_at_once_than_are_answered_at_a_time_are_all_answered() 
 /// sub-stream, so with a shared limit two nodes with many consumers could deadlock.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn substreams_of_one_protocol_take_no_places_of_another() {
+async fn each_protocol_has_its_own_substream_quota() {
     let id = network_id();
     let first = with_handshake_timeout(id, seconds(300))
         .build()
@@ -140,7 +140,7 @@ async fn substreams_of_one_protocol_take_no_places_of_another() {
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() {
+async fn the_substream_limit_spans_all_connections_of_a_peer() {
     let id = network_id();
     let mut limits = Limits::default();
     limits.substreams_per_peer = 3;
@@ -182,7 +182,7 @@ async fn a_peer_with_several_connections_has_no_more_substreams_than_with_one() 
 
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_sent_to_nobody_is_bounded_for_all_streams_of_a_connection_together() {
+async fn unread_data_is_bounded_per_connection() {
     /// The connection's receive window plus the sender's send window.
     const BOUND: usize = (4 << 20) + (64 << 10);
     let id = network_id();

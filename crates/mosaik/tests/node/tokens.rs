@@ -38,7 +38,7 @@ impl Issuer {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_serves_the_holder_of_a_token_and_nobody_who_copies_it() {
+async fn a_producer_serves_a_tokens_owner_but_not_a_copier() {
     let id = network_id();
     let (issuer, stranger) = (
         Issuer(EdDsaSigningKey::random()),

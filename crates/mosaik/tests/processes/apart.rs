@@ -17,7 +17,7 @@ async fn alone(name: &str) -> (Network, Group<List<u64>>) {
         .with_bootstrap_delay(Duration::from_millis(300))
         .with_forward_timeout(Duration::from_secs(20))
         .build()
-        .expect("a configuration that works");
+        .expect("the configuration is valid");
     let network = Network::builder(name)
         .with_preset(Preset::Isolated)
         .build()
@@ -36,7 +36,7 @@ async fn alone(name: &str) -> (Network, Group<List<u64>>) {
 /// A merge halts a state machine that cannot be reset, but its member still votes and replicates.
 // Guarantees: G5
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_machine_cannot_start_over_goes_on_voting_and_says_what_it_cannot_do() {
+async fn a_member_that_cannot_start_over_halts_but_keeps_voting() {
     let name = format!("apart-{}", std::process::id());
     let (winner, one) = alone(&name).await;
     let (loser, two) = alone(&name).await;

@@ -12,7 +12,7 @@ use {
 /// discovery can detect that they have the same identity.
 // Guarantees: D1
 #[test]
-fn timed_a_copy_of_a_running_member_is_told_so_and_nobody_else_notices() {
+fn timed_a_duplicate_member_is_notified_without_disturbing_the_group() {
     let Some(mut cluster) = Cluster::with_spare_host(3) else {
         return;
     };

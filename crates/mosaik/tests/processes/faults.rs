@@ -4,7 +4,7 @@ use super::process::{Cluster, PROGRESS_OPS};
 
 // Guarantees: G1
 #[test]
-fn killed_members_go_on_with_what_they_had_stored() {
+fn killed_members_resume_from_their_stored_state() {
     let mut cluster = Cluster::start(3, true);
     cluster.wait_progress(PROGRESS_OPS);
     for round in 0..4 {
@@ -44,7 +44,7 @@ fn a_group_whose_members_are_all_killed_at_once_has_lost_nothing() {
 
 // Guarantees: G4
 #[test]
-fn members_that_lost_everything_are_replaced_by_their_next_lives() {
+fn members_that_lost_their_state_rejoin_as_new_incarnations() {
     let mut cluster = Cluster::start(5, false);
     cluster.wait_progress(PROGRESS_OPS);
     for round in 0..4 {
@@ -64,7 +64,7 @@ fn members_that_lost_everything_are_replaced_by_their_next_lives() {
 
 // Guarantees: G1
 #[test]
-fn a_leader_that_stands_still_is_replaced_and_answers_nothing_stale_when_it_wakes() {
+fn a_paused_leader_is_replaced_and_serves_no_stale_reads() {
     let cluster = Cluster::start(3, false);
     cluster.wait_progress(PROGRESS_OPS);
     for _ in 0..3 {
@@ -94,7 +94,7 @@ fn a_group_works_while_its_members_are_restarted_one_after_another() {
 
 // Guarantees: G1
 #[test]
-fn timed_leadership_goes_where_it_is_handed_and_nothing_is_lost_on_the_way() {
+fn timed_leadership_transfer_loses_nothing() {
     let mut cluster = Cluster::start(3, true);
     cluster.wait_progress(PROGRESS_OPS);
     for _ in 0..3 {
@@ -108,7 +108,7 @@ fn timed_leadership_goes_where_it_is_handed_and_nothing_is_lost_on_the_way() {
 
 // Guarantees: G1
 #[test]
-fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
+fn recovery_from_a_lost_majority_happens_only_on_request() {
     let mut cluster = Cluster::start(3, true);
     cluster.wait_progress(PROGRESS_OPS);
     cluster.stop();
@@ -138,7 +138,7 @@ fn a_lost_majority_is_given_up_where_it_is_asked_for_and_not_before() {
 /// acknowledged commands. The group must stay offline until member 1 returns.
 // Guarantees: G1
 #[test]
-fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {
+fn restoring_an_old_backup_loses_no_acknowledged_write() {
     let mut cluster = Cluster::start(3, true);
     cluster.wait_progress(PROGRESS_OPS);
     cluster.quit(0);
@@ -164,7 +164,7 @@ fn a_backup_that_is_put_back_takes_nothing_acknowledged_along() {
 /// Models moving every member's data to new disks while the group is down.
 // Guarantees: G6
 #[test]
-fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
+fn a_group_resumes_after_all_its_data_is_moved() {
     let mut cluster = Cluster::start(3, true);
     cluster.wait_progress(PROGRESS_OPS);
     for member in 0..3 {
@@ -189,7 +189,7 @@ fn a_group_whose_data_was_moved_as_a_whole_goes_on_with_it() {
 
 // Guarantees: G1
 #[test]
-fn members_that_cut_their_logs_lose_nothing_when_they_are_killed_or_robbed_of_their_data() {
+fn compacting_members_lose_nothing_when_killed_or_wiped() {
     let mut cluster = Cluster::compacting(3);
     for member in 0..3 {
         cluster.wait_compacted(member);

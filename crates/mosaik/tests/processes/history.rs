@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_single_machine_would_say_is_noticed() {
+    fn checker_detects_inconsistent_histories() {
         assert!(check(7, 1, &[1]));
         assert!(!check(0, 1, &[1]), "a read that does not see the write");
         assert!(!check(0, 0, &[1]), "a stale read");

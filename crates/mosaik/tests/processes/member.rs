@@ -117,7 +117,7 @@ fn consensus(members: u32) -> ConsensusConfig {
         // Require a majority, so that members on a slow machine cannot form two separate groups.
         .with_min_voters(members / 2 + 1)
         .build()
-        .expect("a configuration that works")
+        .expect("the configuration is valid")
 }
 
 /// The child's entry point. Does nothing when run as an ordinary test.

@@ -31,7 +31,7 @@ const MAX_CONCURRENT_FAULTS: usize = 3;
 
 // Guarantees: G1
 #[test]
-fn whatever_comes_nothing_acknowledged_is_lost_and_everything_works_again() {
+fn random_faults_lose_no_acknowledged_write_and_the_group_recovers() {
     let setting = |name| std::env::var(name).ok();
     let minutes = setting(MINUTES).map(|text| text.parse::<f64>().expect("a number of minutes"));
     let seed = setting(SEED).map_or_else(

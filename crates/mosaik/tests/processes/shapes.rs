@@ -101,7 +101,7 @@ fn check_partition(cluster: &mut Cluster, shape: Shape) {
 
 // Guarantees: G1
 #[test]
-fn a_divided_group_goes_on_where_a_majority_is_and_is_one_again_afterwards() {
+fn a_partitioned_group_continues_with_its_majority_and_heals() {
     let Some(mut cluster) = Cluster::routed(5, true) else {
         return;
     };
@@ -124,7 +124,7 @@ fn a_divided_group_goes_on_where_a_majority_is_and_is_one_again_afterwards() {
 
 // Guarantees: G1
 #[test]
-fn a_group_goes_on_in_a_network_in_which_not_everybody_sees_everybody() {
+fn a_group_makes_progress_under_partial_connectivity() {
     let Some(mut cluster) = Cluster::routed(5, true) else {
         return;
     };
@@ -152,7 +152,7 @@ fn a_group_goes_on_in_a_network_in_which_not_everybody_sees_everybody() {
 }
 
 #[test]
-fn the_shapes_are_what_their_names_say() {
+fn partition_shapes_cut_the_expected_links() {
     let ways = |cut: &[Way]| cut.iter().copied().collect::<BTreeSet<_>>();
     assert_eq!(Shape::Mute(0).cut(3), ways(&[(0, 1), (0, 2)]));
     assert_eq!(Shape::Deaf(0).cut(3), ways(&[(1, 0), (2, 0)]));
@@ -166,7 +166,7 @@ fn the_shapes_are_what_their_names_say() {
 }
 
 #[test]
-fn a_member_that_nobody_hears_leaves_all_the_same() {
+fn an_isolated_member_can_still_shut_down() {
     let Some(mut cluster) = Cluster::routed(3, true) else {
         return;
     };

@@ -25,7 +25,7 @@ async fn fill(producer: &mut Producer<Vec<u8>>) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stalled_reader_does_not_keep_a_closing_node_from_being_missed() {
+async fn a_stalled_reader_does_not_delay_a_closing_nodes_departure() {
     let id = network_id();
     let a = node(id).await;
     let b = reading_little(id, &a).await;
@@ -123,7 +123,7 @@ async fn read_all(consumer: &mut Consumer<Vec<u8>>) -> (u64, String) {
 /// Regression test: closing a network flushed only the producers that still had a handle.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_producer_accepted_arrives_though_it_is_dropped_before_its_network() {
+async fn accepted_items_arrive_when_the_producer_is_dropped_before_its_network() {
     for (closes, lossy) in [(true, false), (true, true), (false, false)] {
         let id = network_id();
         let a = node(id).await;

@@ -18,7 +18,7 @@ struct Unshared(Cell<u32>);
 stream!(Unshareds = Unshared, "consumer.unshared");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_is_shared_between_threads_though_its_items_are_not() {
+async fn a_consumer_is_sync_even_if_its_items_are_not() {
     fn shared<T: Send + Sync>(value: T) -> T {
         value
     }
@@ -39,7 +39,7 @@ async fn a_consumer_is_shared_between_threads_though_its_items_are_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn try_recv_tells_nothing_yet_and_nothing_any_more_apart() {
+async fn try_recv_distinguishes_empty_from_disconnected() {
     let (a, b) = two_nodes().await;
     let mut producer = a.streams().produce::<u32>();
     let mut consumer = b.streams().consume::<u32>();
@@ -96,7 +96,7 @@ impl Drop for Tiny {
 /// Regression test: each network read was decoded in full, regardless of the item limit.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn small_items_are_decoded_when_there_is_room_for_them() {
+async fn small_items_are_decoded_only_as_the_queue_drains() {
     const LIMIT: usize = 64;
     const ITEMS: usize = 50_000;
     let id = network_id();
@@ -125,7 +125,7 @@ async fn small_items_are_decoded_when_there_is_room_for_them() {
 /// Regression test: unread items of an ended subscription did not count towards the limit.
 // Guarantees: N1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_that_ends_and_comes_back_fills_no_more_than_its_share() {
+async fn a_restarting_producer_stays_within_its_buffer_quota() {
     const ITEM_BYTES: usize = 1 << 20;
     let id = network_id();
     let a = node(id).await;

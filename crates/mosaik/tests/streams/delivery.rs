@@ -29,7 +29,7 @@ async fn read_to_end(mut consumer: Consumer<u64>) -> (Vec<u64>, Consumer<u64>) {
 /// Regression test: sending began once one consumer had subscribed, so the others missed items.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last() {
+async fn early_consumers_get_every_item() {
     const ITEMS: u64 = 3_000;
     let nodes = nodes(network_id(), 5).await;
     for (round, lossy) in [(0, false), (1, true), (2, false)] {
@@ -72,7 +72,7 @@ async fn whoever_was_there_first_gets_everything_from_the_first_item_to_the_last
 /// The producer and its network shut down while an existing consumer is still connecting.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_program_sent_before_it_ends_arrives_at_all_who_were_there() {
+async fn items_sent_before_close_reach_all_existing_consumers() {
     let id = network_id();
     let subscribers = nodes(id, 3).await;
     let consumers: Vec<_> = subscribers
@@ -157,7 +157,7 @@ async fn introduced(id: Digest, to: mosaik::iroh::EndpointAddr) -> Network {
 /// Regression test: items in flight were silently lost when the connection broke.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where_it_was() {
+async fn a_paused_consumer_resumes_after_losing_its_connection() {
     const ITEMS: u64 = 60_000;
     let id = network_id();
     let a = node(id).await;
@@ -203,7 +203,7 @@ async fn a_consumer_that_stood_still_until_its_connection_was_lost_goes_on_where
 /// Regression test: a crashed producer was indistinguishable from one that had finished.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_that_ended_is_told_from_one_that_died() {
+async fn a_finished_producer_is_distinguished_from_a_dead_one() {
     let id = network_id();
     let b = node(id).await;
     let mut consumer = b.streams().consume::<u64>();
@@ -266,7 +266,7 @@ async fn a_producer_that_ended_is_told_from_one_that_died() {
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_given_up_is_counted() {
+async fn undelivered_items_are_counted() {
     let id = network_id();
     let a = node(id).await;
     let b = crate::support::reading_little(id, &a).await;
@@ -307,7 +307,7 @@ async fn what_is_given_up_is_counted() {
 /// Regression test: subscriptions over the limit hung while reporting that they were online.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscriptions_beyond_the_limit_fail_with_its_name() {
+async fn subscriptions_beyond_the_limit_are_refused_with_the_limits_name() {
     const LIMIT: usize = 32;
     let id = network_id();
     let mut limits = Limits::default();

@@ -39,7 +39,7 @@ async fn drop_with_a_backlog(mut producer: Producer<Vec<u8>>) -> ChannelInfo {
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_event_is_told_after_what_it_tells_of_also_by_a_consumer_that_wants_no_more() {
+async fn consumer_state_is_current_when_an_event_arrives() {
     let (a, b) = two_nodes().await;
     let _producer = a.streams().produce::<u64>();
     let consumer = b
@@ -71,7 +71,7 @@ async fn an_event_is_told_after_what_it_tells_of_also_by_a_consumer_that_wants_n
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn consumers_of_a_producer_that_ends_early_get_what_there_is_and_know_that_it_is_not_all() {
+async fn ending_early_delivers_sent_items_and_marks_the_stream_incomplete() {
     let (a, b) = two_nodes().await;
     for is_whole in [true, false] {
         let stream = format!("whole {is_whole}");
@@ -122,7 +122,7 @@ async fn a_dropped_producer_is_not_kept_by_a_consumer_that_does_not_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_no_longer_admitted_gets_no_more_of_a_dropped_lossless_producer() {
+async fn a_dropped_lossless_producer_disconnects_a_consumer_no_longer_admitted() {
     let id = network_id();
     let a = node(id).await;
     let b = reading_little(id, &a).await;
@@ -143,7 +143,7 @@ async fn who_is_no_longer_admitted_gets_no_more_of_a_dropped_lossless_producer()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_is_a_newcomer_to_the_next_producer_of_the_same_node() {
+async fn a_consumer_starts_afresh_with_a_replacement_producer() {
     let (a, b) = two_nodes().await;
     let build = || {
         let builder = a.streams().producer::<u64>().with_history(3);
@@ -169,7 +169,7 @@ async fn a_consumer_is_a_newcomer_to_the_next_producer_of_the_same_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn building_a_producer_while_its_closed_twin_is_dropped_does_not_deadlock() {
+async fn building_and_dropping_closed_producers_concurrently_does_not_deadlock() {
     let network = node(network_id()).await;
     let streams = network.streams().clone();
     network.close().await;
@@ -197,7 +197,7 @@ async fn building_a_producer_while_its_closed_twin_is_dropped_does_not_deadlock(
 
 #[tokio::test]
 #[should_panic(expected = "a producer's buffer holds at least one item")]
-async fn a_buffer_of_no_items_is_refused_and_not_taken_for_another() {
+async fn a_zero_buffer_size_panics() {
     let network = node(network_id()).await;
     let builder = network.streams().producer::<u64>().with_buffer_size(0);
     drop(builder.build());
@@ -206,7 +206,7 @@ async fn a_buffer_of_no_items_is_refused_and_not_taken_for_another() {
 /// Regression test: a consumer forgot its position on unsubscribing, so it reported no gap later.
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_missed_of_a_producer_that_is_not_wanted_for_a_while_is_told() {
+async fn items_missed_while_a_producer_is_filtered_out_are_counted() {
     let id = network_id();
     let a = node(id).await;
     a.discovery().add_tags("wanted");

@@ -159,7 +159,7 @@ async fn send_waits_for_a_slow_consumer_and_loses_nothing() {
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
+async fn a_lagging_consumer_is_disconnected_and_learns_how_much_it_missed() {
     let (a, b) = two_nodes().await;
     let mut producer = a
         .streams()
@@ -223,7 +223,7 @@ async fn a_consumer_that_falls_behind_is_cut_and_told_how_much_it_missed() {
 
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_does_not_read_costs_the_others_nothing_but_a_moment() {
+async fn a_stalled_consumer_delays_the_others_only_briefly() {
     const AHEAD: usize = 4;
     let nodes = nodes(network_id(), 3).await;
     let mut producer = nodes[0]
@@ -263,7 +263,7 @@ async fn a_consumer_that_does_not_read_costs_the_others_nothing_but_a_moment() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn small_items_one_by_one_to_a_consumer_that_does_not_read_cost_no_link() {
+async fn trickling_items_to_a_stalled_consumer_keeps_the_link_alive() {
     let (a, b) = two_nodes().await;
     let trickle = StreamDef::<Vec<u8>>::with_stream_id("trickle".into());
     let lively = StreamDef::<u64>::with_stream_id("lively".into());
@@ -342,7 +342,7 @@ async fn a_stalled_subscription_slows_nothing_else_between_the_two_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn criteria_are_evaluated_where_the_item_is_sent() {
+async fn criteria_are_evaluated_by_the_producer() {
     let (a, b) = two_nodes().await;
     let (undelivered, mut rejected) = tokio::sync::mpsc::unbounded_channel();
     let mut producer = a
@@ -436,7 +436,7 @@ async fn several_consumers_on_one_node_and_clones_of_a_producer() {
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn try_send_gives_back_what_it_does_not_take() {
+async fn try_send_returns_rejected_items() {
     let (a, b) = two_nodes().await;
     let producer = a
         .streams()
@@ -468,7 +468,7 @@ async fn try_send_gives_back_what_it_does_not_take() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requirements_and_capacity_are_enforced_and_looked_at_again() {
+async fn requirements_and_capacity_are_enforced_and_reevaluated() {
     let id = network_id();
     let a = node(id).await;
     let mut producer = a
@@ -499,7 +499,7 @@ async fn requirements_and_capacity_are_enforced_and_looked_at_again() {
 
 // Guarantees: S1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_hands_over_what_was_accepted_and_leaves_nothing() {
+async fn closing_delivers_accepted_items_and_ends_the_stream() {
     let nodes = nodes(network_id(), 2).await;
     let [a, b] = <[Network; 2]>::try_from(nodes).unwrap();
     let mut producer = lossless_producer::<u64>(&a);

@@ -118,7 +118,7 @@ async fn a_consumer_that_takes_a_large_item_slowly_but_steadily_is_not_cut_off()
 /// Long gaps between QUIC window updates, as on a slow path, must not count as a stalled consumer.
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_makes_room_in_steps_is_not_cut_off_between_two() {
+async fn a_consumer_that_reads_in_bursts_is_not_cut_off() {
     send_and_read(64 << 10, Duration::from_millis(400)).await;
 }
 

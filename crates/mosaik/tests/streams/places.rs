@@ -178,7 +178,7 @@ async fn a_refused_consumer_asks_again_when_its_own_entry_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_freed_place_is_taken_however_long_the_backoff_waits() {
+async fn a_freed_slot_is_taken_regardless_of_backoff() {
     let id = network_id();
     let a = node(id).await;
     let producer = producer(&a, "place");
@@ -209,7 +209,7 @@ fn next(producer: &Producer<u32>, at: &Network) -> ChannelConditions {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_place_of_a_killed_consumer_is_freed_and_goes_to_the_next() {
+async fn a_killed_consumers_slot_goes_to_the_next() {
     let id = network_id();
     let a = node(id).await;
     let (alone, wanted) = (producer(&a, "alone"), producer(&a, "wanted"));
@@ -285,7 +285,7 @@ async fn all_requirements_must_be_met_whichever_way_they_are_given() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_prefers_producers_takes_the_next_best_while_the_best_does_not_serve() {
+async fn a_consumer_falls_back_while_its_preferred_producer_is_unavailable() {
     let id = network_id();
     let mut nodes = nodes(id, 4).await;
     let producers: Vec<_> = nodes[1..]

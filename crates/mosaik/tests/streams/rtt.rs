@@ -15,7 +15,7 @@ async fn told_of(peer: &Network) -> Network {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_near_producer_is_measured_and_subscribed_to_though_nothing_links_to_it() {
+async fn a_near_producer_is_measured_and_subscribed_to_without_a_prior_link() {
     let a = node(network_id()).await;
     let producer = a.streams().produce::<u32>();
     let b = told_of(&a).await;
@@ -28,7 +28,7 @@ async fn a_near_producer_is_measured_and_subscribed_to_though_nothing_links_to_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_is_cut_off_when_its_measured_round_trip_is_not_wanted() {
+async fn a_producer_is_cut_off_when_its_rtt_fails_the_requirement() {
     let a = node(network_id()).await;
     let producer = a.streams().produce::<u32>();
     let b = told_of(&a).await;
@@ -47,7 +47,7 @@ async fn a_producer_is_cut_off_when_its_measured_round_trip_is_not_wanted() {
 
 // Guarantees: S2
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_is_near_enough_is_served_before_it_is_measured_and_after() {
+async fn a_near_consumer_is_served_before_and_after_it_is_measured() {
     let discovery = Config::builder().with_max_rtt(Duration::from_mins(1));
     let a = start_node(isolated(network_id()).with_discovery(discovery)).await;
     let mut producer = a.streams().produce::<u32>();

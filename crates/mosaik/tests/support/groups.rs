@@ -62,7 +62,7 @@ pub fn quick() -> ConsensusConfig {
         .with_forward_timeout(Duration::from_secs(10))
         .with_query_timeout(Duration::from_secs(10))
         .build()
-        .expect("a configuration that works")
+        .expect("the configuration is valid")
 }
 
 /// Like [`quick`], for voters that start together and nodes that join them later. Bootstrapping

@@ -67,7 +67,7 @@ async fn until_among_themselves(what: &str, nodes: &[&Network]) {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_get_no_catalog_and_are_not_taken_into_it() {
+async fn peers_without_a_ticket_neither_get_nor_enter_the_catalog() {
     let issuer = Issuer {
         key: EdDsaSigningKey::random(),
         revoked: Revocations::new(),

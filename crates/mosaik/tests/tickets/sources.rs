@@ -24,7 +24,7 @@ fn is_revoked(list: &Revocations, token: &str) -> bool {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_of_revocations_follows_its_file_and_its_loss_has_the_effect_that_was_chosen() {
+async fn revocations_follow_their_file_and_apply_the_unreadable_policy() {
     let network = node(network_id()).await;
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("revoked");
@@ -67,7 +67,7 @@ impl TicketValidator for Anything {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
+async fn a_shared_set_revokes_tickets_of_any_validator() {
     let network = node(network_id()).await;
     let config = CollectionConfig::default().with_consensus(quick());
     let set = Set::<String>::writer_with_config(&network, "revoked", config);
@@ -93,7 +93,7 @@ async fn a_set_that_nodes_share_revokes_the_tickets_of_any_validator() {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ticket_is_renewed_before_it_ends_though_some_attempts_fail() {
+async fn a_ticket_is_renewed_before_expiry_despite_failed_attempts() {
     let network = node(network_id()).await;
     let lifetime = seconds(4);
     let asked = Arc::new(Mutex::new(Vec::new()));

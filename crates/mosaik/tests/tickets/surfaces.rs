@@ -227,7 +227,7 @@ impl Visitor {
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() {
+async fn every_ticket_check_admits_only_the_tickets_owner() {
     let (issuer, forger) = (Issuer::open("1"), Issuer::open("1"));
     let guard = Guard::new(node(network_id()).await, &issuer).await;
     let mut events = guard.consumer.events();
@@ -318,7 +318,7 @@ async fn everything_that_asks_for_tickets_lets_in_their_owner_and_nobody_else() 
 
 // Guarantees: T1
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timed_what_a_ticket_allowed_ends_with_it_everywhere_within_5_s() {
+async fn timed_access_ends_everywhere_within_5_s_of_ticket_invalidation() {
     let (old, new) = (Issuer::open("old"), Issuer::open("new"));
     let guard = Guard::new(node(network_id()).await, &old).await;
     let alice = Visitor::new(&guard, |id| Some(old.tickets().build(&id))).await;

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn fees_are_rounded_up_and_spare_what_exists_once() {
+    fn fees_round_up_and_exempt_non_fungible_tokens() {
         let fee = Fee::from_pips(1).unwrap();
         assert_eq!(fee.of(&usdc(), 1_000_000), 1);
         assert_eq!(fee.of(&usdc(), 1_000_001), 2);

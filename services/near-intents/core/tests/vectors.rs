@@ -37,7 +37,7 @@ fn signs_for(key: PublicKey, signer: &str) -> bool {
 }
 
 #[test]
-fn published_signatures_get_their_verdict() {
+fn published_vectors_verify_as_expected() {
     let vectors = vectors();
     assert_eq!(vectors.len(), 16);
     for vector in vectors {
@@ -84,7 +84,7 @@ fn a_changed_message_is_refused() {
 }
 
 #[test]
-fn what_was_signed_survives_being_stored() {
+fn signed_messages_round_trip_through_storage() {
     for vector in vectors() {
         let json = serde_json::to_string(&vector.signed).unwrap();
         assert_eq!(

@@ -142,7 +142,7 @@ mod tests {
     use {super::*, std::time::Duration};
 
     #[test]
-    fn a_client_may_do_so_much_in_a_second_and_not_at_the_cost_of_others() {
+    fn rate_limits_apply_per_client() {
         let keys = ["first client's key", "other client's key"].map(str::to_owned);
         let guard = Guard::new(Some(keys.to_vec()), Vec::new(), 10);
         let start = Instant::now();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn only_pages_of_this_machine_and_named_ones_may_use_it() {
+    fn only_local_and_configured_origins_are_trusted() {
         let guard = Guard::new(None, vec!["https://wallet.example".to_owned()], 10);
         for origin in [
             "http://localhost:3000",

@@ -133,7 +133,7 @@ impl Server {
             "/ws" | "/state" => Method::GET,
             _ if settlement.is_some() || page::file(&path).is_some() => Method::GET,
             _ => {
-                let why = "there is nothing here: the relay's interface is at /rpc and /ws";
+                let why = "not found: the relay API is at /rpc and /ws";
                 return refusal(StatusCode::NOT_FOUND, Problem::INVALID_REQUEST, why);
             }
         };
@@ -143,7 +143,7 @@ impl Server {
         // Allow HEAD wherever GET is allowed, except for the WebSocket upgrade.
         let is_head = request.method() == Method::HEAD && expected == Method::GET && path != "/ws";
         if *request.method() != expected && !is_head {
-            let why = format!("{path} is for {expected}");
+            let why = format!("{path} requires {expected}");
             let code = Problem::INVALID_REQUEST;
             let mut answer = refusal(StatusCode::METHOD_NOT_ALLOWED, code, &why);
             answer
@@ -181,14 +181,14 @@ impl Server {
             None | Some("user") => Basis::User,
             Some("solver") => Basis::Solver,
             Some(_) => {
-                let why = "`amounts` is `user` or `solver`";
+                let why = "`amounts` must be `user` or `solver`";
                 return refusal(StatusCode::BAD_REQUEST, Problem::INVALID_REQUEST, why);
             }
         };
         let body = match tokio::time::timeout(BODY_TIMEOUT, read(request.into_body())).await {
             Ok(Ok(Some(body))) => body,
             Ok(Ok(None)) => {
-                let why = format!("a request has at most {MAX_BODY} bytes");
+                let why = format!("the request exceeds {MAX_BODY} bytes");
                 return refusal(StatusCode::PAYLOAD_TOO_LARGE, Problem::LIMIT, &why);
             }
             Ok(Err(why)) => {
@@ -249,12 +249,12 @@ impl Server {
             Some("subscribe") => Shapes::Subscribe,
             Some("event") => Shapes::Event,
             Some(_) => {
-                let why = "`events` is `subscribe` or `event`";
+                let why = "`events` must be `subscribe` or `event`";
                 return refusal(StatusCode::BAD_REQUEST, Problem::INVALID_REQUEST, why);
             }
         };
         let Some(accept) = socket::accept(request.headers()) else {
-            let why = "this is for WebSocket clients of version 13";
+            let why = "expected a WebSocket version 13 upgrade";
             let code = Problem::INVALID_REQUEST;
             let mut answer = refusal(StatusCode::UPGRADE_REQUIRED, code, why);
             let headers = answer.headers_mut();
@@ -288,7 +288,7 @@ impl Server {
         match settlement {
             Ok(Some(settlement)) => json(StatusCode::OK, settlement.to_json()),
             Ok(None) => {
-                let why = "there is no such settlement, or no longer";
+                let why = "unknown or pruned settlement";
                 refusal(StatusCode::NOT_FOUND, Problem::INVALID_PARAMS, why)
             }
             Err(why) => unavailable(&why.to_string()),

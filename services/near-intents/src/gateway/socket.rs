@@ -146,7 +146,7 @@ async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
             }
             Some(quote) = quotes.join_next() => {
                 let (reply, verdict): (Reply, _) = quote.map_err(|_| {
-                    End::Close(CloseCode::INTERNAL_SERVER_ERROR, "a quote was not dealt with")
+                    End::Close(CloseCode::INTERNAL_SERVER_ERROR, "failed to process a quote")
                 })?;
                 let answer = match verdict {
                     Ok(verdict) => reply.decided(verdict),
@@ -161,7 +161,7 @@ async fn run_session<S: AsyncRead + AsyncWrite + Unpin>(
                     return Err(End::Close(CloseCode::POLICY_VIOLATION, why));
                 }
                 Err(RecvError::Closed) => {
-                    return Err(End::Close(CloseCode::GOING_AWAY, "the gateway ends"));
+                    return Err(End::Close(CloseCode::GOING_AWAY, "the gateway is shutting down"));
                 }
             },
             _ = pings.tick() => {
@@ -192,7 +192,7 @@ mod tests {
 
     /// The example of RFC 6455, section 1.3.
     #[test]
-    fn a_websocket_client_is_greeted_as_the_standard_says() {
+    fn websocket_handshake_follows_rfc_6455() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             (header::CONNECTION, "keep-alive, Upgrade"),

@@ -151,7 +151,7 @@ pub(crate) fn parse_id(text: &str) -> Result<String, &'static str> {
     let text = text.trim().to_ascii_lowercase();
     let is_hex = text.chars().all(|letter| letter.is_ascii_hexdigit());
     if text.len() < 4 || text.len() > 64 || !is_hex {
-        return Err("an id has 64 hex digits, of which at least 4 are needed");
+        return Err("expected 4 to 64 hex digits of an id");
     }
     Ok(text)
 }

@@ -47,7 +47,7 @@ pub(crate) fn complete(
         .collect();
     if found.len() > 1 {
         return Err(Failure::new(format!(
-            "there are several {what}s whose id begins with {prefix}; give more of it"
+            "there are several {what}s whose id begins with {prefix}; give a longer prefix"
         )));
     }
     Ok(found.pop_first())

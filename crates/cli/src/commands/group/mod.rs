@@ -149,7 +149,7 @@ async fn survivor(args: &RecoverArgs) -> Result<Member, Failure> {
 }
 
 async fn recover(args: &RecoverArgs) -> Result<(), Failure> {
-    let waiting = "waiting to see whether the missing voters are only late";
+    let waiting = "waiting in case the missing voters come back";
     let Member {
         target,
         node,
@@ -229,7 +229,7 @@ async fn remove_member(args: &RemoveArgs) -> Result<(), Failure> {
 pub(crate) async fn confirm(what: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::usage(
-            "there is no terminal to ask on; --yes does it without asking",
+            "no terminal to confirm on; pass --yes to skip the confirmation",
         ));
     }
     say!("Type `yes` to {what}:");

@@ -123,7 +123,7 @@ fn parse_lifetime(text: &str) -> Result<Lifetime, &'static str> {
 }
 
 fn parse_claim(text: &str) -> Result<(String, Value), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("a claim is NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
     Ok((name.into(), value))
 }

@@ -116,7 +116,7 @@ fn inspect(args: &InspectArgs) -> Result<(), Failure> {
     let key = token.key.map(|key| format!(" by the key {key:?}"));
     let (algorithm, key) = (token.algorithm, key.unwrap_or_default());
     write(&format!(
-        "{claims}\nIt says that it is signed with {algorithm}{key}. That was not checked.\n"
+        "{claims}\nThe token claims to be signed with {algorithm}{key}. The signature was not verified.\n"
     ))
 }
 
@@ -148,7 +148,7 @@ fn verify(args: &VerifyArgs) -> Result<(), Failure> {
         (Some(peer), _) => *peer.as_bytes(),
         (None, Subject::Peer(peer)) => peer,
         (None, Subject::Bearer) => {
-            let why = "the token names no peer, so everybody who reads it could use it";
+            let why = "the token names no peer, so anyone who reads it can use it";
             return Err(Failure::new(why));
         }
     };

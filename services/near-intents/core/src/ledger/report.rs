@@ -119,7 +119,7 @@ fn fees(ledger: &Ledger, diff: &Deltas) -> Amounts {
     let mut fees = Amounts::default();
     for (token, delta) in diff.iter().filter(|(_, delta)| *delta < 0) {
         let fee = ledger.fee.of(token, delta.unsigned_abs());
-        fees.add(token, fee).expect("each token is there once");
+        fees.add(token, fee).expect("tokens are unique");
     }
     fees
 }

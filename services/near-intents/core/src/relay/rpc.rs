@@ -116,20 +116,20 @@ impl Request {
             method: Err(Problem::new(Problem::INVALID_REQUEST, why)),
         };
         let Value::Object(mut fields) = value else {
-            return broken(Value::Null, "a request is an object");
+            return broken(Value::Null, "a request must be an object");
         };
         let id = fields.remove("id");
         if !matches!(
             id,
             None | Some(Value::Null | Value::String(_) | Value::Number(_))
         ) {
-            return broken(Value::Null, "an id is text or a number");
+            return broken(Value::Null, "`id` must be a string or a number");
         }
         if fields.get("jsonrpc") != Some(&json!("2.0")) {
             return broken(id.unwrap_or_default(), "`jsonrpc` has to be \"2.0\"");
         }
         let Some(Value::String(name)) = fields.remove("method") else {
-            return broken(id.unwrap_or_default(), "`method` has to be text");
+            return broken(id.unwrap_or_default(), "`method` must be a string");
         };
         let params = fields.remove("params").unwrap_or_default();
         if !matches!(params, Value::Null | Value::Array(_) | Value::Object(_)) {
@@ -151,10 +151,10 @@ impl Method {
         let object = match self.params {
             Value::Array(mut params) if params.len() == 1 => params.remove(0),
             object @ Value::Object(_) => object,
-            _ => return Err(Problem::params("one object is expected")),
+            _ => return Err(Problem::params("expected one object")),
         };
         if !object.is_object() {
-            return Err(Problem::params("one object is expected"));
+            return Err(Problem::params("expected one object"));
         }
         serde_json::from_value(object).map_err(|why| Problem::params(shortened(&why.to_string())))
     }
@@ -163,7 +163,7 @@ impl Method {
     pub(super) fn text(&self) -> Result<&str, Problem> {
         match self.params.as_array().map(Vec::as_slice) {
             Some([Value::String(text)]) => Ok(text),
-            _ => Err(Problem::params("a list with one text is expected")),
+            _ => Err(Problem::params("expected a list with one string")),
         }
     }
 

@@ -127,7 +127,7 @@ impl Session {
         let Request { id, method } = match rpc::read(message) {
             Incoming::One(request) => request,
             Incoming::Batch(_) => {
-                let why = "no batches here: send one message for each request";
+                let why = "batches are not supported: send one message per request";
                 let problem = Problem::new(Problem::INVALID_REQUEST, why);
                 return Reply(Some(Value::Null)).with(Err(problem));
             }
@@ -159,7 +159,7 @@ impl Session {
         let topic = match method.text()? {
             "quote" => Topic::Requests,
             "quote_status" => Topic::Settlements,
-            _ => return Err(Problem::params("there are `quote` and `quote_status`")),
+            _ => return Err(Problem::params("expected `quote` or `quote_status`")),
         };
         if self.subscriptions.len() >= Self::MAX {
             let why = format!("a connection has at most {} subscriptions", Self::MAX);

@@ -234,7 +234,7 @@ mod tests {
     use {super::*, proptest::prelude::*};
 
     #[test]
-    fn both_spellings_mean_the_same() {
+    fn text_and_timestamp_forms_are_equal() {
         let text: Deadline = serde_json::from_str("\"2024-11-19T16:53:39Z\"").unwrap();
         let seconds: Deadline = serde_json::from_str("{\"timestamp\":1732035219}").unwrap();
         assert_eq!(text, seconds);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn zones_fractions_and_leap_days_are_counted() {
+    fn time_zones_fractions_and_leap_days_are_parsed() {
         for (text, nanos) in [
             ("1970-01-01T00:00:00Z", 0),
             ("1969-12-31T23:59:59.999999999Z", -1),
@@ -279,7 +279,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_and_back_is_the_same(seconds: i64, nanos in 0..1_000_000_000_u32) {
+        fn deadlines_round_trip_through_text(seconds: i64, nanos in 0..1_000_000_000_u32) {
             let deadline = Deadline { nanos, ..Deadline::from_seconds(seconds) };
             prop_assert_eq!(deadline.to_string().parse(), Ok(deadline));
         }

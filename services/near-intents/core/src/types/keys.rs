@@ -55,7 +55,7 @@ impl PublicKey {
             Self::Secp256k1(key) => address(&[key]),
             Self::P256(key) => address(&[b"p256", key]),
         };
-        account.parse().expect("hexadecimal digits are an account")
+        account.parse().expect("hex digits form a valid account id")
     }
 }
 

@@ -127,7 +127,7 @@ mod tests {
     const EXAMPLE: &str = "Vij2xgAlKBKzADZykFdbpB8CcBXsE9wRhklzE4/mgS8=";
 
     #[test]
-    fn versioned_nonces_say_what_they_contain() {
+    fn versioned_nonces_expose_their_salt_and_deadline() {
         let nonce: Nonce = EXAMPLE.parse().unwrap();
         let versioned = Versioned {
             salt: "252812b3".parse().unwrap(),

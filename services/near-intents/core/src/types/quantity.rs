@@ -162,7 +162,7 @@ impl<'de, Q: Quantity> Deserialize<'de> for PerToken<Q> {
                     }
                     // Reject duplicate keys, because JSON parsers disagree on which one wins.
                     if tokens.insert(token, quantity).is_some() {
-                        return Err(de::Error::custom("a token is named twice"));
+                        return Err(de::Error::custom("duplicate token"));
                     }
                 }
                 Ok(PerToken(tokens))
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_never_wrap_and_never_stay_zero() {
+    fn sums_do_not_overflow_and_zero_entries_are_removed() {
         let usdc: TokenId = "nep141:usdc.near".parse().unwrap();
         let mut deltas = Deltas::default();
         assert_eq!(deltas.add(&usdc, i128::MAX), Some(()));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_with_doubtful_amounts_are_refused() {
+    fn maps_with_invalid_amounts_are_refused() {
         let read = serde_json::from_str::<Deltas>;
         assert_eq!(read("{\"nep141:a.b\":\"-5\"}").unwrap().iter().count(), 1);
         for bad in [

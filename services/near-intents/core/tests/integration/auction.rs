@@ -153,7 +153,7 @@ fn the_best_quote_wins_when_the_window_closes() {
 }
 
 #[test]
-fn of_equal_quotes_the_first_wins() {
+fn the_first_of_equal_quotes_wins() {
     let mut market = Market::new();
     let intent = buy(1, 1);
     market.publish(&intent, Terms::default());
@@ -211,7 +211,7 @@ fn a_chosen_quote_settles_at_once() {
 }
 
 #[test]
-fn offers_say_what_to_sign_whatever_the_fee() {
+fn offered_amounts_include_the_fee() {
     let mut config = Config::new(contract(), account("fees.near"));
     config.fee = Fee::from_pips(10_000).unwrap();
     let mut market = Market::with(config);
@@ -306,7 +306,7 @@ fn three_intents_that_complement_each_other_need_no_solver() {
 }
 
 #[test]
-fn an_intent_that_needs_nobody_settles_alone() {
+fn a_self_contained_intent_settles_alone() {
     let mut market = Market::new();
     let transfer = signed(&wallet(1), 1, vec![gift(&wallet(2), &usdc(), 10)]);
     assert!(matches!(
@@ -318,7 +318,7 @@ fn an_intent_that_needs_nobody_settles_alone() {
 }
 
 #[test]
-fn what_was_decided_stays_decided() {
+fn final_outcomes_do_not_change() {
     let mut config = Config::new(contract(), account("fees.near"));
     config.memory_ms = 1000;
     let mut market = Market::with(config);
@@ -361,7 +361,7 @@ fn what_was_decided_stays_decided() {
 }
 
 #[test]
-fn a_refused_intent_may_come_again() {
+fn a_refused_intent_can_be_resubmitted() {
     let mut market = Market::new();
     let intent = signed(&wallet(4), 1, vec![diff(&[(&usdc(), -100), (&near(), 40)])]);
     let status = market.publish(&intent, Terms::default());
@@ -481,7 +481,7 @@ fn nothing_is_matched_too_close_to_its_deadline() {
 }
 
 #[test]
-fn terms_are_kept() {
+fn quotes_must_meet_the_intents_terms() {
     let bob = wallet(2).account().clone();
     let mut out = near_intents_core::Amounts::default();
     out.add(&near(), 45).unwrap();
@@ -533,7 +533,7 @@ fn terms_are_kept() {
 }
 
 #[test]
-fn an_intent_waits_for_its_deadline_or_for_so_many_rounds() {
+fn an_intent_waits_until_its_deadline_or_round_limit() {
     let mut market = Market::new();
     let (patient, impatient) = (buy(1, 1), buy(1, 2));
     market.publish(&patient, Terms::default());
@@ -578,7 +578,7 @@ fn an_outage_prolongs_windows_once() {
 }
 
 #[test]
-fn limits_hold_and_are_told() {
+fn limits_are_enforced_and_reported() {
     let mut config = Config::new(contract(), account("fees.near"));
     config.limits = Limits {
         intents: 3,

@@ -33,7 +33,7 @@ fn has(ledger: &Ledger, person: u8) -> [u128; 3] {
 }
 
 #[test]
-fn a_swap_changes_both_sides_and_is_reported_like_by_the_contract() {
+fn a_swap_updates_both_balances_and_emits_the_contracts_event() {
     let mut ledger = ledger(0);
     let (alice, bob) = (wallet(1), wallet(2));
     let batch = [
@@ -83,7 +83,7 @@ fn a_swap_changes_both_sides_and_is_reported_like_by_the_contract() {
 }
 
 #[test]
-fn what_is_unmatched_is_reported_and_never_executed() {
+fn unmatched_deltas_are_reported_and_not_executed() {
     let mut ledger = ledger(0);
     let before = ledger.clone();
     let batch = [
@@ -122,7 +122,7 @@ fn rings_of_three_and_two_trades_of_one_signer_match() {
 }
 
 #[test]
-fn the_fee_is_taken_from_what_is_given() {
+fn the_fee_is_deducted_from_the_tokens_given() {
     let mut ledger = ledger(10_000);
     let batch = [
         signed(&wallet(1), 1, vec![diff(&[(&usdc(), -100), (&near(), 49)])]),
@@ -202,7 +202,7 @@ fn withdrawals_leave_the_ledger() {
 }
 
 #[test]
-fn accounts_decide_about_their_keys() {
+fn accounts_can_add_and_remove_keys() {
     let mut ledger = ledger(0);
     let (alice, bob) = (wallet(1), wallet(2));
     let for_alice = |number| {
@@ -331,7 +331,7 @@ fn refusals_have_the_phrases_that_clients_look_for() {
 }
 
 #[test]
-fn versioned_nonces_are_forgotten_only_when_they_are_harmless() {
+fn versioned_nonces_are_pruned_only_after_their_deadline() {
     let mut ledger = ledger(0);
     let alice = wallet(1);
     let deadline = Deadline::from_millis(START_MS + 60_000);
@@ -358,7 +358,7 @@ fn versioned_nonces_are_forgotten_only_when_they_are_harmless() {
 }
 
 #[test]
-fn salts_count_until_they_are_revoked() {
+fn salts_are_valid_until_revoked() {
     let mut ledger = ledger(0);
     let deadline = Deadline::from_millis(START_MS + 60_000);
     let with = |salt, random| {

@@ -23,7 +23,7 @@ proptest! {
     }
 
     #[test]
-    fn text_that_looks_right_is_read_or_refused(
+    fn near_valid_text_is_read_or_refused(
         start in prop::sample::select(vec![
             "", "nep141:", "nep171:a.b:", "nep245:", "ed25519:", "secp256k1:", "2025-05-21T",
             "{\"timestamp\":", "{\"intent\":\"transfer\",", "{\"nep141:a.b\":",
@@ -34,14 +34,14 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_a_command_or_not(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_command_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         if let Ok(command) = postcard::from_bytes::<Command>(&bytes) {
             auction().apply(1, command);
         }
     }
 
     #[test]
-    fn a_damaged_state_is_refused_or_whole(
+    fn a_damaged_state_is_refused_or_consistent(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         len in any::<prop::sample::Index>(),
     ) {

@@ -280,7 +280,7 @@ fn a_wallet_may_count_the_fee_itself() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_reason_that_clients_look_for() {
+fn invalid_intents_are_refused_with_the_expected_reason() {
     let mut relay = Relay::new();
     let status = relay.status(&json!(Hash([7; 32])));
     assert_shape("get_status NOT_FOUND_OR_NOT_VALID", &status);
@@ -314,7 +314,7 @@ fn what_cannot_be_is_refused_with_the_reason_that_clients_look_for() {
 }
 
 #[test]
-fn broken_requests_get_the_error_that_json_rpc_has_for_them() {
+fn malformed_requests_get_standard_json_rpc_errors() {
     let code = |text: &str| match rpc::read(text.as_bytes()) {
         Incoming::One(Request { id, method }) => {
             (id, method.and_then(Call::try_from).unwrap_err().code)
@@ -412,7 +412,7 @@ fn broken_requests_get_the_error_that_json_rpc_has_for_them() {
 }
 
 #[test]
-fn a_solver_is_told_what_it_subscribed_to_and_what_it_did_wrong() {
+fn a_solver_receives_subscribed_events_and_request_errors() {
     let mut session = Session::new(Shapes::Event);
     let event = Event::settled(Hash([1; 32]), Hash([2; 32]), "tx");
     assert!(session.tell(&event).is_empty());
